@@ -1,6 +1,6 @@
-//! Where a process listens, read from `/proc`.
+//! Where a process listens and which connections it holds, read from `/proc`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -11,51 +11,70 @@ use super::procfs;
 /// `TCP_LISTEN` of the kernel.
 const LISTENS: &str = "0A";
 
+/// A TCP connection as its client sees it: its own address, then its peer's.
+pub type Ends = (SocketAddr, SocketAddr);
+
+/// A line of the kernel's table of sockets.
+struct Socket {
+    ends: Ends,
+    listens: bool,
+    inode: u64,
+}
+
 /// The addresses on which a process or its offspring takes TCP connections.
 pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
-    let mut own: BTreeSet<String> = BTreeSet::new();
-    for pid in procfs::tree(root) {
-        let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else {
-            continue;
-        };
-        let targets = open
-            .flatten()
-            .filter_map(|it| fs::read_link(it.path()).ok());
-        own.extend(targets.filter_map(|target| {
-            let inode = target
-                .to_str()?
-                .strip_prefix("socket:[")?
-                .strip_suffix(']')?;
-            Some(inode.to_owned())
-        }));
-    }
-    // Of its own network namespace.
-    let tables = ["tcp", "tcp6"].map(|table| format!("/proc/{root}/net/{table}"));
-    let tables = tables
-        .iter()
-        .filter_map(|path| fs::read_to_string(path).ok());
-    let found = tables.flat_map(|table| listed(&table));
-    found
-        .filter(|(_, inode)| own.contains(inode))
-        .map(|(address, _)| address)
+    let own: BTreeSet<u64> = procfs::tree(root).into_iter().flat_map(held_by).collect();
+    table(root)
+        .filter(|socket| socket.listens && own.contains(&socket.inode))
+        .map(|socket| socket.ends.0)
         .collect()
 }
 
-/// The listening sockets of a table of the kernel, each with its inode.
-fn listed(table: &str) -> Vec<(SocketAddr, String)> {
-    let lines = table.lines().skip(1);
-    lines
-        .filter_map(|line| {
-            let mut fields = line.split_whitespace().skip(1);
-            let local = fields.next()?;
-            let state = fields.nth(1)?;
-            let inode = fields.nth(5)?;
-            let (ip, port) = local.split_once(':')?;
-            let port = u16::from_str_radix(port, 16).ok()?;
-            (state == LISTENS).then_some(())?;
-            Some((SocketAddr::new(ip_of(ip)?, port), inode.to_owned()))
-        })
+/// The connections in the network namespace of a process, each with its inode.
+pub(super) fn connections(pid: Pid) -> BTreeMap<Ends, u64> {
+    // A socket of IPv6 may speak IPv4.
+    let plain = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
+    // The kernel gives its table out in pieces, and may skip a line if it changes in between.
+    table(pid)
+        .chain(table(pid))
+        .filter(|socket| !socket.listens && socket.inode != 0)
+        .map(|socket| ((plain(socket.ends.0), plain(socket.ends.1)), socket.inode))
         .collect()
+}
+
+/// The inodes of the sockets that a process has open.
+pub(super) fn held_by(pid: Pid) -> BTreeSet<u64> {
+    let open = fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten();
+    open.filter_map(|entry| {
+        let target = fs::read_link(entry.ok()?.path()).ok()?;
+        let inode = target.to_str()?.strip_prefix("socket:[")?;
+        inode.strip_suffix(']')?.parse().ok()
+    })
+    .collect()
+}
+
+/// The TCP sockets in the network namespace of a process.
+fn table(pid: Pid) -> impl Iterator<Item = Socket> {
+    ["tcp", "tcp6"].into_iter().flat_map(move |table| {
+        let text = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
+        text.lines().skip(1).filter_map(socket).collect::<Vec<_>>()
+    })
+}
+
+fn socket(line: &str) -> Option<Socket> {
+    let address = |text: &str| {
+        let (ip, port) = text.split_once(':')?;
+        let port = u16::from_str_radix(port, 16).ok()?;
+        Some(SocketAddr::new(ip_of(ip)?, port))
+    };
+    let mut fields = line.split_whitespace().skip(1);
+    Some(Socket {
+        ends: (address(fields.next()?)?, address(fields.next()?)?),
+        listens: fields.next()? == LISTENS,
+        inode: fields.nth(5)?.parse().ok()?,
+    })
 }
 
 /// The kernel writes each word of an address in the byte order of the machine.

@@ -15,6 +15,9 @@ pub enum Effect {
     /// until the process is seen dead and dropped then; for STOP until it continues;
     /// otherwise the signal is delivered first and the call goes on.
     Signal(Signal),
+    /// SIGKILL hits only the child of the process that made the call. The call is held until
+    /// the child is seen dead, and dropped then.
+    KillChild,
     /// The process waits at the stage until this came true, or until it is let go.
     Hold(Option<Until>),
     /// The queue hands the message out again although its receiver still has it: the
@@ -69,7 +72,12 @@ impl Effect {
     /// becomes visible again does so before the stage's call, where there is one.)
     pub fn side(&self) -> Option<Side> {
         match self {
-            Self::Signal(_) | Self::Hold(_) | Self::Pause(_) | Self::Reappear | Self::AskOn => None,
+            Self::Signal(_)
+            | Self::KillChild
+            | Self::Hold(_)
+            | Self::Pause(_)
+            | Self::Reappear
+            | Self::AskOn => None,
             Self::LoseReply => Some(Side::After),
             Self::LoseRequest
             | Self::Answer(_)
@@ -89,6 +97,7 @@ impl fmt::Display for Effect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Signal(signal) => write!(f, "{signal}"),
+            Self::KillChild => write!(f, "SIGKILL of a child"),
             Self::Hold(None) => write!(f, "hold"),
             Self::Hold(Some(Until { message, stage, .. })) => {
                 write!(f, "hold until {message} has passed {stage}")

@@ -90,6 +90,13 @@ pub enum Event {
         /// The messages it had in hand.
         in_hand: Vec<MessageName>,
     },
+    /// One child of a process was killed by a fault, and seen dead.
+    ChildKilled {
+        /// Whose.
+        incarnation: Incarnation,
+        /// The child's process id.
+        pid: i32,
+    },
     /// What a process wrote last, whose end nobody had ordered or announced.
     LastWords {
         /// Whose.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::ids::{DependencyName, Incarnation, MessageName};
+use crate::ids::{CallId, ConnectionId, DependencyName, Incarnation, MessageName};
 
 /// One receive of one copy.
 #[derive(Clone, Debug)]
@@ -13,6 +13,9 @@ pub(super) struct Delivery {
     pub(super) receipt: String,
     pub(super) message: Option<MessageName>,
     pub(super) owner: Incarnation,
+    /// The call that handed it over, and its connection.
+    pub(super) call: CallId,
+    pub(super) connection: ConnectionId,
     pub(super) state: DeliveryState,
 }
 
@@ -168,6 +171,8 @@ mod tests {
                 instance: 1,
                 start,
             },
+            call: CallId(1),
+            connection: ConnectionId(1),
             state: DeliveryState::Held,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::{Call, Extent, Reply};
+use super::{Call, Extent, Gate, Reply};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
 use crate::protocol::queue::QueueEffect;
 
@@ -22,6 +22,11 @@ pub trait Director: Send + Sync + 'static {
 
     /// A client connected; the returned number is its connection's.
     fn connected(&self, author: &Author, dependency: &DependencyName) -> ConnectionId;
+
+    /// From where to where a client connected, and the gate of this connection alone.
+    fn accepted(&self, connection: ConnectionId, ends: (SocketAddr, SocketAddr), gate: &Arc<Gate>) {
+        let _ = (connection, ends, gate);
+    }
 
     /// The tap connected to the dependency from this address: for comparison with
     /// what the dependency saw.

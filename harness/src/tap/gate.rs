@@ -4,6 +4,7 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::Poll;
 
 use tokio::sync::watch;
@@ -29,6 +30,8 @@ pub struct Gate {
     closed: watch::Sender<bool>,
     /// Forwarding writes under way.
     active: watch::Sender<usize>,
+    /// The gates of single connections, which close with this one.
+    parts: Mutex<Vec<Weak<Gate>>>,
 }
 
 impl Default for Gate {
@@ -36,6 +39,7 @@ impl Default for Gate {
         Self {
             closed: watch::Sender::new(false),
             active: watch::Sender::new(0),
+            parts: Mutex::default(),
         }
     }
 }
@@ -46,6 +50,19 @@ impl Gate {
         Self::default()
     }
 
+    /// A gate for one connection: it closes with this one, and can be shut alone.
+    pub(super) fn part(&self) -> Arc<Self> {
+        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let part = Arc::new(Self {
+            closed: watch::Sender::new(self.is_closed()),
+            active: self.active.clone(),
+            parts: Mutex::default(),
+        });
+        parts.retain(|part| part.strong_count() > 0);
+        parts.push(Arc::downgrade(&part));
+        part
+    }
+
     /// Whether it was closed.
     pub fn is_closed(&self) -> bool {
         *self.closed.borrow()
@@ -54,6 +71,10 @@ impl Gate {
     /// Closes the gate at once: when this returns, no byte of a write under way passes any
     /// more.
     pub fn shut(&self) {
+        let parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        for part in parts.iter().filter_map(Weak::upgrade) {
+            part.shut();
+        }
         self.closed.send_replace(true);
     }
 
@@ -125,7 +146,6 @@ impl Drop for Active<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use tokio::io::AsyncReadExt as _;
@@ -133,6 +153,16 @@ mod tests {
     use tokio::task::JoinSet;
 
     use super::*;
+
+    #[test]
+    fn the_gate_of_a_connection_closes_alone_or_with_all() {
+        let gate = Gate::new();
+        let (one, other) = (gate.part(), gate.part());
+        one.shut();
+        assert!(one.is_closed() && !other.is_closed() && !gate.is_closed());
+        gate.shut();
+        assert!(other.is_closed() && gate.part().is_closed());
+    }
 
     #[tokio::test]
     async fn a_closed_gate_forwards_nothing() {

@@ -205,8 +205,15 @@ where
         let id = context
             .director
             .connected(&context.author, &context.dependency);
+        let gate = context.gate.part();
+        if let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) {
+            context.director.accepted(id, (from, to), &gate);
+        }
         let connection = ConnectionContext {
-            tap: context.clone(),
+            tap: TapContext {
+                gate,
+                ..context.clone()
+            },
             id,
             closing: self.closing.child_token(),
             cut: CancellationToken::new(),

@@ -14,8 +14,8 @@ use crate::needs;
 use rehearsal::deployment::containers::{Containers, Engine};
 use rehearsal::deployment::readiness::{output, ready};
 use rehearsal::deployment::{
-    Child, Driver, DriverKind, ExitOutcome, HostProcesses, Logs, Room, RunGuard, Seat, Signal,
-    SignalError, Start, StartError, State, procfs,
+    Child, Driver, DriverKind, ExitOutcome, HostProcesses, Logs, Offspring, OffspringError, Room,
+    RunGuard, Seat, Signal, SignalError, Start, StartError, State, procfs,
 };
 
 struct Fixture {
@@ -95,6 +95,7 @@ conformance! {
     codes
     deaths
     offspring
+    children
     stops
     requests
     restarts
@@ -390,6 +391,31 @@ async fn ports(fixture: Fixture) {
     fixture.end().await;
 }
 
+/// The child that holds a connection dies alone, and a parent is never taken for a child.
+async fn children(fixture: Fixture) {
+    let seat = within(fixture.driver.seat()).await.unwrap();
+    let listener = tokio::net::TcpListener::bind((fixture.driver.near_side(), 0));
+    let listener = listener.await.unwrap();
+    let to = listener.local_addr().unwrap();
+    let words = ["pool", &to.to_string()];
+    let parent = fixture.program(&seat, "pool-1#1", &words).await;
+    let (_own, of_parent) = within(listener.accept()).await.unwrap();
+    let (_first, of_first) = within(listener.accept()).await.unwrap();
+    let (_second, of_second) = within(listener.accept()).await.unwrap();
+    let holding = |from| Offspring::holding(&parent, (from, to));
+    assert_eq!(holding(of_parent).unwrap_err(), OffspringError::Parent);
+    let first = holding(of_first).unwrap();
+    assert_eq!(first.connections, [(of_first, to)].into());
+    first.kill().unwrap();
+    assert!(procfs::stat(first.pid).is_none_or(|stat| stat.is_dead()));
+    assert_eq!(holding(of_first).unwrap_err(), OffspringError::Unseen);
+    assert_ne!(holding(of_second).unwrap().pid, first.pid);
+    assert_eq!(parent.state(), State::Running);
+    within(parent.kill()).await;
+    drop(seat);
+    fixture.end().await;
+}
+
 fn ask(address: SocketAddr) -> String {
     let mut connection = TcpStream::connect(address).unwrap();
     connection
@@ -433,6 +459,15 @@ fn role_process() {
             let mut connection = TcpStream::connect(address).unwrap();
             connection.write_all(b"hello").unwrap();
             let _ = connection.read(&mut [0; 1]);
+        }
+        Some(("pool", address)) => {
+            let _own = TcpStream::connect(address).unwrap();
+            let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+            child.args(std::env::args().skip(1));
+            child.env("PART", format!("connect {address}"));
+            for started in [child.spawn(), child.spawn()] {
+                started.unwrap().wait().unwrap();
+            }
         }
         Some(("serve", address)) => {
             let listener = TcpListener::bind(address).unwrap();

@@ -9,13 +9,14 @@ const REDIS: Programs = Programs {
     imports: "import redis",
 };
 
-const CASES: [&str; 6] = [
+const CASES: [&str; 7] = [
     "list-second",
     "stream-group",
     "delayed-set",
     "kept-after-pop",
     "two-owners",
     "finished-dead-letter",
+    "killed-child",
 ];
 
 #[test]
@@ -46,6 +47,11 @@ fn an_entry_that_its_owner_works_on_is_not_claimed() {
 #[test]
 fn what_is_done_is_no_dead_letter() {
     judged_as_expected(&REDIS, CASES[5]);
+}
+
+#[test]
+fn a_child_dies_alone_and_its_parent_decides_over_the_message() {
+    judged_as_expected(&REDIS, CASES[6]);
 }
 
 #[test]

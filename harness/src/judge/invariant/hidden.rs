@@ -37,7 +37,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 let seconds = u64::try_from(*seconds).unwrap_or_default();
                 hides.insert(receipt, (entry.at_us, seconds));
             }
-            Event::Exited { incarnation, .. } => {
+            Event::Exited { incarnation, .. } | Event::ChildKilled { incarnation, .. } => {
                 dead.insert(incarnation);
             }
             Event::Expired {

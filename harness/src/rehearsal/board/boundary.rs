@@ -14,7 +14,9 @@ use crate::history::{Event, hex};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
 use crate::protocol::queue::QueueEffect;
 use crate::stage::{self, Passage};
-use crate::tap::{After, Before, Call, Director, Discard, Extent, HttpReply, Reply, Request, Side};
+use crate::tap::{
+    After, Before, Call, Director, Discard, Extent, Gate, HttpReply, Reply, Request, Side,
+};
 
 impl Director for Board {
     fn next_call(&self) -> CallId {
@@ -35,6 +37,11 @@ impl Director for Board {
             dependency: dependency.clone(),
         });
         connection
+    }
+
+    fn accepted(&self, connection: ConnectionId, ends: (SocketAddr, SocketAddr), gate: &Arc<Gate>) {
+        let socket = (ends, Arc::clone(gate));
+        self.state().sockets.insert(connection, socket);
     }
 
     fn reached(&self, dependency: &DependencyName, local: SocketAddr) {
@@ -65,6 +72,7 @@ impl Director for Board {
     fn disconnected(&self, connection: ConnectionId, reason: &str) {
         {
             let mut state = self.state();
+            state.sockets.remove(&connection);
             state.writing.remove(&connection);
             state.transactions.remove(&connection);
             state.open.retain(|_, (of, _)| *of != connection);

@@ -28,6 +28,7 @@ struct Orders {
     visibility: Vec<Triggered>,
     signals: BTreeMap<Signal, Vec<FaultId>>,
     dooms: Vec<Doom>,
+    child_kills: Vec<FaultId>,
     delays: Vec<(FaultId, Duration)>,
     pauses: Vec<(FaultId, Duration)>,
     holds: Vec<(FaultId, Option<Until>)>,
@@ -47,6 +48,7 @@ impl Orders {
                 Effect::Signal(signal) => {
                     orders.signals.entry(*signal).or_default().push(one.fault);
                 }
+                Effect::KillChild => orders.child_kills.push(one.fault),
                 Effect::Delay(delay) => orders.delays.push((one.fault, *delay)),
                 Effect::Pause(pause) => orders.pauses.push((one.fault, *pause)),
                 Effect::Hold(until) => orders.holds.push((one.fault, until.clone())),
@@ -81,7 +83,15 @@ impl Board {
         left.expect(orders.delays.iter().map(|(fault, _)| *fault));
         left.expect(orders.holds.iter().map(|(fault, _)| *fault));
         left.expect(orders.fates.iter().map(|one| one.fault));
-        if let Some(killer) = self.signal_all(call, orders.signals, orders.dooms).await {
+        left.expect(orders.child_kills.iter().copied());
+        let mut killer = self.signal_all(call, orders.signals, orders.dooms).await;
+        if killer.is_none() {
+            for fault in &orders.child_kills {
+                left.done(*fault);
+            }
+            killer = self.kill_child(call, orders.child_kills).await;
+        }
+        if let Some(killer) = killer {
             for one in orders.fates {
                 // What dies at a call loses it, or its reply.
                 if matches!(one.effect, Effect::LoseRequest | Effect::LoseReply) {

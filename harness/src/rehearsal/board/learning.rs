@@ -120,6 +120,8 @@ impl Board {
                         receipt: receipt.clone(),
                         message: message.clone(),
                         owner: owner.clone(),
+                        call: call.id,
+                        connection: call.connection,
                         state: DeliveryState::Held,
                     };
                     state.deliveries.deliver(delivery.clone());

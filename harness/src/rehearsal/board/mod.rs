@@ -10,6 +10,7 @@
 
 mod boundary;
 mod calls;
+mod children;
 mod clearing;
 mod consumers;
 mod cuts;
@@ -46,6 +47,7 @@ pub use self::recording::Passed;
 pub(super) use self::state::Life;
 use self::state::State;
 use super::deliveries::Delivery;
+use crate::deployment::Child;
 use crate::history::History;
 use crate::ids::{DependencyName, FaultId, Incarnation};
 use crate::manifest::Manifest;
@@ -63,6 +65,9 @@ pub(super) trait Actor: Send + Sync {
         signal: Signal,
         fault: Option<FaultId>,
     ) -> BoxFuture<'static, Result<String, String>>;
+
+    /// The process of an incarnation, while it runs.
+    fn process(&self, incarnation: Incarnation) -> BoxFuture<'static, Option<Child>>;
 
     /// Makes deliveries that nobody has visible at once.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;

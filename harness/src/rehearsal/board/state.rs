@@ -15,6 +15,7 @@ use super::super::aliases::Aliases;
 use super::super::deliveries::{Deliveries, Delivery};
 use super::super::unnamed::Unnamed;
 use super::unclear::UnclearOnes;
+use crate::deployment::sockets::Ends;
 use crate::fault::Fault;
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
@@ -46,6 +47,8 @@ pub(super) struct State {
     /// What rests on a count alone, in words.
     pub(super) uncertain: BTreeSet<String>,
     pub(super) connections: u64,
+    /// The addresses and the gate of each open connection.
+    pub(super) sockets: BTreeMap<ConnectionId, (Ends, Arc<Gate>)>,
     pub(super) faults: Vec<Armed>,
     pub(super) aliases: Aliases,
     /// What passed and could not be named so far.

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use super::super::board::{Actor, Life};
 use super::super::deliveries::Delivery;
 use super::Processes;
-use crate::deployment::State;
+use crate::deployment::{Child, State};
 use crate::history::DeathCause;
 use crate::ids::{FaultId, Incarnation};
 use crate::tap::{Call, Request};
@@ -102,6 +102,11 @@ impl Actor for Processes {
             // Whoever is gone by then hears nothing: the deployment is over.
             let _ = again.body(request.body.clone()).send().await;
         })
+    }
+
+    fn process(&self, incarnation: Incarnation) -> BoxFuture<'static, Option<Child>> {
+        let processes = self.clone();
+        Box::pin(async move { Some(processes.current(&incarnation).await?.child) })
     }
 
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use nix::sys::signal::Signal;
 
-use super::fault::check_code;
+use super::fault::{CHILD, PROCESS, check_code};
 use super::objections;
 use crate::fault::{Effect, Fault, Point};
 use crate::gherkin::{Arguments, Step, StepError, StepKind};
@@ -141,7 +141,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
     let later: Make = |arguments| Ok(Effect::Again(arguments.duration(1)));
     let later = phrase(
         manifest,
-        "is heard again {duration} after ",
+        "the {process} is heard again {duration} after ",
         (None, 1, later),
         Words {
             example: "Given the worker is heard again 2s after \"POST /parcels\" of M1 once",
@@ -151,7 +151,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
     let first: Make = |arguments| Ok(Effect::AnswerFirst(arguments.duration(1)));
     let first = phrase(
         manifest,
-        "is answered {duration} before ",
+        "the {process} is answered {duration} before ",
         (None, 1, first),
         Words {
             example: "Given the worker is answered 1s before \"commit of update parcels\" of M1 once",
@@ -164,7 +164,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
             let words = Words { example, doc };
             phrase(
                 manifest,
-                &format!("{effect} "),
+                &format!("{PROCESS} {effect} "),
                 (Some(side), own, make),
                 words,
             )
@@ -173,9 +173,38 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
         .into_iter()
         .map(|(effect, own, make, example, doc)| {
             let words = Words { example, doc };
-            phrase(manifest, &format!("{effect} at "), (None, own, make), words)
+            phrase(
+                manifest,
+                &format!("{PROCESS} {effect} at "),
+                (None, own, make),
+                words,
+            )
         });
-    sided.chain(plain).chain([later, first]).collect()
+    sided
+        .chain(plain)
+        .chain([later, first])
+        .chain(of_a_child(manifest))
+        .collect()
+}
+
+fn of_a_child(manifest: &Arc<Manifest>) -> [Step<Scene>; 2] {
+    let before = Words {
+        example: "Given a child of the worker is killed before \"POST /parcels\" of M3 once",
+        doc: "SIGKILL hits only the child process that is about to make such a call for the message.",
+    };
+    let after = Words {
+        example: "Given a child of the worker is killed after \"POST /parcels\" of M3 once",
+        doc: "SIGKILL hits only the child process whose call took effect, before it learns of it.",
+    };
+    let kill: Make = |_| Ok(Effect::KillChild);
+    let sides = [
+        ("before", Side::Before, before),
+        ("after", Side::After, after),
+    ];
+    sides.map(|(word, side, words)| {
+        let beginning = format!("{CHILD} is killed {word} ");
+        phrase(manifest, &beginning, (Some(side), 0, kill), words)
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -188,7 +217,7 @@ struct Words {
 /// effect takes, and what it is.
 fn phrase(
     manifest: &Arc<Manifest>,
-    effect: &str,
+    beginning: &str,
     (side, own, make): (Option<Side>, usize, Make),
     words: Words,
 ) -> Step<Scene> {
@@ -213,20 +242,18 @@ fn phrase(
             may: arguments.may(3 + own),
         })
     };
-    Step::given(format!(
-        "the {{process}} {effect}{{string}} of {{whose}} {{times}}"
-    ))
-    .also(StepKind::When)
-    .doc(words.doc)
-    .example(words.example)
-    .group(GROUP)
-    .checked(move |arguments, _| objections(fault(&manifest, arguments)))
-    .run(move |scene: &mut Scene, arguments, _, _| {
-        Box::pin(async move {
-            let fault = fault(scene.manifest(), &arguments)?;
-            scene.arm(fault)
+    Step::given(format!("{beginning}{{string}} of {{whose}} {{times}}"))
+        .also(StepKind::When)
+        .doc(words.doc)
+        .example(words.example)
+        .group(GROUP)
+        .checked(move |arguments, _| objections(fault(&manifest, arguments)))
+        .run(move |scene: &mut Scene, arguments, _, _| {
+            Box::pin(async move {
+                let fault = fault(scene.manifest(), &arguments)?;
+                scene.arm(fault)
+            })
         })
-    })
 }
 
 /// Whether such a call can be made at all.

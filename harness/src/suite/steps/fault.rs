@@ -17,6 +17,10 @@ use crate::tap::Side;
 
 const GROUP: &str = "faults";
 
+/// Whom a phrase begins with.
+pub(super) const PROCESS: &str = "the {process}";
+pub(super) const CHILD: &str = "a child of the {process}";
+
 /// What stands after the effect in every phrase about a stage.
 const WHERE: &str = "at {stage} of {whose} {times}";
 
@@ -26,8 +30,17 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
         Arc::clone(manifest),
         Arc::clone(manifest),
     );
-    let phrase =
-        |effect, example, doc, own, make| phrase(manifest, effect, example, doc, own, make);
+    let of_a_child = phrase(
+        manifest,
+        (CHILD, "is killed"),
+        "Given a child of the worker is killed at processing of M3 once",
+        "SIGKILL hits only the child process that passes the stage, as an out-of-memory kill hits a prefork pool. If the main process passes it, the scenario is unproven.",
+        0,
+        |_| Ok(Effect::KillChild),
+    );
+    let phrase = |effect, example, doc, own, make| {
+        phrase(manifest, (PROCESS, effect), example, doc, own, make)
+    };
     let mut pack = vec![
         phrase(
             "is killed",
@@ -173,6 +186,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                     Ok(())
                 })
             }),
+    of_a_child,
     ]);
     pack
 }
@@ -180,7 +194,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
 /// A phrase about a process at a stage; `own` is how many values its effect takes.
 fn phrase(
     manifest: &Arc<Manifest>,
-    effect: &str,
+    (who, effect): (&str, &str),
     example: &str,
     doc: &str,
     own: usize,
@@ -203,8 +217,12 @@ fn phrase(
             },
         )
     };
-    Step::given(format!("the {{process}} {effect} {WHERE}"))
-        .known_as(synonyms(effect))
+    Step::given(format!("{who} {effect} {WHERE}"))
+        .known_as(if who == CHILD {
+            "prefork fork subprocess"
+        } else {
+            synonyms(effect)
+        })
         .also(StepKind::When)
         .doc(doc)
         .example(example)

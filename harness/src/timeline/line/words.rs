@@ -64,6 +64,10 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
             Draft::new(Kind::LastWords, Grave, format!("wrote last: {last}"))
                 .of_process(incarnation)
         }
+        Event::ChildKilled { incarnation, pid } => {
+            let text = format!("its child (pid {pid}) died of SIGKILL, as ordered");
+            Draft::new(Kind::Signal, Grave, text).of_process(incarnation)
+        }
         Event::Drained { incarnation } => {
             Draft::new(Kind::Detail, Noise, "its connections have ended").of_process(incarnation)
         }

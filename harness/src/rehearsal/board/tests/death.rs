@@ -354,6 +354,10 @@ impl Actor for Holding {
         Box::pin(async move { Ok(told) })
     }
 
+    fn process(&self, _: Incarnation) -> BoxFuture<'static, Option<crate::deployment::Child>> {
+        Box::pin(async { None })
+    }
+
     fn expire(&self, _: Vec<Delivery>) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }

@@ -91,6 +91,10 @@ impl Actor for Hands {
         Box::pin(async {})
     }
 
+    fn process(&self, _: Incarnation) -> BoxFuture<'static, Option<crate::deployment::Child>> {
+        Box::pin(async { None })
+    }
+
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()> {
         let receipts = orphans.into_iter().map(|orphan| orphan.receipt);
         self.expired.lock().unwrap().extend(receipts);

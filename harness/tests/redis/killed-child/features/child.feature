@@ -1,0 +1,19 @@
+Feature: One child of a worker is killed
+
+  Scenario Outline: a child dies <where> (<variant>)
+    Given the messages M1 to M3
+    And the variant is <variant>
+    And a child of the worker is killed <where> of M2 once
+    When all messages are submitted
+    Then the totals are
+      | completed        | 3 |
+      | left in queue    | 0 |
+      | outside requests | 3 |
+    And M2 was received <received> times
+
+    Examples:
+      | variant | where                  | received |
+      | broken  | at charging            | 2        |
+      | mended  | before "POST /charges" | 2        |
+      | mended  | at finished            | 2        |
+      | other   | at popped              | 1        |
