@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName};
 use rehearsal::protocol::http;
 use rehearsal::tap::{After, Before, Call, Director, Extent, Gate, Reply, Side, TapContext};
+use rehearsal::tls::Tls;
 
 const PIECE: usize = 256 * 1024;
 
@@ -62,6 +63,7 @@ fn main() {
             near_side: std::net::Ipv4Addr::LOCALHOST.into(),
             director: Arc::new(Nobody(AtomicU64::new(0))),
             gate: Arc::new(Gate::new()),
+            tls: Tls::default(),
         }))
         .unwrap();
     for (way, run) in [("up", up as fn(SocketAddr, u64)), ("down", down)] {

@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName};
 use rehearsal::protocol::postgres;
 use rehearsal::tap::{After, Before, Call, Director, Extent, Gate, Reply, Side, TapContext};
+use rehearsal::tls::Tls;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{ConnectOptions, PgConnection};
 
@@ -73,6 +74,7 @@ fn main() {
             near_side: std::net::Ipv4Addr::LOCALHOST.into(),
             director: Arc::new(Indifferent(AtomicU64::new(0))),
             gate: Arc::new(Gate::new()),
+            tls: Tls::default(),
         }))
         .unwrap();
     let client = tokio::runtime::Builder::new_current_thread()

@@ -19,7 +19,6 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use serde_json::Value;
-use tokio::net::TcpStream;
 
 use crate::ids::{Author, DependencyName};
 use crate::manifest::PathStep;
@@ -31,6 +30,7 @@ use crate::tap::{
     Before, Call, ConnectionContext, Director, Discard, Extent, Gate, HttpReply, HttpRequest,
     Reply, Request, Side, Tap, TapContext,
 };
+use crate::tls::{Stream, Tls};
 
 /// The name under which announcements appear as calls.
 pub const DEPENDENCY: &str = "checkpoint";
@@ -75,6 +75,7 @@ impl Checkpoint {
             near_side,
             director,
             gate,
+            tls: Tls::default(),
         };
         let expected = Arc::clone(&token);
         let tap = Tap::open(context, move |stream, connection| {
@@ -137,7 +138,7 @@ fn parameter(query: &str, name: &str) -> Option<String> {
         .map(|(_, value)| decode(&value.replace('+', " ")))
 }
 
-async fn serve(stream: TcpStream, context: ConnectionContext, token: Arc<str>) -> String {
+async fn serve(stream: Stream, context: ConnectionContext, token: Arc<str>) -> String {
     let mut client = Client::new(stream, context.closing.clone());
     let ending = announcements(&mut client, &context, &token).await;
     client.part(ending.parting).await;

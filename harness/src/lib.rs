@@ -30,3 +30,4 @@ pub mod tap;
 mod text;
 mod timeless;
 pub mod timeline;
+pub mod tls;

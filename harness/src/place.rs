@@ -178,6 +178,18 @@ fn attribute<'m>(message: &'m Value, name: &str) -> Option<(&'m str, bool)> {
     Some((text, false))
 }
 
+/// Percent-encodes all but the unreserved characters of a URL.
+pub(crate) fn encode(text: &str) -> String {
+    let encoded = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    };
+    text.bytes().map(encoded).collect()
+}
+
 /// Undoes percent-encoding. What is no encoding stays as it stands.
 pub(crate) fn decode(segment: &str) -> String {
     if !segment.contains('%') {

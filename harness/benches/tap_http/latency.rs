@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName};
 use rehearsal::tap::{After, Before, Call, Director, Extent, Gate, Reply, Side, TapContext};
+use rehearsal::tls::Tls;
 
 const WARM_UP: usize = 2_000;
 /// Direct and tapped round trips take turns, so that what else the machine does meets both.
@@ -46,6 +47,7 @@ pub(crate) fn context(upstream: SocketAddr) -> TapContext {
         near_side: std::net::Ipv4Addr::LOCALHOST.into(),
         director: Arc::new(Nobody(AtomicU64::new(0))),
         gate: Arc::new(Gate::new()),
+        tls: Tls::default(),
     }
 }
 

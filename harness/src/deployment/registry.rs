@@ -132,6 +132,13 @@ impl Registry {
         &self.0.directory
     }
 
+    /// Where the certificates are that the run's processes trust, if it has any. Containers see
+    /// them at the same path.
+    pub(crate) fn certificates(&self) -> PathBuf {
+        let directory = self.0.directory.join("certificates");
+        std::path::absolute(&directory).unwrap_or(directory)
+    }
+
     /// What was cut out of the run's logs.
     pub(crate) fn cut_logs(&self) -> &CutLogs {
         &self.0.cut_logs

@@ -2,12 +2,12 @@
 
 /// Replaces secrets in what is written.
 #[derive(Debug)]
-pub(super) struct Masking(Vec<String>);
+pub(crate) struct Masking(Vec<String>);
 
 impl Masking {
     /// Secrets as they may stand in a file: as they are, and as JSON writes them. Longer
     /// ones first, so that nothing is left of one that contains another.
-    pub(super) fn of(secrets: Vec<String>) -> Self {
+    pub(crate) fn of(secrets: Vec<String>) -> Self {
         let mut all: Vec<String> = secrets
             .into_iter()
             .filter(|secret| !secret.is_empty())
@@ -34,7 +34,7 @@ impl Masking {
         line
     }
 
-    pub(super) fn content(&self, content: &[u8]) -> Vec<u8> {
+    pub(crate) fn content(&self, content: &[u8]) -> Vec<u8> {
         match std::str::from_utf8(content) {
             Ok(text) if self.0.iter().any(|secret| text.contains(secret.as_str())) => {
                 self.line(text.to_owned()).into_bytes()

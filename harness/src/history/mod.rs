@@ -16,6 +16,7 @@ mod writer;
 pub use blob::Blob;
 pub(crate) use blob::hex;
 pub use event::{Attribution, Content, DeathCause, Entry, Event, Other, SCHEMA};
+pub(crate) use masking::Masking;
 pub use reader::{UnreadableHistory, read, read_as_far};
 pub use tally::{Made, Tally};
 pub use text::{Shared, Text, Words};

@@ -59,6 +59,8 @@ pub(super) struct DependencyNames<'n> {
     /// The routes as written.
     pub(super) routes: Vec<&'n str>,
     pub(super) writes: bool,
+    /// Whether its taps offer TLS.
+    pub(super) tls: bool,
 }
 
 /// What others may refer to in a process.
@@ -309,8 +311,15 @@ impl<'n> DependencyNames<'n> {
                 },
                 _ => None,
             };
+        let value = |key| child(node, keys::DEPENDENCY, key).map(|node| &node.value);
+        let tls = match (value("tls"), value("url")) {
+            (Some(tls), _) => !matches!(tls, Value::Flag(false, _)),
+            (None, Some(Value::Text(url))) => super::tls::is_encrypted(url),
+            (None, _) => false,
+        };
         let mut names = Self {
             protocol,
+            tls,
             ..Self::default()
         };
         names.queues = entries(child(node, keys::DEPENDENCY, "queues"))

@@ -90,6 +90,9 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
             }
         }
     });
+    let tls = provide
+        .as_ref()
+        .and_then(|provide| tls::read(cx, &table, protocol, provide));
     if !protocol.has_queues() {
         table.refuse(
             cx,
@@ -131,6 +134,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         protocol: protocol?,
         provide: provide?,
         allow_external: allow_external?,
+        tls: tls?,
     })
 }
 
@@ -173,14 +177,6 @@ fn read_url<'n>(
         );
         return None;
     };
-    let asked = url
-        .as_ref()
-        .and_then(|url| tls::asked_by_address(url, protocol));
-    if let Some(asked) = asked {
-        let span = cx.source.narrow(span, &asked);
-        cx.report(span, Defect::Encryption { asked });
-        return None;
-    }
     if !allow_external && !is_loopback(host) {
         let span = cx.source.narrow(span, host);
         let (dependency, host) = (name.to_owned(), host.to_owned());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 
-use super::{Place, Template};
+use super::{Place, Template, TlsOptions};
 use crate::ids::RoleName;
 use crate::protocol::http;
 use crate::protocol::redis::RedisQueue;
@@ -19,6 +19,8 @@ pub struct Dependency {
     pub provide: Provide,
     /// Whether an address beyond loopback is accepted.
     pub allow_external: bool,
+    /// What is encrypted on the way to it.
+    pub tls: TlsOptions,
 }
 
 impl Dependency {

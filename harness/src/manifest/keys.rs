@@ -36,7 +36,7 @@ tables! {
         "observations" "background" "consumption" "findings" "explore" "defects" "limits" "driver" "profiles";
     COMMAND: "command" = "command" "environment";
     DEPENDENCY: "dependency" = "protocol" "provide" "process" "url" "image" "port"
-        "environment" "allow_external" "queues" "routes";
+        "environment" "allow_external" "tls" "ca" "region" "queues" "routes";
     QUEUE: "queue" = "attributes" "dead_letter" "consumed";
     REDIS_QUEUE: "queue of Redis" = "list" "stream" "sorted_set" "group" "processing" "claim"
         "dead_letter";

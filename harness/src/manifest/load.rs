@@ -30,6 +30,7 @@ use super::table::{Table, choice, named_things, scalar, text, wrong_type};
 use super::totals::{read_order, read_resting, read_stage_name, read_terminal, read_totals};
 use super::{Explore, Findings, Limits, Manifest, Provide, Setting};
 use crate::deployment::DriverKind;
+use crate::place::{decode, encode};
 
 /// The version of the manifest that is read here.
 const VERSION: &str = "1";
@@ -90,7 +91,8 @@ impl Manifest {
                 continue;
             };
             secrets.extend(url.password().map(str::to_owned));
-            secrets.extend(url.password().map(unescape));
+            secrets.extend(url.password().map(decode));
+            secrets.extend(url.password().map(|it| encode(&decode(it))));
             for (name, value) in url.query_pairs() {
                 if name.eq_ignore_ascii_case("password") {
                     secrets.push(value.into_owned());
@@ -102,28 +104,6 @@ impl Manifest {
         secrets.dedup();
         secrets
     }
-}
-
-/// A part of a URL without its percent signs.
-fn unescape(escaped: &str) -> String {
-    let mut bytes = Vec::with_capacity(escaped.len());
-    let mut rest = escaped.as_bytes();
-    while let [first, after @ ..] = rest {
-        let code = after
-            .get(..2)
-            .and_then(|code| std::str::from_utf8(code).ok());
-        match code.and_then(|code| u8::from_str_radix(code, 16).ok()) {
-            Some(byte) if *first == b'%' => {
-                bytes.push(byte);
-                rest = &after[2..];
-            }
-            _ => {
-                bytes.push(*first);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Option<Manifest> {

@@ -122,16 +122,7 @@ impl Defect {
                 ProtocolName::Redis => "write it like `redis://127.0.0.1:6379`",
             }
             .to_owned(),
-            Self::Encryption { asked } if asked.starts_with("https") => {
-                "write `http://`; where the service speaks nothing but TLS, put a proxy on this \
-                 machine that ends it, and give the proxy's address"
-                    .to_owned()
-            }
-            Self::Encryption { .. } => {
-                "write `sslmode=disable`; where the server accepts nothing but TLS, put a proxy \
-                 on this machine that ends it, and give the proxy's address"
-                    .to_owned()
-            }
+            Self::Encryption { fault, .. } => fault.mending(),
             Self::NotLoopback { .. } => "the harness kills processes and purges queues: add \
                                          `allow_external: true` only if it may do so there"
                 .to_owned(),

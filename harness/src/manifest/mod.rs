@@ -100,6 +100,7 @@ pub use template::{
     BodyError, Lookup, RenderedCommand, TemplateFault, UnknownPlaceholder, render_json,
     render_table,
 };
+pub use tls::{TlsFault, TlsOptions};
 
 /// A whole manifest, checked.
 #[derive(Clone, Debug)]

@@ -146,6 +146,9 @@ impl Placeholders {
             };
             let own = parts.iter().map(|part| format!("{name}.{part}"));
             self.known.extend(own);
+            if dependency.tls {
+                self.known.push(format!("{name}.ca"));
+            }
             if dependency.protocol == Some(ProtocolName::Sqs) {
                 for queue in &dependency.queues {
                     self.known.push(format!("{name}.{queue}.url"));

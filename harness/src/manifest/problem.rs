@@ -362,10 +362,12 @@ pub enum Defect {
         protocol: ProtocolName,
     },
     /// Encryption, which would not be kept.
-    #[error("`{asked}` asks for encryption, and a tap speaks in the clear")]
+    #[error("`{asked}` {fault}")]
     Encryption {
         /// As written.
         asked: String,
+        /// Why not.
+        fault: super::TlsFault,
     },
     /// An address beyond this machine without a word that this is meant.
     #[error("dependency `{dependency}` is at `{host}`, which is not this machine")]

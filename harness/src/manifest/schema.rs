@@ -200,7 +200,7 @@ fn shape(table: &str, key: &str) -> &'static str {
         (
             _,
             "allow_external" | "write" | "store" | "listens" | "fleet" | "distinct" | "base64"
-            | "requires_write" | "prepares" | "real_time" | "verbose" | "quiet",
+            | "requires_write" | "prepares" | "real_time" | "verbose" | "quiet" | "tls",
         ) => "flag",
         _ => "text",
     }

@@ -13,8 +13,10 @@ use sqlx::postgres::PgPool;
 
 use super::own::OwnServer;
 use super::refused::{why, why_of_database};
+use super::venue::Encryption;
 use crate::ids::DependencyName;
 use crate::manifest::{FIFO_NAME, Manifest};
+use crate::place::encode;
 use crate::protocol;
 use crate::protocol::redis::{Expiry, RedisService, View};
 use crate::protocol::sqs::Names;
@@ -78,7 +80,11 @@ pub(super) fn database_values(
     password: &str,
     name: &str,
 ) -> Vec<(String, String)> {
-    let url = format!("postgres://{user}:{password}@{at}/{name}");
+    let url = format!(
+        "postgres://{}:{}@{at}/{name}",
+        encode(user),
+        encode(password)
+    );
     let parts = [
         ("url", url.as_str()),
         ("user", user),
@@ -168,10 +174,11 @@ pub(super) struct Dependencies {
     pub(super) manifest: Arc<Manifest>,
     /// Servers that no other rehearsal uses.
     pub(super) servers: BTreeMap<DependencyName, OwnServer>,
+    pub(super) encryption: Arc<Encryption>,
 }
 
 impl Dependencies {
-    /// Where a dependency really listens.
+    /// Where the harness itself reaches a dependency.
     pub(super) fn address(&self, name: &DependencyName) -> SocketAddr {
         let database = self.databases.get(name).map(|database| database.address);
         let queue = self.queues.get(name).map(|service| service.address);
@@ -228,7 +235,7 @@ impl Dependencies {
                 values.push((format!("{name}.{queue}.name"), known_as));
             }
         }
-        values
+        self.encryption.values(name, values)
     }
 
     /// What the system calls the queues of a dependency.

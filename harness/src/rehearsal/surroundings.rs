@@ -13,11 +13,12 @@ use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::processes::ProcessError;
 use crate::checkpoint::{self, Checkpoint};
-use crate::deployment::{Logs, Seat, Start};
+use crate::deployment::{Logs, Seat, Start, Variables};
 use crate::ids::{Author, DependencyName, Incarnation};
 use crate::manifest::{Command, Manifest, Protocol};
 use crate::protocol::{self, redis};
 use crate::tap::{Director, Gate, Tap, TapContext};
+use crate::tls::Tls;
 
 /// What surrounds one incarnation.
 pub(super) struct Surroundings {
@@ -27,6 +28,8 @@ pub(super) struct Surroundings {
     /// The tap between its clients and itself.
     pub(super) front: Option<Tap>,
     values: BTreeMap<String, String>,
+    /// Variables that make it trust its taps.
+    trust: Variables,
     /// Variables that the scenario gives this one alone.
     variables: BTreeMap<String, String>,
 }
@@ -60,6 +63,7 @@ impl Surroundings {
             near_side: Ipv4Addr::LOCALHOST.into(),
             director: Arc::new(board.clone()) as Arc<dyn Director>,
             gate: Arc::new(Gate::new()),
+            tls: Tls::default(),
         };
         around.front = Some(protocol::http::open(context).await.map_err(failed)?);
         let values = [
@@ -85,21 +89,24 @@ impl Surroundings {
         let mut taps = Vec::new();
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root.display().to_string());
+        let encryption = &dependencies.encryption;
         for (name, dependency) in &manifest.dependencies {
             let context = TapContext {
                 author: author.clone(),
                 dependency: name.clone(),
-                upstream: dependencies.address(name),
+                upstream: encryption.behind(dependencies.address(name)),
                 near_side,
                 director: Arc::clone(&director),
                 gate: Arc::clone(&gate),
+                tls: encryption.of(name),
             };
             let opened = match &dependency.protocol {
                 Protocol::Postgres { .. } => {
                     protocol::postgres::open_before(context, dependencies.shared(name)).await
                 }
                 Protocol::Sqs { .. } => {
-                    protocol::sqs::open(context, dependencies.names(name)).await
+                    let signer = encryption.signer(name);
+                    protocol::sqs::open_signing(context, dependencies.names(name), signer).await
                 }
                 Protocol::Http { .. } => protocol::http::open(context).await,
                 Protocol::Redis { .. } => {
@@ -131,6 +138,7 @@ impl Surroundings {
             checkpoint,
             front: None,
             values,
+            trust: encryption.variables(),
             variables: BTreeMap::new(),
         })
     }
@@ -169,6 +177,7 @@ impl Surroundings {
             .collect::<Result<_, _>>()
             .map_err(failed)?;
         let mut environment = defaults(&self.values);
+        environment.extend(self.trust.clone());
         for (name, template) in &command.environment {
             environment.insert(name.into(), template.render(&value).map_err(failed)?.into());
         }

@@ -132,7 +132,7 @@ impl Drop for Stub {
 }
 
 async fn serve(stream: TcpStream, closing: CancellationToken, service: Arc<Service>) {
-    let mut client = Client::new(stream, closing);
+    let mut client = Client::new(stream.into(), closing);
     let parting = loop {
         let request = match client.request().await {
             Incoming::Request(request, _) => request,

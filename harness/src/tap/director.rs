@@ -75,6 +75,12 @@ pub trait Director: Send + Sync + 'static {
         let _ = (call, side, len, sha256, whole);
     }
 
+    /// A TLS handshake was refused, on either side of the tap. What follows from it is not the
+    /// system's doing.
+    fn tls_failed(&self, reason: &str) {
+        let _ = reason;
+    }
+
     /// A process announced a stage, and it was no announcement.
     fn misannounced(&self, author: &Author, reason: &str) {
         let _ = (author, reason);

@@ -14,6 +14,7 @@ use super::line::Line;
 use super::retreat::retreat;
 use super::{Director, Gate};
 use crate::ids::{Author, ConnectionId, DependencyName};
+use crate::tls::{Authority, Remote, Stream, Tls, is_refusal};
 
 /// What every connection of one tap shares.
 #[derive(Clone)]
@@ -30,25 +31,54 @@ pub struct TapContext {
     pub director: Arc<dyn Director>,
     /// The gate of the author's incarnation.
     pub gate: Arc<Gate>,
+    /// Which of its sides speak TLS.
+    pub tls: Tls,
 }
 
 impl TapContext {
     /// Connects to the dependency. Whoever waits for it may be gone before: the dependency
     /// may have seen a connection all the same, so it is told in any case whose that was.
-    pub(crate) fn connect(&self) -> impl Future<Output = io::Result<TcpStream>> + use<> {
+    pub(crate) async fn connect(&self) -> io::Result<Stream> {
         let (upstream, dependency) = (self.upstream, self.dependency.clone());
         let director = Arc::clone(&self.director);
         let connecting = tokio::spawn(async move {
             let stream = TcpStream::connect(upstream).await?;
             director.reached(&dependency, stream.local_addr()?);
             stream.set_nodelay(true)?;
-            Ok(stream)
+            io::Result::Ok(stream)
         });
-        async {
-            connecting
-                .await
-                .unwrap_or_else(|ended| Err(io::Error::other(ended)))
+        let mut stream = Stream::from(connecting.await.map_err(io::Error::other)??);
+        if let Some(remote) = &self.tls.remote {
+            let secured = Box::pin(remote.secure(&mut stream)).await;
+            if let Some(error) = secured.as_ref().err().filter(|error| is_refusal(error)) {
+                let (name, mending) = (&self.dependency, Remote::mending(error));
+                let reason = format!("no TLS connection to `{name}`: {error}; {mending}");
+                self.director.tls_failed(&reason);
+            }
+            secured?;
         }
+        Ok(stream)
+    }
+
+    /// Answers a client's TLS handshake.
+    pub(crate) async fn accept(
+        &self,
+        authority: &Authority,
+        client: &mut Stream,
+    ) -> io::Result<()> {
+        let accepted = Box::pin(authority.accept(client)).await;
+        if let Some(error) = accepted.as_ref().err().filter(|error| is_refusal(error)) {
+            let who = self
+                .author
+                .incarnation()
+                .map_or("client", |it| it.role.as_str());
+            let name = &self.dependency;
+            self.director.tls_failed(&format!(
+                "the {who} made no TLS connection to the tap of `{name}`: {error}; let it trust \
+                 the file `${{{name}.ca}}`"
+            ));
+        }
+        accepted
     }
 }
 
@@ -64,6 +94,29 @@ pub struct ConnectionContext {
     pub closing: CancellationToken,
     /// Cancelled, ahead of `closing`, when this connection is to end in a reset.
     pub cut: CancellationToken,
+}
+
+impl ConnectionContext {
+    /// Begins TLS if the tap offers it and the client opens with a handshake; else tells why
+    /// the connection ends.
+    async fn greet(&self, client: &mut Stream) -> Result<(), String> {
+        let Some(authority) = &self.tap.tls.authority else {
+            return Ok(());
+        };
+        let greeting = async {
+            if !client.begins_handshake().await {
+                return Ok(());
+            }
+            self.tap.accept(authority, client).await
+        };
+        if let Some(greeted) = self.closing.run_until_cancelled(greeting).await {
+            return greeted.map_err(|error| format!("the TLS handshake failed: {error}"));
+        }
+        if self.cut.is_cancelled() {
+            let _ = client.set_zero_linger();
+        }
+        Err("the tap was closed".to_owned())
+    }
 }
 
 /// A listening tap.
@@ -87,7 +140,7 @@ impl Tap {
     /// When no port can be had.
     pub async fn open<H, F>(context: TapContext, handle: H) -> io::Result<Self>
     where
-        H: Fn(TcpStream, ConnectionContext) -> F + Send + Sync + 'static,
+        H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
         F: Future<Output = String> + Send + 'static,
     {
         let listener = TcpListener::bind((context.near_side, 0)).await?;
@@ -100,7 +153,7 @@ impl Tap {
         };
         let serving = Serving {
             context,
-            handle,
+            handle: Arc::new(handle),
             line: tap.line.clone(),
             closing: tap.closing.clone(),
             connections: tap.connections.clone(),
@@ -155,7 +208,7 @@ impl Drop for Tap {
 /// What the accepting half of a tap works with.
 struct Serving<H> {
     context: TapContext,
-    handle: H,
+    handle: Arc<H>,
     line: Line,
     closing: CancellationToken,
     connections: TaskTracker,
@@ -163,7 +216,7 @@ struct Serving<H> {
 
 impl<H, F> Serving<H>
 where
-    H: Fn(TcpStream, ConnectionContext) -> F,
+    H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
     F: Future<Output = String> + Send + 'static,
 {
     async fn run(self, mut listener: TcpListener, address: SocketAddr) {
@@ -222,9 +275,13 @@ where
             .line
             .join(id, connection.closing.clone(), connection.cut.clone());
         let director = Arc::clone(&context.director);
-        let handling = (self.handle)(client, connection);
+        let handle = Arc::clone(&self.handle);
         self.connections.spawn(async move {
-            let reason = handling.await;
+            let mut client = Stream::from(client);
+            let reason = match connection.greet(&mut client).await {
+                Ok(()) => handle(client, connection).await,
+                Err(reason) => reason,
+            };
             drop(on_line);
             director.disconnected(id, &reason);
         });
@@ -241,33 +298,10 @@ fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
 
 #[cfg(test)]
 mod tests {
-    use futures::future::BoxFuture;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncReadExt;
 
     use super::*;
-    use crate::ids::CallId;
-    use crate::tap::{After, Before, Call, Extent, Reply, Side};
-
-    /// Decides nothing.
-    struct Nobody;
-
-    impl Director for Nobody {
-        fn next_call(&self) -> CallId {
-            CallId(1)
-        }
-        fn connected(&self, _: &Author, _: &DependencyName) -> ConnectionId {
-            ConnectionId(1)
-        }
-        fn disconnected(&self, _: ConnectionId, _: &str) {}
-        fn before(&self, _: Arc<Call>) -> BoxFuture<'static, Before> {
-            Box::pin(async { Before::Forward })
-        }
-        fn forwarded(&self, _: &Call, _: Extent) {}
-        fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, After> {
-            Box::pin(async { After::Deliver })
-        }
-        fn abandoned(&self, _: &Call, _: Side) {}
-    }
+    use crate::tap::Unwatched;
 
     /// A tap whose connections say `a` and stay open.
     async fn tap() -> Tap {
@@ -276,13 +310,14 @@ mod tests {
             dependency: "outside".into(),
             upstream: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
             near_side: std::net::Ipv4Addr::LOCALHOST.into(),
-            director: Arc::new(Nobody),
+            director: Arc::new(Unwatched::default()),
             gate: Arc::default(),
+            tls: Tls::default(),
         };
         Tap::open(
             context,
-            |mut client, connection: ConnectionContext| async move {
-                let _ = client.write_all(b"a").await;
+            |client: Stream, connection: ConnectionContext| async move {
+                let _ = client.write(b"a").await;
                 connection.closing.cancelled().await;
                 if connection.cut.is_cancelled() {
                     let _ = client.set_zero_linger();

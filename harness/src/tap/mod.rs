@@ -19,6 +19,7 @@ mod gate;
 mod line;
 mod listener;
 mod retreat;
+mod unwatched;
 pub(crate) mod wire;
 
 pub use call::{Call, Reply, Request};
@@ -26,6 +27,7 @@ pub use director::{After, Before, Director, Discard, Side};
 pub use gate::{Extent, Gate};
 pub use line::Line;
 pub use listener::{ConnectionContext, Tap, TapContext};
+pub(crate) use unwatched::Unwatched;
 
 pub use crate::protocol::http::{HttpReply, HttpRequest};
 pub use crate::protocol::postgres::{

@@ -4,29 +4,25 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
 use super::{Before, Call, ConnectionContext, Extent, Side as Boundary};
-
-/// Room that is made for one read.
-const READ: usize = 32 * 1024;
+use crate::tls::Stream;
 
 /// A socket with a read buffer. Reading and writing borrow different parts of it, so
 /// that one never has to wait for the other.
 #[derive(Debug)]
 pub(crate) struct Side {
-    pub(crate) stream: TcpStream,
+    pub(crate) stream: Stream,
     pub(crate) buffer: BytesMut,
     /// How the other end went away, where something that it sent goes on without it.
     pub(crate) left: Option<String>,
 }
 
 impl Side {
-    pub(crate) fn new(stream: TcpStream) -> Self {
+    pub(crate) fn new(stream: impl Into<Stream>) -> Self {
         Self {
-            stream,
-            buffer: BytesMut::with_capacity(READ),
+            stream: stream.into(),
+            buffer: BytesMut::with_capacity(Stream::READ),
             left: None,
         }
     }
@@ -34,7 +30,7 @@ impl Side {
     /// Reads what is there, and waits if nothing is. Zero at the end of the stream.
     /// Dropping the future loses nothing.
     pub(crate) async fn fill(&mut self) -> io::Result<usize> {
-        fill(&self.stream, &mut self.buffer).await
+        self.stream.read(&mut self.buffer).await
     }
 
     /// Reads on until the other end is gone, and says how it went. Stops reading, and
@@ -66,31 +62,6 @@ impl Side {
     pub(crate) async fn finish(&mut self) {
         let _ = self.stream.shutdown().await;
     }
-}
-
-/// See [`Side::fill`].
-pub(crate) async fn fill(stream: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
-    loop {
-        stream.readable().await?;
-        buffer.reserve(READ);
-        match stream.try_read_buf(buffer) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            read => return read,
-        }
-    }
-}
-
-/// Writes all of `bytes`.
-pub(crate) async fn write(stream: &TcpStream, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        match stream.try_write(bytes) {
-            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(count) => bytes = &bytes[count..],
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.writable().await?,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 /// How a stream ended, if this read was its end.
@@ -151,7 +122,7 @@ pub(crate) async fn pass(
 ) -> (Extent, Option<Stopped>) {
     let Side { stream, buffer, .. } = upstream;
     let stream = &*stream;
-    let forwarding = context.tap.gate.forward(write(stream, bytes));
+    let forwarding = context.tap.gate.forward(stream.write(bytes));
     tokio::pin!(forwarding);
     let mut reading = true;
     loop {
@@ -164,7 +135,7 @@ pub(crate) async fn pass(
                 // still to be read, and its end will be.
                 Err(_) => (Extent::Partly, None),
             },
-            read = fill(stream, buffer), if reading => reading = ended(read).is_none(),
+            read = stream.read(buffer), if reading => reading = ended(read).is_none(),
             reason = client.gone(ahead) => {
                 return (Extent::Partly, Some(Stopped::Client(reason)));
             }

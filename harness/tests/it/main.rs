@@ -51,4 +51,5 @@ mod table_systems;
 mod tap_http;
 mod tap_postgres;
 mod tap_sqs;
+mod tls;
 mod told_plainly;

@@ -15,6 +15,6 @@ mod misbehaving;
 mod protocol;
 mod raw;
 mod recorder;
-mod server;
+pub(crate) mod server;
 mod stage;
 mod transactions;

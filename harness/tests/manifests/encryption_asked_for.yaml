@@ -2,12 +2,13 @@ version: 1
 name: shop
 
 dependencies:
-  database: { protocol: postgres, provide: external, url: "postgres://shop:hunter2@127.0.0.1:5432/shop?sslmode=verify-full" }
-  reports: { protocol: postgres, provide: external, url: "postgres://127.0.0.1/shop?application_name=x&ssl=true" }
-  carrier: { protocol: http, provide: external, url: "https://127.0.0.1:8443" }
+  database: { protocol: postgres, provide: external, url: "postgres://shop:hunter2@127.0.0.1:5432/shop?sslmode=prefer" }
+  reports: { protocol: postgres, provide: external, url: "postgres://127.0.0.1/shop?application_name=x&ssl=true&sslcert=me.pem" }
+  carrier: { protocol: http, provide: external, url: "https://127.0.0.1:8443", ca: missing.pem }
   queue:
     protocol: sqs
     provide: embedded
+    region: eu-west-1
     queues:
       orders: {}
 
@@ -19,8 +20,10 @@ processes:
     command: [shop, api]
     environment:
       DATABASE_URL: "${database.url}?sslmode=prefer"
-      REPORTS_DSN: "dbname=shop sslmode=require"
-      PGSSLMODE: require
+      REPORTS_DSN: "${reports.url}?sslmode=verify-full&sslrootcert=/etc/rds.pem"
+      TRUSTING: "${reports.url}?sslmode=verify-full&sslrootcert=${reports.ca}"
+      QUEUE: "https://${queue.host}:${queue.port}"
+      PGCHANNELBINDING: require
       PLAIN_URL: "${database.url}?sslmode=disable"
     listens: true
   worker:

@@ -21,7 +21,7 @@ use testcontainers::bollard::query_parameters::{
     InspectContainerOptions, KillContainerOptionsBuilder, LogsOptionsBuilder,
     WaitContainerOptionsBuilder,
 };
-use testcontainers::core::Mount;
+use testcontainers::core::{AccessMode, Mount};
 use testcontainers::{ContainerRequest, GenericImage, ImageExt as _};
 use tokio::io::unix::AsyncFd;
 use tokio::task::JoinHandle;
@@ -135,7 +135,7 @@ fn request(
         let inside = Path::new(PROGRAMS).join(file.file_name().unwrap_or(file.as_os_str()));
         let inside = inside.display().to_string();
         let mount = Mount::bind_mount(file.display().to_string(), inside.clone())
-            .with_access_mode(testcontainers::core::AccessMode::ReadOnly);
+            .with_access_mode(AccessMode::ReadOnly);
         (inside, Some(mount))
     } else {
         (written, None)
@@ -191,6 +191,12 @@ fn request(
     request = request.with_env_var(RUN_ID_VARIABLE, engine.labels.run());
     if let Some(mount) = mount {
         request = request.with_mount(mount);
+    }
+    let certificates = engine.registry().certificates();
+    if certificates.exists() {
+        let path = certificates.display().to_string();
+        let mount = Mount::bind_mount(path.clone(), path);
+        request = request.with_mount(mount.with_access_mode(AccessMode::ReadOnly));
     }
     Ok(request)
 }

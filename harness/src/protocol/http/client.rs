@@ -3,9 +3,6 @@
 use std::future::Future;
 
 use bytes::{Buf, Bytes};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_util::sync::CancellationToken;
 
 use super::body::Rest;
@@ -13,6 +10,7 @@ use super::chunked;
 use super::message::{RequestMessage, ResponseMessage};
 use super::reader::{BODY_LIMIT, End, Malformed, NoMessage, Reader, RequestHead};
 use crate::tap::Discard;
+use crate::tls::{ReadHalf, Stream, WriteHalf};
 
 /// How much a client may send ahead while its call is held. Beyond it nothing is read
 /// until the call ends, so its leaving is seen only then.
@@ -49,8 +47,8 @@ pub(crate) enum Parting {
 
 /// One accepted connection.
 pub(crate) struct Client {
-    reader: Reader<OwnedReadHalf>,
-    writer: OwnedWriteHalf,
+    reader: Reader<ReadHalf>,
+    writer: WriteHalf,
     closing: CancellationToken,
     /// Whether it went away while a call of its own goes on.
     left: bool,
@@ -59,7 +57,7 @@ pub(crate) struct Client {
 impl Client {
     /// Takes over an accepted connection. Once `closing` is cancelled the client counts
     /// as gone.
-    pub(crate) fn new(stream: TcpStream, closing: CancellationToken) -> Self {
+    pub(crate) fn new(stream: Stream, closing: CancellationToken) -> Self {
         let (reader, writer) = stream.into_split();
         Self {
             reader: Reader::new(reader),
@@ -110,7 +108,7 @@ impl Client {
             // A client that is gone is noticed by the next read.
             let _ = self
                 .writer
-                .write_all(b"HTTP/1.1 100 Continue\r\n\r\n")
+                .write_all_buf(&mut &b"HTTP/1.1 100 Continue\r\n\r\n"[..])
                 .await;
         }
         self.reader.request_body(head, at_most).await
@@ -222,7 +220,7 @@ impl Client {
                     taken += self.reader.buffered();
                     self.reader.discard();
                     if taken > LINGER_LIMIT {
-                        return self.reset();
+                        return self.writer.reset();
                     }
                     let more = tokio::select! {
                         biased;
@@ -234,14 +232,7 @@ impl Client {
                     }
                 }
             }
-            Parting::Discard(Discard::Reset) => self.reset(),
+            Parting::Discard(Discard::Reset) => self.writer.reset(),
         }
-    }
-
-    fn reset(self) {
-        // A linger of zero turns the close that follows into a reset.
-        let _ = self.reader.half().as_ref().set_zero_linger();
-        // Dropping this half in the usual way would send a FIN first.
-        self.writer.forget();
     }
 }

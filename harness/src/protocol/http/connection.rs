@@ -25,6 +25,7 @@ use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Discard, Extent, Gate, HttpRequest, Reply,
     Request, Side, SqsRequest,
 };
+use crate::tls::Stream;
 
 /// How a connection comes to its end.
 pub(crate) struct Ending {
@@ -59,7 +60,7 @@ impl Ending {
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
 pub(crate) async fn serve<D: Dialect>(
-    stream: TcpStream,
+    stream: Stream,
     context: ConnectionContext,
     dialect: D,
 ) -> String {
@@ -250,6 +251,16 @@ impl<D: Dialect> Exchanges<D> {
         });
     }
 
+    /// A request as a dependency behind TLS gets it: under the name that its certificate bears.
+    fn addressed(&self, request: &RequestMessage) -> Option<RequestMessage> {
+        let remote = self.context.tap.tls.remote.as_ref()?;
+        let mut request = request.clone();
+        request.headers.remove("host");
+        request.headers.push("host", remote.host.as_str());
+        self.dialect.sign(&mut request);
+        Some(request)
+    }
+
     async fn exchange(
         &self,
         call: Arc<Call>,
@@ -292,6 +303,8 @@ impl<D: Dialect> Exchanges<D> {
             }
         }
 
+        let addressed = self.addressed(request);
+        let request = addressed.as_ref().unwrap_or(request);
         let body = request.body.clone();
         if twice {
             let first = upstream

@@ -21,6 +21,9 @@ pub(crate) trait Dialect: Send + Sync + 'static {
     /// What a request asks for. May alter what the dependency gets.
     fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal>;
 
+    /// Signs a request to a dependency behind TLS, after it was held and perhaps altered.
+    fn sign(&self, _message: &mut RequestMessage) {}
+
     /// What a response says. May alter what the client gets.
     fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply;
 

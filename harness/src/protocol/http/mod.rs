@@ -7,8 +7,8 @@
 //! length that is not whole within 50 ms, and a stream of events at once. A fault that
 //! needs the whole body (one that repeats it) misses there and says so. What is whole
 //! arrives with a content-length, trailers and interim replies (1xx) are left out,
-//! `Expect: 100-continue` is answered here. Upgrades are not passed on. TLS and
-//! HTTP/2 without a first HTTP/1.1 request are refused with a reply that says so.
+//! `Expect: 100-continue` is answered here. Upgrades are not passed on. TLS that was not
+//! offered and HTTP/2 without a first HTTP/1.1 request are refused with a reply that says so.
 //!
 //! **A client that closes its sending side counts as gone**: on loopback the two look
 //! the same. Its call is abandoned if held, and a reply that still comes is reported

@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 pub(crate) enum Malformed {
     #[error("it is HTTP/2, which taps do not speak yet; let the client use HTTP/1.1")]
     Http2,
-    #[error("it is TLS, which taps do not speak yet; use an http:// URL")]
+    #[error("it is TLS; use an http:// URL, or add `tls: true` to the dependency")]
     Tls,
     #[error("it is not HTTP/1.1: {0}")]
     Syntax(httparse::Error),

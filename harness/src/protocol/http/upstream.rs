@@ -1,13 +1,6 @@
 //! The dependency's side of a connection: one for each client connection.
 
-use std::os::fd::AsRawFd;
-
 use bytes::{Buf, Bytes};
-use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, recv};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::body::Rest;
 use super::chunked;
@@ -16,6 +9,7 @@ use super::message::ResponseMessage;
 use super::reader::{BODY_LIMIT, End, NoMessage, Reader};
 use crate::tap::TapContext;
 use crate::tap::{Discard, Extent, Gate};
+use crate::tls::{ReadHalf, Stream, WriteHalf};
 
 /// The dependency's side. Connected when the first call is passed on, so that a call
 /// that is held does not run into the dependency's own limits for idle connections;
@@ -27,8 +21,8 @@ pub(crate) struct Upstream {
 }
 
 struct Link {
-    reader: Reader<OwnedReadHalf>,
-    writer: OwnedWriteHalf,
+    reader: Reader<ReadHalf>,
+    writer: WriteHalf,
 }
 
 /// How much of a reply is held before it is passed on.
@@ -257,7 +251,7 @@ impl Upstream {
 }
 
 impl Link {
-    fn of(stream: TcpStream) -> Self {
+    fn of(stream: Stream) -> Self {
         let (reader, writer) = stream.into_split();
         Self {
             reader: Reader::new(reader),
@@ -265,12 +259,9 @@ impl Link {
         }
     }
 
-    /// Whether an idle connection is of no use any more. Asks the socket itself: the
-    /// runtime may not know yet.
+    /// Whether an idle connection is of no use any more.
     fn has_ended(&self) -> bool {
-        let look = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
-        let socket = self.writer.as_ref().as_raw_fd();
-        self.reader.buffered() > 0 || recv(socket, &mut [0; 1], look) != Err(Errno::EAGAIN)
+        self.reader.buffered() > 0 || !self.reader.half().is_idle()
     }
 
     async fn idle_end(&mut self) -> String {

@@ -434,7 +434,7 @@ impl Connection {
         }
         let delivered = tokio::select! {
             biased;
-            written = wire::write(&self.client.stream, &self.upstream.buffer[..self.scanned]) => {
+            written = self.client.stream.write(&self.upstream.buffer[..self.scanned]) => {
                 written.map_err(|error| Ending::Client(format!("lost its connection: {error}")))
             }
             () = self.context.closing.cancelled() => Err(Ending::Closing),

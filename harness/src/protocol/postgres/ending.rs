@@ -11,7 +11,7 @@ use futures::FutureExt;
 use super::connection::{Connection, Ending, Outstanding, tell};
 use super::frame::{self, HEADER, Malformed};
 use super::round_trip::{Progress, RoundTrip};
-use crate::tap::wire::{self, Side};
+use crate::tap::wire::Side;
 use crate::tap::{Call, Discard, PgError, Reply, Side as Boundary};
 
 impl Connection {
@@ -144,7 +144,7 @@ pub(super) async fn refuse(client: &mut Side, malformed: &Malformed) {
     };
     frame::put_error(&mut answer, "FATAL", &error);
     // It may be gone, or not listening; its connection ends either way.
-    let _ = wire::write(&client.stream, &answer).now_or_never();
+    let _ = client.stream.write(&answer).now_or_never();
     client.finish().await;
 }
 

@@ -55,6 +55,7 @@ mod message;
 mod misbehaving;
 mod names;
 mod round_trip;
+mod scram;
 mod segment;
 mod settled;
 mod shared;

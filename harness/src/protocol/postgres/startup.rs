@@ -4,15 +4,16 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
-use tokio::net::TcpStream;
 
 use super::connection::{Connection, Ending};
 use super::ending::refuse;
 use super::frame::{self, Body, Malformed, lossy};
+use super::scram::offers_binding;
 use super::shared::Shared;
 use crate::sql::of_search_path;
-use crate::tap::wire::{self, Side, ended};
-use crate::tap::{ConnectionContext, Extent};
+use crate::tap::wire::{Side, ended};
+use crate::tap::{ConnectionContext, Extent, TapContext};
+use crate::tls::Stream;
 
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
@@ -71,14 +72,14 @@ enum Opening {
 
 /// Handles one client connection from its first byte to the end of both sides.
 pub(super) async fn serve(
-    client: TcpStream,
+    client: Stream,
     context: ConnectionContext,
     keys: Keys,
     shared: Shared,
 ) -> String {
     let mut client = Side::new(client);
     let opening = tokio::select! {
-        opening = open(&mut client) => opening,
+        opening = open(&mut client, &context.tap) => opening,
         () = context.closing.cancelled() => return "the tap was closed".to_owned(),
     };
     let startup = match opening {
@@ -141,7 +142,7 @@ async fn drain(client: &mut Side, context: &ConnectionContext) {
 }
 
 /// Reads startup packets up to one that says what the connection is for.
-async fn open(client: &mut Side) -> Result<Opening, Ending> {
+async fn open(client: &mut Side, tap: &TapContext) -> Result<Opening, Ending> {
     loop {
         let packet = loop {
             if let Some(packet) = startup_packet(&client.buffer)? {
@@ -152,7 +153,7 @@ async fn open(client: &mut Side) -> Result<Opening, Ending> {
             }
         };
         match (&packet[4..]).get_u32() {
-            SSL_REQUEST | GSS_REQUEST => wire::write(&client.stream, b"N")
+            request @ (SSL_REQUEST | GSS_REQUEST) => negotiate(request, client, tap)
                 .await
                 .map_err(|error| Ending::Client(format!("lost its connection: {error}")))?,
             CANCEL_REQUEST => {
@@ -166,6 +167,17 @@ async fn open(client: &mut Side) -> Result<Opening, Ending> {
                 return Ok(Opening::Session(packet));
             }
         }
+    }
+}
+
+/// Answers a request for encryption.
+async fn negotiate(request: u32, client: &mut Side, tap: &TapContext) -> std::io::Result<()> {
+    match &tap.tls.authority {
+        Some(authority) if request == SSL_REQUEST && !client.stream.is_encrypted() => {
+            client.stream.write(b"S").await?;
+            tap.accept(authority, &mut client.stream).await
+        }
+        _ => client.stream.write(b"N").await,
     }
 }
 
@@ -262,11 +274,7 @@ async fn cancel(context: &ConnectionContext, keys: &Keys, packet: &[u8], key: &[
         Ok(upstream) => upstream,
         Err(error) => return format!("the dependency could not be reached: {error}"),
     };
-    let forwarded = context
-        .tap
-        .gate
-        .forward(wire::write(&upstream, packet))
-        .await;
+    let forwarded = context.tap.gate.forward(upstream.write(packet)).await;
     let mut upstream = Side::new(upstream);
     upstream.finish().await;
     // The server closes once it has signalled the other connection.
@@ -280,7 +288,7 @@ async fn cancel(context: &ConnectionContext, keys: &Keys, packet: &[u8], key: &[
 
 impl Connection {
     /// Passes the start of a session on until the dependency is ready for queries. Passwords
-    /// and proofs go by unread.
+    /// and proofs go by unread, unless the dependency offers channel binding.
     async fn authenticate(
         &mut self,
         startup: &[u8],
@@ -302,6 +310,7 @@ impl Connection {
                         }
                         *key = Some(keys.add(Bytes::copy_from_slice(body)));
                     }
+                    b'R' if offers_binding(body) => Box::pin(self.log_in(body.len())).await?,
                     b'S' => self.session.parameter(body),
                     b'Z' => ready = true,
                     _ => {}
@@ -318,15 +327,7 @@ impl Connection {
                     return Err(ending);
                 }
             }
-            tokio::select! {
-                read = self.client.fill() => if let Some(reason) = ended(read) {
-                    return Err(Ending::Client(reason));
-                },
-                read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(self.upstream_ended(reason).await);
-                },
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
-            }
+            self.read_either().await?;
         }
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::net::TcpStream;
 
 use super::value::{Scanner, Value};
-use crate::tap::wire::{Side, write};
+use crate::tap::wire::Side;
 
 /// How long a server on this machine may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -72,7 +72,7 @@ impl Client {
             request.extend_from_slice(word);
             request.extend_from_slice(b"\r\n");
         }
-        in_time(write(&self.side.stream, &request)).await?;
+        in_time(self.side.stream.write(&request)).await?;
         let value = in_time(self.answer()).await?;
         match value.error() {
             Some(error) => Err(ClientError::Refused(error)),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use tokio::net::TcpStream;
 
 use super::call::{RedisReply, RedisRequest};
 use super::command::{Command, Commands};
@@ -15,6 +14,7 @@ use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Discard, Extent, Reply, Request,
     Side as Boundary,
 };
+use crate::tls::Stream;
 
 /// How much a client may send ahead. Beyond, its bytes wait in its socket, and the tap
 /// learns that it left only when it reads again.
@@ -61,11 +61,7 @@ pub(super) struct Connection {
 }
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
-pub(super) async fn serve(
-    client: TcpStream,
-    context: ConnectionContext,
-    view: Arc<View>,
-) -> String {
+pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<View>) -> String {
     let mut client = Side::new(client);
     if context.tap.gate.is_closed() {
         tokio::select! {
@@ -75,7 +71,7 @@ pub(super) async fn serve(
         return "the gate was closed".to_owned();
     }
     let upstream = tokio::select! {
-        connected = TcpStream::connect(context.tap.upstream) => connected,
+        connected = context.tap.connect() => connected,
         reason = client.gone(LARGEST_AHEAD) => return format!("the client {reason}"),
         () = context.closing.cancelled() => return "the tap was closed".to_owned(),
     };
@@ -87,10 +83,6 @@ pub(super) async fn serve(
             return format!("the dependency could not be reached: {error}");
         }
     };
-    let _ = upstream.set_nodelay(true);
-    if let Ok(local) = upstream.local_addr() {
-        context.tap.director.reached(&context.tap.dependency, local);
-    }
     let mut connection = Connection {
         context,
         client,
@@ -355,7 +347,7 @@ impl Connection {
     async fn deliver(&mut self, frame: &[u8]) -> Result<(), Ending> {
         tokio::select! {
             biased;
-            written = wire::write(&self.client.stream, frame) => {
+            written = self.client.stream.write(frame) => {
                 written.map_err(|error| Ending::Client(format!("lost its connection: {error}")))
             }
             () = self.context.closing.cancelled() => Err(Ending::Closing),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::connection::{Connection, Ending, next_frame, reply_to};
-use crate::tap::wire::{self, Side};
+use crate::tap::wire::Side;
 use crate::tap::{Discard, Side as Boundary};
 
 impl Connection {
@@ -16,7 +16,7 @@ impl Connection {
             Ending::Malformed(malformed) => {
                 let answer = format!("-ERR Protocol error: {malformed}\r\n");
                 // It may be gone, or not listening; its connection ends either way.
-                let _ = wire::write(&self.client.stream, answer.as_bytes()).now_or_never();
+                let _ = self.client.stream.write(answer.as_bytes()).now_or_never();
                 self.client.finish().await;
             }
             Ending::Upstream(_) | Ending::Discarded(Discard::Close) => self.client.finish().await,

@@ -12,6 +12,7 @@ use super::queue::{Kind, RedisQueue};
 use super::value::Value;
 use super::view::{Orphan, View};
 use crate::ids::CallId;
+use crate::place::encode;
 
 /// The key by which a rehearsal holds a database of a server that is not its own.
 const CLAIM: &[u8] = b"rehearsal:claimed-by";
@@ -125,7 +126,11 @@ impl RedisService {
             database,
         } = &self.access;
         let login = match password {
-            Some(password) => format!("{}:{password}@", user.as_deref().unwrap_or_default()),
+            Some(password) => format!(
+                "{}:{}@",
+                encode(user.as_deref().unwrap_or_default()),
+                encode(password)
+            ),
             None => String::new(),
         };
         format!("redis://{login}{at}/{database}")

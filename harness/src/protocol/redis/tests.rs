@@ -16,6 +16,7 @@ use crate::ids::{Author, CallId, ConnectionId, DependencyName};
 use crate::tap::{
     After, Before, Call, Director, Discard, Extent, Gate, Reply, Request, Side, Tap, TapContext,
 };
+use crate::tls::Tls;
 
 /// Writes down what it is asked, and decides as it was told, one after the other.
 #[derive(Default)]
@@ -159,6 +160,7 @@ impl Bench {
             near_side: server.ip(),
             director: recorder.clone(),
             gate: gate.clone(),
+            tls: Tls::default(),
         };
         let tap = open_before(context, Arc::default()).await.unwrap();
         Some(Self {

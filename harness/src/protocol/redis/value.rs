@@ -57,7 +57,9 @@ pub enum Malformed {
     #[error("unbalanced quotes in request")]
     Quotes,
     /// TLS is spoken.
-    #[error("TLS is spoken, and the tap speaks plain RESP: use `redis://`")]
+    #[error(
+        "TLS is spoken, and the tap speaks plain RESP: use `redis://`, or add `tls: true` to the dependency"
+    )]
     Tls,
 }
 

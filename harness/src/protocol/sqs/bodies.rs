@@ -32,6 +32,10 @@ impl Origin {
     pub(super) fn of(address: SocketAddr) -> Self {
         Self(format!("http://{address}"))
     }
+
+    pub(super) fn https(host: impl std::fmt::Display) -> Self {
+        Self(format!("https://{host}"))
+    }
 }
 
 /// What every member that has to be looked at contains.

@@ -10,17 +10,16 @@
 //! The older query protocol (form in, XML out) is refused with an error that says so.
 //! Requests that are no SQS action at all (a health check) pass as plain HTTP calls.
 //!
-//! Toward AWS itself requests must be signed anew for the real host; that belongs into
-//! [`Dialect::request`], after the URLs were rewritten.
+//! Toward AWS itself requests are signed anew, at the moment they are forwarded.
 
 mod bodies;
 mod call;
 mod error;
 mod names;
+mod signer;
 pub(crate) mod subject;
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,6 +29,7 @@ use self::bodies::{Origin, Reader, Rewriting};
 pub(crate) use self::call::is_the_queues_fault;
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub use self::names::{Names, Undeclared};
+pub(crate) use self::signer::Signer;
 use super::http::connection::serve;
 use super::http::dialect::{Dialect, Plain, Refusal};
 use super::http::message::{RequestMessage, ResponseMessage};
@@ -41,14 +41,35 @@ use crate::tap::{Call, Reply, Request, Tap, TapContext};
 /// # Errors
 /// When no port can be had.
 pub async fn open(context: TapContext, names: Arc<Names>) -> io::Result<Tap> {
+    open_signing(context, names, None).await
+}
+
+/// The same, where the server may want requests signed.
+pub(crate) async fn open_signing(
+    context: TapContext,
+    names: Arc<Names>,
+    signer: Option<Arc<Signer>>,
+) -> io::Result<Tap> {
     Tap::open(context, move |stream, connection| {
-        let names = Arc::clone(&names);
+        let (names, signer) = (Arc::clone(&names), signer.clone());
         async move {
             let own = match stream.local_addr() {
                 Ok(address) => address,
                 Err(error) => return format!("the client was gone at once: {error}"),
             };
-            let dialect = Sqs::new(own, connection.tap.upstream, names);
+            let dialect = Sqs {
+                own: if stream.is_encrypted() {
+                    Origin::https(own)
+                } else {
+                    Origin::of(own)
+                },
+                dependency: match &connection.tap.tls.remote {
+                    Some(remote) => Origin::https(&remote.host),
+                    None => Origin::of(connection.tap.upstream),
+                },
+                names,
+                signer,
+            };
             serve(stream, connection, dialect).await
         }
     })
@@ -63,17 +84,10 @@ struct Sqs {
     own: Origin,
     dependency: Origin,
     names: Arc<Names>,
+    signer: Option<Arc<Signer>>,
 }
 
 impl Sqs {
-    fn new(own: SocketAddr, dependency: SocketAddr, names: Arc<Names>) -> Self {
-        Self {
-            own: Origin::of(own),
-            dependency: Origin::of(dependency),
-            names,
-        }
-    }
-
     fn to_server(&self, action: &str, body: &Bytes) -> Option<Bytes> {
         let rewriting = Rewriting {
             reader: Reader::Server,
@@ -139,7 +153,17 @@ impl Dialect for Sqs {
         }))
     }
 
+    fn sign(&self, message: &mut RequestMessage) {
+        // Only in actions were the names of queues confined to the run.
+        if let (Some(signer), Some(_)) = (&self.signer, message.headers.get("x-amz-target")) {
+            signer.sign(message);
+        }
+    }
+
     fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
+        if let Some(signer) = self.signer.as_ref().filter(|_| message.status >= 300) {
+            message.body = signer.mask(&message.body);
+        }
         let Request::Sqs(request) = &call.request else {
             return Plain.reply(call, message);
         };

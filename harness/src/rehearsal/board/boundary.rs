@@ -203,6 +203,10 @@ impl Director for Board {
         })
     }
 
+    fn tls_failed(&self, reason: &str) {
+        self.doubt_once(reason);
+    }
+
     fn misannounced(&self, author: &Author, reason: &str) {
         let who = author.incarnation().map_or_else(
             || "something".to_owned(),

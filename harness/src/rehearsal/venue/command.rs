@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::VenueError;
-use crate::deployment::{Child, Logs, Registry, Start};
+use crate::deployment::{Child, Logs, Registry, Start, Variables};
 use crate::manifest::{Command, Manifest};
 
 pub(super) fn root_of(manifest: &Manifest) -> String {
@@ -30,6 +30,7 @@ pub(super) async fn run_command(
     command: &Command,
     section: &'static str,
     values: &BTreeMap<String, String>,
+    mut environment: Variables,
     log: PathBuf,
     registry: &Registry,
 ) -> Result<(), VenueError> {
@@ -46,15 +47,13 @@ pub(super) async fn run_command(
         .words
         .split_first()
         .expect("a command has a program");
+    let given = rendered.environment.iter();
+    environment.extend(given.map(|(name, value)| (name.into(), value.into())));
     let start = Start {
         name: section.to_owned(),
         program: PathBuf::from(program),
         arguments: arguments.iter().map(OsString::from).collect(),
-        environment: rendered
-            .environment
-            .iter()
-            .map(|(name, value)| (name.into(), value.into()))
-            .collect(),
+        environment,
         directory: manifest.root.clone(),
         logs: Logs::together(&log),
         account: None,

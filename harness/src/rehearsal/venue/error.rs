@@ -11,6 +11,7 @@ use crate::ids::DependencyName;
 use crate::manifest::{ManifestError, UnknownPlaceholder};
 use crate::protocol::redis::{ClaimError, ServerError};
 use crate::rehearsal::refused::why_of_database;
+use crate::tls::Remote;
 
 /// A run's surroundings could not be made ready.
 #[derive(Debug, thiserror::Error)]
@@ -113,6 +114,29 @@ pub enum VenueError {
         url: String,
         /// Why.
         reason: String,
+    },
+    /// A dependency could not be verified.
+    #[error("`{dependency}` at {address}: no TLS connection: {cause}; {}", Remote::mending(.cause))]
+    Tls {
+        /// Which dependency.
+        dependency: DependencyName,
+        /// Where it is.
+        address: SocketAddr,
+        /// Why.
+        cause: std::io::Error,
+    },
+    /// The run's certificate authority or a relay could not be made.
+    #[error("cannot set up TLS for this run: {0}")]
+    Encryption(std::io::Error),
+    /// There is nothing to sign requests to AWS with.
+    #[error(
+        "`{dependency}`: its requests are signed, and {variable} holds no credential; export it, for example with `aws configure export-credentials --format env`"
+    )]
+    Credentials {
+        /// Which dependency.
+        dependency: DependencyName,
+        /// What is missing.
+        variable: &'static str,
     },
     /// A database could not be made.
     #[error(

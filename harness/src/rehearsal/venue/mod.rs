@@ -2,6 +2,7 @@
 //! warm servers. A rehearsal then gets a database and queues of its own in milliseconds.
 
 mod command;
+mod encryption;
 mod error;
 mod origin;
 mod passed;
@@ -19,6 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use self::command::{root_of, run_command, shown};
+pub(super) use self::encryption::Encryption;
 pub use self::error::VenueError;
 pub(super) use self::origin::own_session;
 use self::origin::{Origin, quoted};
@@ -33,6 +35,7 @@ use crate::deployment::{
 use crate::embedded::database::{Search, Server};
 use crate::ids::{DependencyName, RunId, StageName};
 use crate::manifest::{Manifest, Provide};
+use crate::tap::Tap;
 
 /// What a run needs to know of its surroundings.
 #[derive(Clone, Debug)]
@@ -74,6 +77,7 @@ pub struct Venue {
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
     means: Means,
+    encryption: Arc<Encryption>,
     /// Whether a message was submitted in any rehearsal.
     submitted: AtomicBool,
     /// Stages that somebody passed in some rehearsal.
@@ -140,7 +144,16 @@ impl Venue {
             tell(&format!("building: {}", shown(command)));
             let log = logs.join("build.log");
             let values = BTreeMap::from([("root".to_owned(), root_of(&manifest))]);
-            run_command(&manifest, command, "build", &values, log, &registry).await?;
+            run_command(
+                &manifest,
+                command,
+                "build",
+                &values,
+                Variables::new(),
+                log,
+                &registry,
+            )
+            .await?;
         }
         let means = Means {
             provider: engine
@@ -150,7 +163,9 @@ impl Venue {
             program,
             logs,
         };
-        let started = Servers::start(&manifest, &run, &registry, &means, &tell).await?;
+        let mut encryption = Encryption::open(&manifest, &registry).await?;
+        let started =
+            Servers::start(&manifest, &run, &registry, &means, &encryption, &tell).await?;
         if let Some(server) = &started.server {
             versions.insert("postgres".to_owned(), server.version().to_string());
         }
@@ -164,6 +179,9 @@ impl Venue {
             }
             _ => Arc::new(HostProcesses::new(registry.clone())),
         };
+        encryption
+            .certify(driver.near_side(), &registry)
+            .map_err(VenueError::Encryption)?;
         let Servers {
             server,
             queue_server,
@@ -185,12 +203,14 @@ impl Venue {
             versions,
             rehearsals: AtomicU32::new(0),
             means,
+            encryption: Arc::new(encryption),
             submitted: AtomicBool::new(false),
             passed: Mutex::default(),
             inferred: Mutex::default(),
         };
         for (name, origin) in &venue.databases {
-            origin.make_template(name).await?;
+            let made = origin.make_template(name).await;
+            made.map_err(|error| venue.encryption.located(error))?;
         }
         if !venue.manifest.prepare.is_empty() {
             tell("preparing the database");
@@ -224,9 +244,17 @@ impl Venue {
         log: &str,
     ) -> Result<(), VenueError> {
         let mut values = BTreeMap::from([("root".to_owned(), root_of(&self.manifest))]);
+        let mut relays = Vec::new();
         for (name, shared) in &self.databases {
             let origin = instead.get(name).copied().unwrap_or(shared);
-            values.extend(origin.template_values(name));
+            let relay = self.encryption.for_prepare(name, origin.address).await;
+            let relay = relay.map_err(VenueError::Encryption)?;
+            let at = relay.as_ref().map_or(origin.address, Tap::address);
+            values.extend(
+                self.encryption
+                    .values(name, origin.template_values(name, at)),
+            );
+            relays.extend(relay);
         }
         for command in &self.manifest.prepare {
             let log = self.means.logs.join(log);
@@ -235,11 +263,13 @@ impl Venue {
                 command,
                 "prepare",
                 &values,
+                self.encryption.variables(),
                 log,
                 &self.registry,
             )
             .await?;
         }
+        futures::future::join_all(relays.iter().map(Tap::close)).await;
         Ok(())
     }
 
@@ -278,6 +308,7 @@ impl Venue {
             .secrets()
             .into_iter()
             .chain(passwords)
+            .chain(self.encryption.secrets())
             .collect()
     }
 
@@ -358,7 +389,7 @@ fn address_of(dependency: &DependencyName, url: &str) -> Result<SocketAddr, Venu
         .port_or_known_default()
         .unwrap_or(match parsed.scheme() {
             "postgres" | "postgresql" => 5432,
-            "redis" => 6379,
+            "redis" | "rediss" => 6379,
             _ => 80,
         });
     (host, port)

@@ -9,9 +9,10 @@ use sqlx::postgres::{PgConnectOptions, PgConnection, PgPoolOptions, PgSslMode};
 use sqlx::{AssertSqlSafe, Connection, Executor};
 use uuid::Uuid;
 
-use super::{VenueError, address_of};
+use super::VenueError;
 use crate::embedded::database::Server;
 use crate::ids::{DependencyName, RunId};
+use crate::place::decode;
 use crate::protocol::postgres::Prepared;
 use crate::rehearsal::dependencies::{Database, database_values};
 use crate::rehearsal::provided::CONTAINER_START;
@@ -66,15 +67,18 @@ impl Origin {
     }
 
     /// The placeholders of whoever prepares the template. They hold the password.
-    pub(super) fn template_values(&self, dependency: &DependencyName) -> Vec<(String, String)> {
+    pub(super) fn template_values(
+        &self,
+        dependency: &DependencyName,
+        at: SocketAddr,
+    ) -> Vec<(String, String)> {
         let Self {
             user,
             password,
-            address,
             template,
             ..
         } = self;
-        database_values(dependency, *address, user, password, template)
+        database_values(dependency, at, user, password, template)
     }
 
     /// Makes the template, empty.
@@ -190,6 +194,7 @@ pub(super) fn quoted(identifier: &str) -> String {
 pub(super) fn external_database(
     dependency: &DependencyName,
     url: &str,
+    address: SocketAddr,
     template: String,
 ) -> Result<Origin, VenueError> {
     let parsed = reqwest::Url::parse(url).map_err(|error| VenueError::Address {
@@ -203,14 +208,12 @@ pub(super) fn external_database(
         name => name.to_owned(),
     };
     Ok(Origin {
-        address: address_of(dependency, url)?,
-        user: if parsed.username().is_empty() {
-            "postgres"
-        } else {
-            parsed.username()
-        }
-        .to_owned(),
-        password: parsed.password().unwrap_or_default().to_owned(),
+        address,
+        user: match parsed.username() {
+            "" => "postgres".to_owned(),
+            user => decode(user),
+        },
+        password: decode(parsed.password().unwrap_or_default()),
         administration,
         template,
     })

@@ -72,10 +72,9 @@ impl Venue {
                 self.addresses[name]
             };
             let names = Names::beginning_with(&format!("{}-{number}", self.run));
-            queues.insert(
-                name.clone(),
-                make_queues(name, address, names, wanted, &settings).await?,
-            );
+            let made = make_queues(name, address, names, wanted, &settings).await;
+            let service = made.map_err(|error| self.encryption.located(error))?;
+            queues.insert(name.clone(), service);
         }
         let redis = self.redis(manifest, number, &mut servers).await?;
         Ok(Dependencies {
@@ -87,6 +86,7 @@ impl Venue {
             settings,
             manifest: Arc::clone(&self.manifest),
             servers,
+            encryption: Arc::clone(&self.encryption),
         })
     }
 

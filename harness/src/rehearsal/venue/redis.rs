@@ -31,7 +31,7 @@ impl Venue {
                 let claimed = RedisService::claim(address, &access, queues, &run).await;
                 claimed.map_err(|source| VenueError::Claim {
                     dependency: name.clone(),
-                    address,
+                    address: self.encryption.behind(address),
                     source,
                 })?
             } else {

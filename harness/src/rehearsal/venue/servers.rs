@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::origin::{Origin, external_database, template_name};
 use super::queues::start_queue_server;
-use super::{Means, VenueError, address_of};
+use super::{Encryption, Means, VenueError};
 use crate::deployment::containers::DependencyContainer;
 use crate::deployment::{Child, Registry};
 use crate::embedded::database::{Server, ServerOptions};
@@ -30,6 +30,7 @@ impl Servers {
         run: &RunId,
         registry: &Registry,
         means: &Means,
+        encryption: &Encryption,
         tell: &Arc<dyn Fn(&str) + Send + Sync>,
     ) -> Result<Self, VenueError> {
         let mut started = Self::default();
@@ -57,7 +58,8 @@ impl Servers {
                     started.databases.insert(name.clone(), origin);
                 }
                 (Protocol::Postgres { .. }, Provide::External { url }) => {
-                    let origin = external_database(name, url, template)?;
+                    let address = encryption.address(name, url)?;
+                    let origin = external_database(name, url, address, template)?;
                     started.databases.insert(name.clone(), origin);
                 }
                 (
@@ -66,7 +68,7 @@ impl Servers {
                 ) => {
                     started
                         .addresses
-                        .insert(name.clone(), address_of(name, url)?);
+                        .insert(name.clone(), encryption.address(name, url)?);
                 }
                 (Protocol::Sqs { .. }, _) => {
                     if queues.is_none() {

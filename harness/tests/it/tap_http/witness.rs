@@ -13,6 +13,7 @@ use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName, Incarnation};
 use rehearsal::tap::{
     After, Before, Call, Director, Extent, Gate, HttpRequest, Reply, Request, Side, TapContext,
 };
+use rehearsal::tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
@@ -295,6 +296,7 @@ pub(crate) fn context(upstream: SocketAddr, director: &Arc<Witness>) -> TapConte
         near_side: std::net::Ipv4Addr::LOCALHOST.into(),
         director,
         gate: Arc::new(Gate::new()),
+        tls: Tls::default(),
     }
 }
 

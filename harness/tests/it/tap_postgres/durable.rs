@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rehearsal::ids::Author;
 use rehearsal::protocol::postgres::{self, Shared};
 use rehearsal::tap::{Bind, Gate, Statement, TapContext};
+use rehearsal::tls::Tls;
 
 use super::raw::{self, Raw};
 use super::recorder::Recorder;
@@ -150,6 +151,7 @@ async fn a_session_in_another_database_than_the_declared_one_says_so() {
         near_side: std::net::Ipv4Addr::LOCALHOST.into(),
         director,
         gate: Arc::new(Gate::new()),
+        tls: Tls::default(),
     };
     let shared = Shared::of(&stage.database);
     let tap = postgres::open_before(context, shared).await.unwrap();

@@ -44,7 +44,7 @@ pub fn server() -> Option<Arc<Server>> {
 }
 
 /// The directory of the server's programs.
-fn find() -> Option<PathBuf> {
+pub fn find() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut places: Vec<PathBuf> = std::env::split_paths(&path).collect();
     if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {

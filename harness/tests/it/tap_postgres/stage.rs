@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use rehearsal::ids::Author;
 use rehearsal::protocol::postgres;
 use rehearsal::tap::{Gate, Tap, TapContext};
+use rehearsal::tls::Tls;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, PgConnection};
 
@@ -32,6 +33,7 @@ pub async fn tap(upstream: SocketAddr, recorder: &Arc<Recorder>, gate: &Arc<Gate
         near_side: std::net::Ipv4Addr::LOCALHOST.into(),
         director,
         gate: Arc::clone(gate),
+        tls: Tls::default(),
     })
     .await
     .unwrap()

@@ -1,0 +1,38 @@
+//! TLS on both sides of a tap.
+//!
+//! ```text
+//! process ── TLS, trusting the run's Authority ──▶ tap ── TLS, verified ──▶ Remote
+//! ```
+//!
+//! The two sides are independent. Protocols read and write a [`Stream`], encrypted or not.
+
+mod authority;
+mod remote;
+mod session;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod verifier;
+
+use std::sync::Arc;
+
+pub(crate) use self::authority::Authority;
+pub(crate) use self::remote::Remote;
+pub(crate) use self::session::is_refusal;
+pub use self::stream::Stream;
+pub(crate) use self::stream::{ReadHalf, WriteHalf};
+pub use self::verifier::Verification;
+pub(crate) use self::verifier::read_certificates;
+
+/// Which sides of a tap speak TLS. By default neither does.
+#[derive(Clone, Default)]
+pub struct Tls {
+    /// Serves the clients that ask for TLS.
+    pub(crate) authority: Option<Arc<Authority>>,
+    /// The dependency, if it is reached over TLS.
+    pub(crate) remote: Option<Arc<Remote>>,
+}
+
+fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}

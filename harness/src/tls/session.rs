@@ -1,0 +1,185 @@
+//! A TLS session over a socket that somebody else owns.
+//!
+//! A general TLS stream accepts plaintext into a buffer and sends it later, at the latest when
+//! it is shut down. That would carry bytes past a closed gate. Here ciphertext lives only in
+//! the future that writes it, and plaintext counts as written once the socket has taken its
+//! whole record. The peer cannot decrypt a part of a record, so that count is exact.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::Buf;
+use rustls::Connection;
+use socket2::SockRef;
+use tokio::net::TcpStream;
+
+use super::stream::write_plain;
+
+/// The most plaintext that one record holds (RFC 8446, 5.1).
+pub(super) const RECORD: usize = 16 * 1024;
+
+/// An established session. Clones are the same session.
+#[derive(Clone, Debug)]
+pub(super) struct Session(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    connection: Connection,
+    /// A record is being written, or its write was dropped: nothing can follow it.
+    within_record: bool,
+    /// This side has said that it sends no more.
+    finished: bool,
+}
+
+/// Whether TLS itself failed, rather than the connection under it.
+pub(crate) fn is_refusal(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::InvalidData
+}
+
+impl Session {
+    pub(super) async fn handshake(connection: Connection, socket: &TcpStream) -> io::Result<Self> {
+        let mut state = State {
+            connection,
+            within_record: false,
+            finished: false,
+        };
+        loop {
+            write_plain(socket, &state.outgoing()).await?;
+            if !state.connection.is_handshaking() {
+                return Ok(Self(Arc::new(Mutex::new(state))));
+            }
+            socket.readable().await?;
+            match state.receive(&mut Ready(socket)) {
+                Ok(0) => {
+                    let reason = "the connection was closed during the TLS handshake";
+                    return Err(io::Error::new(ErrorKind::UnexpectedEof, reason));
+                }
+                Err(error) if error.kind() != ErrorKind::WouldBlock => {
+                    // The alert tells the peer why.
+                    let _ = socket.try_write(&state.outgoing());
+                    return Err(error);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Hands at most `most` bytes of plaintext to `take`; zero at the end. Never writes.
+    pub(super) fn poll_read(
+        &self,
+        cx: &mut Context<'_>,
+        socket: &TcpStream,
+        most: usize,
+        take: impl FnOnce(&[u8]),
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.state();
+        loop {
+            let finished = state.finished;
+            let mut reader = state.connection.reader();
+            let is_closed = match io::BufRead::fill_buf(&mut reader) {
+                // Whoever has finished waits for the socket's own end, as without TLS: only
+                // then has the peer let go of what the connection held.
+                Ok([]) if finished => true,
+                Ok(plain) => {
+                    let count = plain.len().min(most);
+                    take(&plain[..count]);
+                    io::BufRead::consume(&mut reader, count);
+                    return Poll::Ready(Ok(count));
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => false,
+                // A process that is killed sends no `close_notify`.
+                Err(_) => return Poll::Ready(Ok(0)),
+            };
+            ready!(socket.poll_read_ready(cx))?;
+            let read = if is_closed {
+                socket.try_read(&mut [0; 512])
+            } else {
+                state.receive(&mut Ready(socket))
+            };
+            match read {
+                Ok(0) => return Poll::Ready(Ok(0)),
+                Err(error) if error.kind() != ErrorKind::WouldBlock => {
+                    return Poll::Ready(Err(error));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether the peer has neither sent data nor ended the connection. Asks the socket itself.
+    pub(super) fn is_idle(&self, socket: &TcpStream) -> bool {
+        let mut state = self.state();
+        loop {
+            let next = state.connection.reader().into_first_chunk();
+            if !next.is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+                return false;
+            }
+            match state.receive(&mut &*SockRef::from(socket)) {
+                Ok(0) => return false,
+                Ok(_) => {}
+                Err(error) => return error.kind() == ErrorKind::WouldBlock,
+            }
+        }
+    }
+
+    /// Writes all of `plain`. If the future is dropped, what remains in it never arrives.
+    pub(super) async fn write(&self, socket: &TcpStream, plain: &mut impl Buf) -> io::Result<()> {
+        while plain.has_remaining() {
+            let count = plain.chunk().len().min(RECORD);
+            let record = self.state().seal(&plain.chunk()[..count])?;
+            write_plain(socket, &record).await?;
+            self.state().within_record = false;
+            plain.advance(count);
+        }
+        Ok(())
+    }
+
+    /// Sends `close_notify`, if that can be done without waiting.
+    pub(super) fn finish(&self, socket: &TcpStream) {
+        let mut state = self.state();
+        if !std::mem::replace(&mut state.finished, true) && !state.within_record {
+            state.connection.send_close_notify();
+            let _ = socket.try_write(&state.outgoing());
+        }
+    }
+}
+
+impl State {
+    fn receive(&mut self, socket: &mut dyn Read) -> io::Result<usize> {
+        let count = self.connection.read_tls(socket)?;
+        let processed = self.connection.process_new_packets();
+        processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+        Ok(count)
+    }
+
+    fn seal(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
+        if std::mem::replace(&mut self.within_record, true) {
+            return Err(ErrorKind::BrokenPipe.into());
+        }
+        self.connection.writer().write_all(plain)?;
+        Ok(self.outgoing())
+    }
+
+    fn outgoing(&mut self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        while self.connection.wants_write() {
+            let written = self.connection.write_tls(&mut bytes);
+            written.expect("a vector takes every write");
+        }
+        bytes
+    }
+}
+
+/// Reads what the runtime knows to be there.
+struct Ready<'s>(&'s TcpStream);
+
+impl Read for Ready<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.try_read(into)
+    }
+}

@@ -1,0 +1,7 @@
+Feature: One message
+
+  Scenario: it is paid
+    Given the message M1
+    When all messages are submitted
+    Then the totals are
+      | paid | 1 |
