@@ -38,7 +38,7 @@ pub struct Count {
     /// The last entry that was read.
     read: u64,
     figure: Figure,
-    seen: BTreeSet<(String, Option<MessageName>)>,
+    seen: BTreeSet<(String, MessageName)>,
 }
 
 impl Count {
@@ -69,7 +69,7 @@ impl Count {
                 .unwrap_or_else(|| "(no label)".to_owned()),
             None => String::new(),
         };
-        if witness.distinct && !self.seen.insert((label.clone(), of.cloned())) {
+        if witness.distinct && !of.is_some_and(|of| self.seen.insert((label.clone(), of.clone()))) {
             return;
         }
         *self.figure.entry(label).or_default() += step;
