@@ -184,7 +184,7 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
     let (dependencies, processes) = (dependencies?, processes?);
     let name_of_file = path.display().to_string();
     let (remarks, unused_settings) = remarks(cx, &table, &dependencies, &processes, &name_of_file);
-    Some(Manifest {
+    let mut manifest = Manifest {
         path: path.to_owned(),
         root: cx.root.clone(),
         name: name?,
@@ -216,7 +216,11 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
         remarks,
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(),
-    })
+    };
+    if let Some(why) = manifest.blind_to_quiet() {
+        manifest.remarks.push(format!("{name_of_file}: {why}"));
+    }
+    Some(manifest)
 }
 
 /// The value under `version`, if the file has one.

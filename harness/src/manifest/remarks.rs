@@ -4,9 +4,26 @@
 use super::context::Context;
 use super::source::Span;
 use super::table::Table;
-use super::{Dependency, Process, Protocol};
+use super::{Dependency, Manifest, Process, Protocol};
 use crate::ids::{DependencyName, RoleName};
 use indexmap::IndexMap;
+
+impl Manifest {
+    /// Why nobody can tell when the system is done, if that is so. Who consumes an SQS queue is
+    /// seen without being said.
+    pub(crate) fn blind_to_quiet(&self) -> Option<&'static str> {
+        let is_sqs = |it: &Dependency| matches!(it.protocol, Protocol::Sqs { .. });
+        let sees = self.settle.is_some()
+            || !self.background.is_empty()
+            || self.processes.values().any(|it| !it.consumes.is_empty())
+            || self.dependencies.values().any(is_sqs);
+        (!sees).then_some(
+            "nothing tells when the system is done, so quiet is not believed: say which process \
+             `consumes` which queue, or, for a broker without a tap, give `background` a \
+             `backlog` or `settle: 3s`",
+        )
+    }
+}
 
 /// What is remarked, and the settings that nothing uses.
 pub(super) fn remarks<'n>(

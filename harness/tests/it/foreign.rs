@@ -131,6 +131,21 @@ fn a_queue_that_nobody_consumes_is_asked_by_nobody() {
     }
 }
 
+#[test]
+fn quiet_is_not_believed_where_nothing_tells_of_the_broker() {
+    let manifest = FOREIGN.source().join("unseen-broker/rehearsal.yaml");
+    let text = fs::read_to_string(manifest).unwrap();
+    let background = &text[text.find("background:").unwrap()..text.find("messages:").unwrap()];
+    let altered = [(background, ""), ("quiet: 30s", "quiet: 3s")];
+    for scenario in run(&FOREIGN, "unseen-broker", &altered).unwrap_or_default() {
+        assert_eq!(scenario["verdict"], "error", "{scenario}");
+        assert!(
+            scenario.to_string().contains("quiet is not believed"),
+            "{scenario}"
+        );
+    }
+}
+
 /// What no place reads is not judged, and that is told.
 #[test]
 fn what_celery_wraps_is_an_error_where_nobody_unwraps_it() {

@@ -135,6 +135,7 @@ impl Board {
             }
         }
         doubts.extend(self.taken_though_unconsumed());
+        doubts.extend(self.0.manifest.blind_to_quiet().map(str::to_owned));
         for doubt in doubts {
             self.doubt_once(&doubt);
         }
