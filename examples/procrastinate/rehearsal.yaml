@@ -3,7 +3,7 @@ version: 1
 name: procrastinate
 
 dependencies:
-  database: { protocol: postgres, provide: embedded, queues: { jobs: { uses: procrastinate, where: "task_name = 'charge'" } } }
+  database: { protocol: postgres, provide: embedded, queues: { jobs: { uses: procrastinate } } }
   outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 
 prepare:

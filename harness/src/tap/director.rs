@@ -93,6 +93,11 @@ pub trait Director: Send + Sync + 'static {
         false
     }
 
+    /// An id is certainly no message's: that of a periodic job's row, say.
+    fn nobodys(&self, id: String) {
+        drop(id);
+    }
+
     /// What a call did to queues, seen after it was told of otherwise.
     fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let _ = (call, effects);

@@ -489,6 +489,7 @@ pub(super) async fn tell(
             context.tap.director.queue_effects(&by, &effects);
         }
     }
+    watch.tell_nobodys(context.tap.director.as_ref());
     own
 }
 

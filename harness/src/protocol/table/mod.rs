@@ -79,14 +79,21 @@ impl TableQueue {
         text.contains(&table) || names.any(|name| text.contains(&name))
     }
 
-    pub(super) fn rows_sql(&self) -> String {
+    /// Its rows that are not done, and those of its table that belong to none of `all` queues.
+    pub(super) fn rows_sql<'q>(&self, all: impl Iterator<Item = &'q Self>) -> String {
+        let declared: Vec<String> = all
+            .filter(|other| other.table == self.table)
+            .map(|other| format!("({})", other.only.as_deref().unwrap_or("true")))
+            .collect();
+        let declared = declared.join(" or ");
         let in_hand = self.in_hand.as_deref().unwrap_or("false");
         let claim = self.claim.as_deref().unwrap_or("null");
         format!(
             "select ({id})::text, ({in_hand}) is true, ({claim})::text, queued.xmin::text, \
              to_jsonb(queued)::text, case when queued.xmax::text <> '0' then \
-             (select pid from pg_stat_activity where backend_xid = queued.xmax) end from {table} queued \
-             where ({only}) and (({waiting}) or ({in_hand}))",
+             (select pid from pg_stat_activity where backend_xid = queued.xmax) end, \
+             ({only}) is true from {table} queued \
+             where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_hand}))",
             id = self.id,
             table = self.table,
             only = self.only.as_deref().unwrap_or("true"),

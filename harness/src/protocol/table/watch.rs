@@ -14,7 +14,7 @@ use super::state::{At, Copy, Row, Rows};
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
 use crate::protocol::queue::{Item, QueueEffect};
 use crate::protocol::redis::Expiry;
-use crate::tap::{Call, PgRequest, Request};
+use crate::tap::{Call, Director, PgRequest, Request};
 
 /// How long the tables may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -33,6 +33,8 @@ pub(crate) struct Watch {
     flying: Mutex<HashSet<CallId>>,
     /// Which process of the server serves a connection.
     served: Mutex<HashMap<ConnectionId, i32>>,
+    /// Rows that no queue's `where` takes in, seen since this was last told.
+    nobodys: Mutex<Vec<String>>,
     state: tokio::sync::Mutex<State>,
 }
 
@@ -97,6 +99,17 @@ impl Watch {
 
     fn served(&self) -> MutexGuard<'_, HashMap<ConnectionId, i32>> {
         self.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn nobodys(&self) -> MutexGuard<'_, Vec<String>> {
+        self.nobodys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells of rows that belong to no queue. The lock makes every other reply wait for that.
+    pub(crate) fn tell_nobodys(&self, director: &dyn Director) {
+        for row in self.nobodys().drain(..) {
+            director.nobodys(row);
+        }
     }
 
     /// A connection is served by this process of the server.
@@ -349,21 +362,36 @@ impl Watch {
     async fn look(&self) -> Result<Looks, String> {
         let mut looks = Looks::new();
         for (name, queue) in &self.queues {
-            looks.insert(name.clone(), self.look_at(queue).await?);
+            looks.insert(name.clone(), self.look_at(name, queue).await?);
         }
         Ok(looks)
     }
 
-    async fn look_at(&self, queue: &TableQueue) -> Result<BTreeMap<String, Row>, String> {
-        type Columns = (String, bool, Option<String>, String, String, Option<i32>);
+    async fn look_at(
+        &self,
+        name: &str,
+        queue: &TableQueue,
+    ) -> Result<BTreeMap<String, Row>, String> {
+        type Columns = (
+            String,
+            bool,
+            Option<String>,
+            String,
+            String,
+            Option<i32>,
+            bool,
+        );
         let pool = self.pool.as_ref().ok_or("no connection")?;
-        let sql = queue.rows_sql();
+        let sql = queue.rows_sql(self.queues.values());
         let asked = sqlx::query_as::<_, Columns>(sqlx::AssertSqlSafe(sql)).fetch_all(pool);
         let rows = tokio::time::timeout(PATIENCE, asked)
             .await
             .map_err(|_| "no answer".to_owned())?
             .map_err(|error| error.to_string())?;
-        let row = |(id, in_hand, turn, version, text, holder): Columns| {
+        let (rows, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(.., own)| *own);
+        let others = others.iter().map(|(id, ..)| super::copy_id(name, id));
+        self.nobodys().extend(others);
+        let row = |(id, in_hand, turn, version, text, holder, _): Columns| {
             let row = Row {
                 in_hand,
                 turn,
@@ -438,7 +466,10 @@ impl Watch {
             .fetch_one(pool)
             .await?;
         let id = row.0.trim_matches(['(', ')']).to_owned();
-        let now = self.look_at(queue).await.map_err(sqlx::Error::Protocol)?;
+        let now = self
+            .look_at(name, queue)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
         let rows = state.rows.entry(name.to_owned()).or_default();
         if let Some(row) = now.get(&id) {
             // Somebody may have it already: that is for whoever's reply says so.
@@ -478,7 +509,10 @@ impl Watch {
             .bind(copy.row.clone())
             .execute(pool)
             .await?;
-        let now = self.look_at(queue).await.map_err(sqlx::Error::Protocol)?;
+        let now = self
+            .look_at(name, queue)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
         let Some(row) = now.get(&copy.row).filter(|row| !row.in_hand) else {
             return Ok(Expiry::Stays);
         };

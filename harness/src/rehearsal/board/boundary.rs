@@ -203,6 +203,10 @@ impl Director for Board {
         })
     }
 
+    fn nobodys(&self, id: String) {
+        self.state().nobodys.insert(id);
+    }
+
     fn tls_failed(&self, reason: &str) {
         self.doubt_once(reason);
     }

@@ -110,7 +110,7 @@ impl Board {
             match one {
                 Interfered::Stage(passage) => {
                     let place = Place::Stage(&passage.stage);
-                    for subject in &passage.subjects {
+                    for subject in self.subjects(&passage) {
                         let whom = self.passing(call, &passage.stage, subject);
                         triggered.extend(self.trigger_for_all(call, place, side, whom));
                     }
@@ -125,6 +125,12 @@ impl Board {
                         subjects.as_slice()
                     };
                     for subject in subjects {
+                        if self.is_nobodys(subject) {
+                            // Faults that wait for a message are in no doubt about it.
+                            let ignored = Some(&mut Vec::new());
+                            triggered.extend(self.trigger(call, place, Some(side), None, ignored));
+                            continue;
+                        }
                         let whom = self.whom(call, subject);
                         triggered.extend(self.trigger_for_all(call, place, side, whom));
                     }

@@ -108,7 +108,7 @@ impl Board {
         };
         let mut noted = Vec::new();
         for passage in passages {
-            for subject in &passage.subjects {
+            for subject in self.subjects(&passage) {
                 let all = self.note_passage(call, &passage.stage, subject, &incarnation);
                 for one in all {
                     let whose = &one.whose;
@@ -234,6 +234,26 @@ impl Board {
     /// Who stopped consumption first, and why.
     pub(in crate::rehearsal) fn stop(&self) -> Option<String> {
         self.state().stop.clone()
+    }
+
+    /// Whether a part of a call names something that is certainly no message, and nothing that is
+    /// or may turn out to be one.
+    pub(super) fn is_nobodys(&self, subject: &Subject) -> bool {
+        let state = self.state();
+        let ids = || subject.ids.iter().chain(&subject.inherited);
+        ids().any(|id| state.nobodys.contains(id))
+            && state.aliases.of_subject(subject).is_empty()
+            && ids().all(|id| state.unclear.ids_of_copy(id).is_empty())
+    }
+
+    /// The parts of a call that pass a stage. What is certainly nobody's passes only a stage of
+    /// the fleet.
+    pub(super) fn subjects<'p>(&self, passage: &'p Passage) -> Vec<&'p Subject> {
+        let stage = self.0.manifest.stages.get(&passage.stage);
+        let of_fleet = stage.is_some_and(Stage::is_nobodys);
+        let all = passage.subjects.iter();
+        all.filter(|subject| of_fleet || !self.is_nobodys(subject))
+            .collect()
     }
 
     /// Whose passage it is.

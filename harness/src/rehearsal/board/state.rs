@@ -27,6 +27,8 @@ use crate::tap::{Gate, Side};
 pub(super) struct State {
     /// Where the taps' own connections to a dependency came from.
     pub(super) tap_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
+    /// Ids that are certainly no message's.
+    pub(super) nobodys: BTreeSet<String>,
     pub(super) fault_ids: u64,
     pub(super) calls: u64,
     /// Calls that are passed on twice: by order of which faults, and how many copies were
