@@ -209,6 +209,19 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
+    /// A database sent the message of a NOTIFY to a session that listens.
+    Notified {
+        /// Whose session.
+        author: Author,
+        /// Which database.
+        dependency: DependencyName,
+        /// The channel.
+        channel: String,
+        /// The payload.
+        payload: String,
+        /// The messages whose ids, as far as known by then, stand in it.
+        messages: Vec<MessageName>,
+    },
     /// A body that was passed on as it came is over.
     Streamed {
         /// Of this call.

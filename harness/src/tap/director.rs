@@ -93,6 +93,11 @@ pub trait Director: Send + Sync + 'static {
         false
     }
 
+    /// A dependency sent a client a message of a channel that it listens on.
+    fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
+        let _ = (author, dependency, channel, payload);
+    }
+
     /// An id is certainly no message's: that of a periodic job's row, say.
     fn nobodys(&self, id: String) {
         drop(id);

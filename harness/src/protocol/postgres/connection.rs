@@ -148,10 +148,24 @@ impl Connection {
         match frame::first(&self.upstream.buffer[start..], frame::from_server) {
             Ok(Some((tag, length))) => {
                 self.scanned += length;
+                if tag == b'A' {
+                    self.notified(&self.upstream.buffer[start + HEADER..self.scanned]);
+                }
                 Ok(Some((tag, start + HEADER..self.scanned)))
             }
             Ok(None) => Ok(None),
             Err(malformed) => Err(not_postgres(&malformed)),
+        }
+    }
+
+    /// Tells of the message of a NOTIFY: the sender's process id, the channel, the payload.
+    fn notified(&self, body: &[u8]) {
+        let texts = body.get(4..).unwrap_or_default();
+        let mut texts = texts.split(|&byte| byte == 0).map(frame::lossy);
+        if let (Some(channel), Some(payload)) = (texts.next(), texts.next()) {
+            let tap = &self.context.tap;
+            tap.director
+                .notified(&tap.author, &tap.dependency, &channel, &payload);
         }
     }
 

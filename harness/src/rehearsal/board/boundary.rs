@@ -203,6 +203,18 @@ impl Director for Board {
         })
     }
 
+    fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
+        let ids = [stage::text_with_ids(payload.as_bytes())];
+        let messages = self.state().aliases.messages(&ids);
+        self.0.history.append(Event::Notified {
+            author: author.clone(),
+            dependency: dependency.clone(),
+            channel: channel.to_owned(),
+            payload: payload.to_owned(),
+            messages: messages.into_iter().collect(),
+        });
+    }
+
     fn nobodys(&self, id: String) {
         self.state().nobodys.insert(id);
     }

@@ -174,6 +174,18 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 *call,
             )
         }
+        Event::Notified {
+            author,
+            channel,
+            payload,
+            messages,
+            ..
+        } => {
+            let what = one_line(&format!("is notified on `{channel}` {payload}"));
+            Draft::new(Kind::Detail, Plain, what)
+                .of_process(author.incarnation()?)
+                .about(messages)
+        }
         Event::Abandoned { call, .. } => cut("went away before its reply", *call),
         Event::Performed {
             dependency,

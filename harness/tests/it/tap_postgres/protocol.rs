@@ -86,6 +86,7 @@ async fn an_idle_listener_hears_its_notifications() {
             .await
             .unwrap();
         assert_eq!(listener.recv().await.unwrap().payload(), payload);
+        assert_eq!(stage.recorder.heard(), Some(format!("news {payload}")));
     }
 }
 

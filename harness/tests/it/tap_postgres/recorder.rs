@@ -24,6 +24,7 @@ pub enum Event {
     Forwarded(CallId, Extent),
     After(CallId, Arc<Reply>, bool),
     Abandoned(CallId, Side),
+    Notified(String),
     Misbehaved(Result<String, String>),
 }
 
@@ -94,6 +95,18 @@ impl Recorder {
                 async { After::Deliver }.boxed()
             }
         });
+    }
+
+    /// The latest message of a channel.
+    pub fn heard(&self) -> Option<String> {
+        self.events
+            .borrow()
+            .iter()
+            .rev()
+            .find_map(|event| match event {
+                Event::Notified(text) => Some(text.clone()),
+                _ => None,
+            })
     }
 
     fn record(&self, event: Event) {
@@ -280,6 +293,10 @@ impl Director for Recorder {
         };
         self.record(Event::After(call.id, reply, deliverable));
         decision
+    }
+
+    fn notified(&self, _: &Author, _: &DependencyName, channel: &str, payload: &str) {
+        self.record(Event::Notified(format!("{channel} {payload}")));
     }
 
     fn misbehaved(&self, _: &Call, outcome: Result<&str, &str>) {
