@@ -103,7 +103,7 @@ fn before<'m>(
         .filter_map(|(name, stage, pattern)| {
             Some(Passage {
                 stage: name.clone(),
-                subjects: concerns.passes_before(wire, stage, pattern)?,
+                subjects: chosen(stage, concerns.passes_before(wire, stage, pattern)?)?,
             })
         })
         .collect()
@@ -149,7 +149,7 @@ fn after<'m>(
     let (wire, concerns) = (call.wire(manifest, queues), call.request.concerns());
     bound
         .filter_map(|(name, stage, pattern)| {
-            let subjects = concerns.passes_after(wire, stage, pattern, reply)?;
+            let subjects = chosen(stage, concerns.passes_after(wire, stage, pattern, reply)?)?;
             let nothing_received = pattern.is_receive() && subjects.is_empty();
             (!nothing_received).then(|| Passage {
                 stage: name.clone(),
@@ -157,6 +157,30 @@ fn after<'m>(
             })
         })
         .collect()
+}
+
+/// The subjects whose captured values read as `when` says; nothing if it leaves none.
+fn chosen(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
+    for (name, wanted) in &stage.when {
+        // PostgreSQL writes its booleans as one letter.
+        let fits = |seen: &String| {
+            seen == wanted
+                || matches!(
+                    (seen.as_str(), wanted.as_str()),
+                    ("t", "true") | ("f", "false")
+                )
+        };
+        subjects.retain(|subject| subject.captured.get(name).is_some_and(fits));
+    }
+    (stage.when.is_empty() || !subjects.is_empty()).then_some(subjects)
+}
+
+/// Whether a stage captures a column of what this database returns.
+pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> bool {
+    manifest.stages.values().any(|stage| {
+        stage.columns().next().is_some()
+            && matches!(&stage.binding, Binding::Boundary { dependency, .. } if dependency == database)
+    })
 }
 
 /// The checkpoint stages that this role announces under this name.

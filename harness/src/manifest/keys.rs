@@ -65,8 +65,8 @@ tables! {
     SUBMIT: "submit" = "process" "queue" "request" "headers" "body" "job" "durable";
     BIND: "bind" = "statement" "bind";
     KIND: "kind" = "content" "type" "kills";
-    STAGE: "stage" = "process" "before" "after" "checkpoint" "capture" "makes" "fleet" "doc";
-    CAPTURE: "capture" = "statement" "bind" "body" "header" "attribute" "path" "key";
+    STAGE: "stage" = "process" "before" "after" "checkpoint" "capture" "when" "makes" "fleet" "doc";
+    CAPTURE: "capture" = "statement" "bind" "column" "body" "header" "attribute" "path" "key";
     TOTAL: "total" = "witness" "claim" "labels" "always";
     WITNESS: "witness" = "add" "subtract" "distinct" "by";
     CLAIM: "claim" = "dependency" "query";

@@ -545,6 +545,8 @@ pub struct Stage {
     pub fleet: bool,
     /// Values picked from the call, by name: a quarantine's label, say.
     pub capture: BTreeMap<String, CapturePlace>,
+    /// What captured values must read for it to be passed.
+    pub when: BTreeMap<String, String>,
     /// The captured value that is the job of a message which the system makes here.
     pub makes: Option<String>,
     /// What it means, for `rehearse steps`.
@@ -648,6 +650,8 @@ impl RowChange {
 pub enum CapturePlace {
     /// A bind value of the first statement that contains this text.
     Bind(BindPlace),
+    /// A column of the rows that a statement returns, or of a row of a queue.
+    Column(String),
     /// A place in an HTTP request or a queue message.
     Place(Place),
 }

@@ -235,8 +235,21 @@ pub(super) fn read_capture<'n>(
     node: &'n Node,
     title: String,
     holder: Option<Holder>,
+    has_rows: bool,
 ) -> Option<CapturePlace> {
     let table = Table::read(cx, node, keys::CAPTURE, title)?;
+    if let Some((column, _)) = table.text(cx, "column")? {
+        if !has_rows {
+            table.refuse(
+                cx,
+                &["column"],
+                "a stage `after` a `transaction` or a `row`",
+            );
+        }
+        table.refuse(cx, &["statement", "bind"], "a value without `column`");
+        table.refuse(cx, PLACES, "a value without `column`");
+        return Some(CapturePlace::Column(column.to_owned()));
+    }
     let binds = table.get("statement").or(table.get("bind"));
     let places = PLACES.iter().find_map(|place| table.get(place));
     match (binds, places, holder) {

@@ -183,6 +183,7 @@ fn shape(table: &str, key: &str) -> &'static str {
         ("messages", "kinds") => "{kind}",
         ("submit", "body") => "any",
         ("stage", "process") => "text|[text]",
+        ("stage", "when") => "{scalar}",
         ("stage", "capture") => "{capture}",
         ("total", "witness") => "witness",
         ("attempts", "exhausted") => "exhausted",

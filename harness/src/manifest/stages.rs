@@ -10,8 +10,8 @@ use super::node::{Node, Value};
 use super::pattern::read_calls;
 use super::place::{Holder, read_capture};
 use super::problem::{Defect, Noun, ProtocolName};
-use super::table::{Table, named_things, text};
-use super::{Binding, CapturePlace, OPERATOR, Stage};
+use super::table::{Table, named, named_things, scalar, text};
+use super::{Binding, CapturePlace, OPERATOR, Pattern, RowChange, Stage};
 use crate::ids::{RoleName, StageName};
 use crate::tap::Side;
 
@@ -40,8 +40,8 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
             table.refuse(cx, &["capture"], "a stage with `before` or `after`");
             None
         }
-        (Some((_, Some((_, holder)))), Some(node)) => {
-            read_captures(cx, node, &table.what("capture"), *holder)
+        (Some((_, Some((binding, holder)))), Some(node)) => {
+            read_captures(cx, node, &table.what("capture"), *holder, has_rows(binding))
         }
         // Without a sound binding nobody knows what can be captured.
         (_, Some(_)) => None,
@@ -58,6 +58,10 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         (Some(_), None) => None,
         (None, _) => Some(None),
     };
+    let when = match (table.get("when"), &capture) {
+        (Some(node), Some(capture)) => read_when(cx, node, &table.what("when"), capture),
+        _ => Some(BTreeMap::new()),
+    };
     let fleet = table.flag(cx, "fleet", false);
     let doc = table.text(cx, "doc");
     let (binding, _) = bound?.1?;
@@ -67,12 +71,55 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         binding,
         fleet: fleet?,
         capture: capture?,
+        when: when?,
         makes: makes?,
         doc,
     })
 }
 
+/// Whether rows are known where a stage is bound.
+fn has_rows(binding: &Binding) -> bool {
+    match binding {
+        Binding::Boundary {
+            side: Side::After,
+            pattern: Pattern::Transaction(_),
+            ..
+        } => true,
+        Binding::Boundary {
+            pattern: Pattern::Row { change, .. },
+            ..
+        } => *change != RowChange::Released,
+        _ => false,
+    }
+}
+
+fn read_when<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    title: &str,
+    capture: &BTreeMap<String, CapturePlace>,
+) -> Option<BTreeMap<String, String>> {
+    let known: Vec<&str> = capture.keys().map(String::as_str).collect();
+    let wanted: Vec<_> = named(cx, node, title)?
+        .into_iter()
+        .map(|(name, span, value)| {
+            cx.one_of(span, Noun::Capture, name, &known)?;
+            let value = scalar(cx, value, &format!("`{name}` in {title}"))?;
+            Some((name.to_owned(), value.to_owned()))
+        })
+        .collect();
+    wanted.into_iter().collect()
+}
+
 impl Stage {
+    /// The columns that it captures, each under its name.
+    pub(crate) fn columns(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.capture.iter().filter_map(|(name, place)| match place {
+            CapturePlace::Column(column) => Some((name, column)),
+            CapturePlace::Bind(_) | CapturePlace::Place(_) => None,
+        })
+    }
+
     /// Whether it is passed with no message: one of the whole fleet, or before a receive,
     /// when nobody knows what will be received.
     pub fn is_nobodys(&self) -> bool {
@@ -134,7 +181,7 @@ fn read_binding<'n>(
         ProtocolName::Redis => Some(Holder::Command),
     };
     let (dependency, pattern) = (calls.dependency, calls.pattern);
-    if side == Side::Before && matches!(pattern, super::Pattern::Row { .. }) {
+    if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
         cx.report(node.anchor(), Defect::RowBefore);
         return None;
     }
@@ -153,12 +200,13 @@ fn read_captures<'n>(
     node: &'n Node,
     title: &str,
     holder: Option<Holder>,
+    has_rows: bool,
 ) -> Option<BTreeMap<String, CapturePlace>> {
     let entries = named_things(cx, node, title, Noun::Capture, &[])?;
     let captures: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
-            let place = read_capture(cx, node, format!("`{name}` in {title}"), holder)?;
+            let place = read_capture(cx, node, format!("`{name}` in {title}"), holder, has_rows)?;
             Some((name.to_owned(), place))
         })
         .collect();

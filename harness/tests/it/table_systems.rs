@@ -9,7 +9,7 @@ const TABLES: Programs = Programs {
     imports: "import psycopg, asyncpg",
 };
 
-const CASES: [&str; 3] = ["leased", "held", "state"];
+const CASES: [&str; 4] = ["leased", "held", "state", "values"];
 
 #[test]
 fn a_claim_that_is_a_time_ends_by_itself() {
@@ -24,6 +24,11 @@ fn a_row_that_an_open_transaction_holds_is_in_hand_until_it_ends() {
 #[test]
 fn what_functions_of_the_database_do_is_seen() {
     judged_as_expected(&TABLES, CASES[2]);
+}
+
+#[test]
+fn stages_are_chosen_by_value_and_a_periodic_job_passes_none() {
+    judged_as_expected(&TABLES, CASES[3]);
 }
 
 #[test]

@@ -43,7 +43,7 @@ impl Concerns for HttpRequest {
                     let found = at_place(wire.manifest, wire.dependency, place, self);
                     Some((name.clone(), found.into_iter().next()?))
                 }
-                CapturePlace::Bind(_) => None,
+                CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
             });
         vec![Subject {
             ids: self.ids(wire.manifest, wire.dependency),

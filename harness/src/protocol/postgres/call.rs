@@ -28,6 +28,9 @@ pub struct PgRequest {
     pub elsewhere: Option<String>,
 }
 
+/// The values of a row that are not NULL, each with the name of its column.
+pub(super) type ReturnedRow = Vec<(String, String)>;
+
 /// One executed statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Statement {
@@ -40,9 +43,19 @@ pub struct Statement {
     pub wrote: Option<u64>,
     /// The rows that came after it, if it is a COPY from the client that completed.
     pub copied: Option<Arc<Copied>>,
+    /// The rows that it returned, once it completed, where a stage captures a column.
+    pub returned: Option<Arc<[ReturnedRow]>>,
 }
 
 impl Statement {
+    /// Adds the rows of a later part of its portal.
+    pub(super) fn add_returned(&mut self, part: &Self) {
+        if let Some(more) = &part.returned {
+            let before = self.returned.as_deref().unwrap_or_default();
+            self.returned = Some([before, more].concat().into());
+        }
+    }
+
     /// A statement that has not completed.
     pub fn new(sql: impl Into<Sql>, binds: Vec<Bind>) -> Self {
         Self {
@@ -50,6 +63,7 @@ impl Statement {
             binds,
             wrote: None,
             copied: None,
+            returned: None,
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use super::call::ReturnedRow;
 use super::frame::{Body, Malformed, lossy};
 use super::message::{Format, Value};
 use super::value;
-use crate::protocol::table::Returned;
 use crate::tap::Bind;
 
 /// The columns of a statement's rows.
@@ -54,8 +54,9 @@ impl Columns {
         Self(columns.collect())
     }
 
-    /// Adds the values of a `DataRow` that can be read.
-    pub(super) fn values(&self, body: &[u8], into: &mut Returned) -> Result<(), Malformed> {
+    /// The values of a `DataRow` that can be read.
+    pub(super) fn values(&self, body: &[u8]) -> Result<ReturnedRow, Malformed> {
+        let mut row = Vec::new();
         let mut body = Body::new(b'D', body);
         let count = body.u16("the count of values")?;
         for at in 0..usize::from(count) {
@@ -72,9 +73,9 @@ impl Columns {
                 bytes: Some(bytes),
             };
             if let Bind::Text(text) = value::read(column.oid, value) {
-                into.push(&column.name, text);
+                row.push((column.name.clone(), text));
             }
         }
-        Ok(())
+        Ok(row)
     }
 }

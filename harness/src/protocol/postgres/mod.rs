@@ -35,7 +35,8 @@
 //! another database than the declared one are durable for nobody.
 //!
 //! **Rows.** Where tables of the database are queues, the values of the rows of an answer are
-//! read, also of a statement whose columns were described long before; nowhere else.
+//! read, also of a statement whose columns were described long before; so too where a stage
+//! captures a column, and nowhere else.
 //!
 //! **Faults.** An error in the dependency's place aborts the dependency's transaction too,
 //! if one is open there: a statement that cannot be parsed is sent in it (the server's log

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
+use super::call::ReturnedRow;
 use super::columns::Columns;
 use super::copied::RowReader;
 use super::frame::{self, Body, Malformed, lossy};
@@ -31,6 +32,8 @@ pub(super) struct Session {
     pub(super) elsewhere: Option<String>,
     /// Whether the values of rows are of interest.
     pub(super) reads_rows: bool,
+    /// Whether statements keep the rows that they returned.
+    pub(super) keeps_rows: bool,
     /// `standard_conforming_strings` is off.
     backslashes: bool,
 }
@@ -106,6 +109,8 @@ pub(super) struct RoundTrip {
     /// What the rows that come consist of.
     columns: Option<Columns>,
     returned: Returned,
+    /// The rows of the statement that is being answered.
+    kept: Vec<ReturnedRow>,
     whole: bool,
 }
 
@@ -178,6 +183,7 @@ impl RoundTrip {
             rows: None,
             columns: None,
             returned: Returned::default(),
+            kept: Vec::new(),
             whole,
         })
     }
@@ -301,7 +307,8 @@ impl RoundTrip {
             | (b'T' | b'n', Some(Step::DescribeStatement(_) | Step::DescribePortal))
             | (b'I' | b's', Some(Step::Execute(_))) => {
                 let suspended = tag == b's';
-                if let (Some(Step::Execute(executed)), true) = (self.advance(), suspended) {
+                if let (Some(Step::Execute(mut executed)), true) = (self.advance(), suspended) {
+                    executed.statement.returned = self.take_kept();
                     session.transaction.suspended(executed);
                 }
             }
@@ -326,6 +333,7 @@ impl RoundTrip {
                 if let Some(mut executed) = executed {
                     let rows = self.rows.take().map(RowReader::finish);
                     executed.statement.copied = rows.map(Arc::new);
+                    executed.statement.returned = self.take_kept();
                     self.completed(executed, &tag, session);
                 }
                 self.tags.push(tag);
@@ -381,15 +389,19 @@ impl RoundTrip {
                 session.names.described_rows(name, Columns::read(body)?);
             }
             (b'T', _) => self.columns = Some(Columns::read(body)?),
-            (b'D', Some(Step::Execute(executed))) => {
-                let columns = self.columns.as_ref().or(executed.columns.as_ref());
-                if let Some(columns) = columns {
-                    columns.values(body, &mut self.returned)?;
-                }
-            }
-            (b'D', _) => {
-                if let Some(columns) = &self.columns {
-                    columns.values(body, &mut self.returned)?;
+            (b'D', step) => {
+                let described = match step {
+                    Some(Step::Execute(executed)) => executed.columns.as_ref(),
+                    _ => None,
+                };
+                if let Some(columns) = self.columns.as_ref().or(described) {
+                    let row = columns.values(body)?;
+                    if session.keeps_rows {
+                        self.kept.push(row.clone());
+                    }
+                    for (column, value) in row {
+                        self.returned.push(column, value);
+                    }
                 }
             }
             (b'C' | b'n', _) => self.columns = None,
@@ -406,6 +418,10 @@ impl RoundTrip {
             open: status == TransactionStatus::Open,
             returned: std::mem::take(&mut self.returned),
         }
+    }
+
+    fn take_kept(&mut self) -> Option<Arc<[ReturnedRow]>> {
+        (!self.kept.is_empty()).then(|| std::mem::take(&mut self.kept).into())
     }
 
     fn advance(&mut self) -> Option<Step> {

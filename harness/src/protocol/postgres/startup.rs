@@ -114,7 +114,9 @@ pub(super) async fn serve(
     };
     let mut connection =
         Connection::new(context, client, Side::new(upstream), shared.watch.clone());
-    connection.session.reads_rows = shared.watch.is_needed();
+    let tap = &connection.context.tap;
+    connection.session.keeps_rows = tap.director.reads_replies(&tap.dependency);
+    connection.session.reads_rows = shared.watch.is_needed() || connection.session.keeps_rows;
     connection.session.elsewhere = shared.elsewhere(database(&startup[8..]));
     connection
         .session

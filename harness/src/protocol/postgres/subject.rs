@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::call::ReturnedRow;
 use super::settled;
 use super::spelled::{self, Row};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Protocol, Recognise, RowChange, Stage};
-use crate::protocol::concern::{Concerns, Wire, subjects_of};
+use crate::protocol::concern::{Concerns, Wire};
 use crate::protocol::queue::{Item, QueueEffect};
 use crate::protocol::table;
 use crate::sql::{Found, Sql};
@@ -58,7 +59,7 @@ fn item_ids(item: &Item) -> Vec<String> {
 }
 
 /// The rows that became what a pattern says, if any did.
-fn became(pattern: &Pattern, effects: &[QueueEffect]) -> Option<Vec<Subject>> {
+fn became(stage: &Stage, pattern: &Pattern, effects: &[QueueEffect]) -> Option<Vec<Subject>> {
     let Pattern::Row {
         change,
         queue,
@@ -74,19 +75,24 @@ fn became(pattern: &Pattern, effects: &[QueueEffect]) -> Option<Vec<Subject>> {
                 seen.as_ref() == Some(value)
             })
     };
-    let ids = effects.iter().filter_map(|effect| match (change, effect) {
+    let subjects = effects.iter().filter_map(|effect| match (change, effect) {
         (RowChange::Added, QueueEffect::Sent(item))
         | (RowChange::Claimed, QueueEffect::Delivered(item, _))
-        | (RowChange::Finished, QueueEffect::Deleted(item, _)) => {
-            is_so(item).then(|| item_ids(item))
-        }
+        | (RowChange::Finished, QueueEffect::Deleted(item, _)) => is_so(item).then(|| Subject {
+            ids: item_ids(item),
+            captured: columns(stage, |column| table::column(item, column)),
+            ..Subject::default()
+        }),
         (RowChange::Released, QueueEffect::Released(receipt)) => {
             let of_queue = receipt.starts_with(&table::copy_id(queue, ""));
-            of_queue.then(|| vec![receipt.clone()])
+            of_queue.then(|| Subject {
+                ids: vec![receipt.clone()],
+                ..Subject::default()
+            })
         }
         _ => None,
     });
-    let subjects = subjects_of(ids);
+    let subjects: Vec<Subject> = subjects.collect();
     (!subjects.is_empty()).then_some(subjects)
 }
 
@@ -195,7 +201,7 @@ impl Concerns for PgRequest {
     ) -> Option<Vec<Subject>> {
         match (pattern, reply) {
             (Pattern::Statement(text), _) => executed(wire, stage, &self.statements, text),
-            (Pattern::Row { .. }, Reply::Postgres(reply)) => became(pattern, &reply.effects),
+            (Pattern::Row { .. }, Reply::Postgres(reply)) => became(stage, pattern, &reply.effects),
             (Pattern::Transaction(text), Reply::Postgres(reply)) => {
                 let all: Vec<&Statement> = reply.durable.iter().collect();
                 transaction(wire, stage, &all, text)
@@ -362,6 +368,24 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement
         captured.extend(mine);
         captured
     };
+    if let (Some(returned), Some(_)) = (&statement.returned, stage.columns().next()) {
+        let asked: Vec<String> = rows.iter().flat_map(ids_of).collect();
+        let of_row = |row: &ReturnedRow| {
+            let mut ids = returned_ids(wire, statement, row, &asked);
+            if returned.len() == 1 && rows.len() == 1 {
+                ids.extend(asked.iter().cloned());
+            }
+            let value = |column: &str| Some(row.iter().find(|(it, _)| it == column)?.1.clone());
+            let mut captured = captured(&rows);
+            captured.extend(columns(stage, value));
+            Subject {
+                ids,
+                captured,
+                ..Subject::default()
+            }
+        };
+        return returned.iter().map(of_row).collect();
+    }
     if stage.capture.is_empty() || rows.len() < 2 {
         return vec![Subject {
             ids: rows.iter().flat_map(ids_of).collect(),
@@ -377,6 +401,35 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement
             ..Subject::default()
         })
         .collect()
+}
+
+/// The columns that a stage captures, as far as they have a value.
+fn columns(stage: &Stage, value: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
+    let named = |(name, column): (&String, &String)| Some((name.clone(), value(column)?));
+    stage.columns().filter_map(named).collect()
+}
+
+/// The ids in a row of a reply. A small number is one only in the id column of a queue, or where
+/// the statement asked for it.
+fn returned_ids(
+    wire: Wire<'_>,
+    statement: &Statement,
+    row: &ReturnedRow,
+    asked: &[String],
+) -> Vec<String> {
+    let values = row.iter().map(|(_, value)| value);
+    let mut ids: Vec<String> = values
+        .filter(|it| is_telling(it) || asked.contains(it))
+        .cloned()
+        .collect();
+    let known = wire.manifest.dependencies.get(wire.dependency);
+    if let Some(Protocol::Postgres { queues }) = known.map(|known| &known.protocol) {
+        for (name, queue) in queues.iter().filter(|(_, it)| it.is_named_in(statement)) {
+            let id = row.iter().find(|(column, _)| column == queue.id_column());
+            ids.extend(id.map(|(_, id)| table::copy_id(name, id)));
+        }
+    }
+    ids
 }
 
 /// Adds what the stage captures from these rows, the first value of each name.

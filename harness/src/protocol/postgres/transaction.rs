@@ -127,7 +127,10 @@ impl Transaction {
     /// A portal was executed in part: its effect took place, and its tag comes at the end.
     pub(super) fn suspended(&mut self, executed: Executed) {
         match self.begun(&executed) {
-            Some(begun) => begun.returned += executed.returned,
+            Some(begun) => {
+                begun.returned += executed.returned;
+                begun.statement.add_returned(&executed.statement);
+            }
             None => self.push(executed, ""),
         }
     }
@@ -136,6 +139,7 @@ impl Transaction {
         let wrote = rows_written(tag, &executed.kind);
         if let Some(begun) = self.begun(&executed) {
             begun.statement.wrote = wrote.map(|rows| rows + begun.returned);
+            begun.statement.add_returned(&executed.statement);
             begun.portal = None;
             return;
         }

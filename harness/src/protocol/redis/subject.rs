@@ -249,7 +249,7 @@ fn captured(stage: &Stage, part: &Part) -> BTreeMap<String, String> {
                 let found = at_place(part, place).into_iter().next()?;
                 Some((name.clone(), found))
             }
-            CapturePlace::Bind(_) => None,
+            CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
         })
         .collect()
 }

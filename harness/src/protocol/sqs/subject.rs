@@ -126,7 +126,7 @@ fn subjects(
                     let found = place::lookup_message(place, item).into_iter().next()?;
                     Some((name.clone(), found))
                 }
-                CapturePlace::Bind(_) => None,
+                CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
             })
             .collect();
         let ids = ids(wire.manifest, wire.dependency, item);

@@ -14,9 +14,9 @@ pub(crate) struct Returned(Vec<(String, String)>);
 const MOST: usize = 20_000;
 
 impl Returned {
-    pub(crate) fn push(&mut self, column: &str, value: String) {
+    pub(crate) fn push(&mut self, column: impl Into<String>, value: String) {
         if self.0.len() < MOST {
-            self.0.push((column.to_owned(), value));
+            self.0.push((column.into(), value));
         }
     }
 

@@ -65,7 +65,7 @@ pub struct TableQueue {
 
 impl TableQueue {
     /// The column that holds the id, if it is one.
-    pub(super) fn id_column(&self) -> &str {
+    pub(crate) fn id_column(&self) -> &str {
         let name = self.id.rsplit('.').next().unwrap_or_default();
         name.trim_matches('"')
     }

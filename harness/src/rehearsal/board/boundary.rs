@@ -57,6 +57,7 @@ impl Director for Board {
     fn reads_replies(&self, dependency: &DependencyName) -> bool {
         let submit = self.0.manifest.messages.submit.role();
         submit.is_some_and(|role| role.as_str() == dependency.as_str())
+            || stage::reads_columns(&self.0.manifest, dependency)
     }
 
     fn streamed(&self, call: &Call, side: Side, len: u64, sha256: &[u8], whole: bool) {

@@ -37,6 +37,8 @@ pub(in crate::protocol::postgres) mod oid {
     pub(in crate::protocol::postgres) const NUMERIC: u32 = 1700;
     pub(in crate::protocol::postgres) const UUID: u32 = 2950;
     pub(in crate::protocol::postgres) const JSONB: u32 = 3802;
+    /// The first OID of what a schema defines.
+    pub(in crate::protocol::postgres) const FIRST_DEFINED: u32 = 16_384;
     /// The array types of those above.
     pub(in crate::protocol::postgres) const ARRAYS: [u32; 22] = [
         143, 199, 1000, 1001, 1002, 1003, 1005, 1007, 1009, 1014, 1015, 1016, 1021, 1022, 1028,
@@ -51,6 +53,10 @@ pub(super) fn read(oid: u32, value: Value<'_>) -> Bind {
     };
     let text = match value.format {
         Format::Text => from_text(oid, bytes),
+        // An array of one dimension, of a type that the schema defines.
+        Format::Binary if oid >= oid::FIRST_DEFINED && bytes.starts_with(&[0, 0, 0, 1]) => {
+            array::text(bytes)
+        }
         Format::Binary => from_binary(oid, bytes),
     };
     text.map_or_else(
@@ -120,6 +126,11 @@ fn hex(bytes: &[u8]) -> String {
         })
 }
 
+/// The label of an enum, which is sent as text in both formats.
+fn label(bytes: &[u8]) -> Option<String> {
+    utf8(bytes).filter(|label| !label.contains(char::is_control))
+}
+
 fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
     Some(match oid {
         oid::BOOL => if fixed::<1>(bytes)? == [0] { "f" } else { "t" }.to_owned(),
@@ -149,6 +160,7 @@ fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
         oid::TIMESTAMP => time::timestamp(i64::from_be_bytes(fixed(bytes)?), ""),
         oid::TIMESTAMPTZ => time::timestamp(i64::from_be_bytes(fixed(bytes)?), "+00"),
         _ if oid::ARRAYS.contains(&oid) => array::text(bytes)?,
+        oid::FIRST_DEFINED.. => label(bytes)?,
         _ => return None,
     })
 }

@@ -327,6 +327,7 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
             .collect(),
         wrote: Some(1),
         copied: None,
+        returned: None,
     }
 }
 

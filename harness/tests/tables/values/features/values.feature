@@ -1,0 +1,11 @@
+Feature: Stages by value
+
+  Scenario: each row of a batch passes its own stage, and the periodic job none
+    Given the messages M1 to M3
+    When all messages are submitted
+    Then the totals are
+      | by bind        | 1 |
+      | by reply       | 2 |
+      | by row         | 1 |
+      | sweeps         | 1 |
+      | swept messages | 0 |
