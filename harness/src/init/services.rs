@@ -118,7 +118,7 @@ impl<'c> Making<'c> {
             }
         }
         for word in &mut words {
-            *word = word.replace('$', "$$");
+            *word = self.known.argument(word);
             if let Some(port) = listening("", word, &service.ports).filter(|_| !process.listens) {
                 process.listens = true;
                 port.clone_into(word);
@@ -141,7 +141,7 @@ impl<'c> Making<'c> {
     /// A service that ends: it prepares the database that every rehearsal gets a copy of.
     fn preparation(&mut self, name: &str, service: &Service) -> Result<(), Refused> {
         let (words, image) = self.program(name, service)?;
-        let words: Vec<String> = words.iter().map(|word| word.replace('$', "$$")).collect();
+        let words: Vec<String> = words.iter().map(|word| self.known.argument(word)).collect();
         let mut environment = Vec::new();
         for (variable, value) in &service.environment {
             let value = self.value(variable, value);

@@ -41,9 +41,38 @@ impl Known {
         self.part(&upper, value).unwrap_or_else(kept)
     }
 
+    /// An argument of a command, with the URL of a known service in it replaced.
+    pub(super) fn argument(&mut self, word: &str) -> String {
+        let option = word.find('=').filter(|_| word.starts_with("--"));
+        let (option, value) = word.split_at(option.map_or(0, |at| at + 1));
+        let is_url = value.contains("://") && !value.contains(char::is_whitespace);
+        let url = Address::read(value).filter(|_| is_url);
+        match url.and_then(|url| self.address("", value, &url)) {
+            Some(Became::Value(value)) => format!("{option}{value}"),
+            _ => word.replace('$', "$$"),
+        }
+    }
+
     fn address(&mut self, variable: &str, value: &str, url: &Address<'_>) -> Option<Became> {
+        let scheme = value.split_once("://").map(|(scheme, _)| scheme);
         if let Some(dependency) = self.hosts.get_mut(url.host) {
             let name = dependency.name.clone();
+            let at = format!("${{{name}.host}}:${{{name}.port}}");
+            let Some(scheme) = scheme else {
+                return Some(Became::Value(at));
+            };
+            // The scheme chooses the driver, and SQLAlchemy knows no `postgres://`.
+            if dependency.kind == Kind::Postgres && scheme != "postgres" {
+                let login = format!("${{{name}.user}}:${{{name}.password}}@");
+                let login = if value.contains('@') {
+                    login.as_str()
+                } else {
+                    ""
+                };
+                return Some(Became::Value(format!(
+                    "{scheme}://{login}{at}/${{{name}.name}}"
+                )));
+            }
             if let Kind::Sqs(queues) = &mut dependency.kind {
                 let queue = url.path.rsplit('/').next().unwrap_or_default();
                 if queue.is_empty() {
@@ -60,8 +89,9 @@ impl Known {
         }
         if self.processes.iter().any(|process| process == url.host) {
             let path = url.path;
+            let scheme = scheme.map(|it| format!("{it}://")).unwrap_or_default();
             return Some(Became::Value(format!(
-                "http://${{process.{}.address}}{path}",
+                "{scheme}${{process.{}.address}}{path}",
                 url.host
             )));
         }
@@ -238,6 +268,13 @@ mod tests {
                 "http://api:8080/v1",
                 "http://${process.api.address}/v1",
             ),
+            ("REDIS_ADDR", "cache:6379", "${cache.host}:${cache.port}"),
+            ("BROKER", "nats://api:4222", "nats://${process.api.address}"),
+            (
+                "DSN",
+                "postgresql+asyncpg://a:b@db/app",
+                "postgresql+asyncpg://${db.user}:${db.password}@${db.host}:${db.port}/${db.name}",
+            ),
             ("PRICE", "5$", "5$$"),
         ] {
             let Became::Value(value) = known.value(variable, value) else {
@@ -245,6 +282,8 @@ mod tests {
             };
             assert_eq!(value, became);
         }
+        assert_eq!(known.argument("--url=redis://cache"), "--url=${cache.url}");
+        assert_eq!(known.argument("db"), "db");
         let outside = known.value("PARTNER_URL", "https://api.partner.example/v2");
         assert!(matches!(outside, Became::Outside(name) if name == "partner"));
         let Kind::Sqs(queues) = &known.hosts["aws"].kind else {
