@@ -69,6 +69,22 @@ impl Evidence {
         self.returned.ids(queue).contains(row)
     }
 
+    /// What may be ids of the queue's rows in the replies, if any statement works on it. With
+    /// `named`, only what stands in a column that is called like its id.
+    pub(super) fn mentioned(&self, queue: &TableQueue, named: bool) -> HashSet<&str> {
+        let works = self.statements.iter().any(|it| queue.is_named_in(it));
+        let has_id = self
+            .returned
+            .0
+            .iter()
+            .any(|(it, _)| it == queue.id_column());
+        if works && (has_id || !named) {
+            self.returned.ids(queue)
+        } else {
+            HashSet::new()
+        }
+    }
+
     /// Whether all that works on the queue puts rows there.
     pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
         let mut works = self

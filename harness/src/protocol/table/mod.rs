@@ -20,6 +20,7 @@
 
 mod change;
 mod evidence;
+mod fleeting;
 mod state;
 #[cfg(test)]
 mod tests;

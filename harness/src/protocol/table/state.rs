@@ -11,7 +11,7 @@ use crate::ids::{Author, ConnectionId};
 use crate::tap::Call;
 
 /// A row as the table has it now.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) in_hand: bool,
     pub(super) turn: Option<String>,
@@ -87,6 +87,10 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    pub(super) fn ever_had(&self, id: &str) -> bool {
+        self.came.contains_key(id)
+    }
+
     /// A row came: again, if it was done before.
     pub(super) fn come(&mut self, queue: &str, id: &str, row: &Row) -> &mut Copy {
         let came = self.came.entry(id.to_owned()).or_default();

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use indexmap::IndexMap;
-use sqlx::PgPool;
+use sqlx::{PgExecutor, PgPool};
 
 use super::TableQueue;
 use super::change::{self, By};
 use super::evidence::{Evidence, Returned, may_write};
+use super::fleeting::{Fleeting, Mention};
 use super::state::{At, Copy, Row, Rows};
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
 use crate::protocol::queue::{Item, QueueEffect};
@@ -46,6 +47,7 @@ struct State {
     late: Vec<(Arc<Call>, Evidence)>,
     /// Changes of which it is not known yet whose they are.
     unclear: BTreeMap<(String, String), Unclear>,
+    fleeting: Fleeting,
 }
 
 /// A change that one of several calls made.
@@ -306,7 +308,43 @@ impl Watch {
                 told.push((Arc::clone(&doer.0), effects));
             }
         }
+        for candidate in &candidates {
+            told.extend(self.fleeting(state, looks, candidate, &flying));
+        }
+        state.fleeting.keep_for(&flying);
         in_order(told)
+    }
+
+    /// What became of rows that a call's replies name and that no look has shown.
+    fn fleeting(
+        &self,
+        state: &mut State,
+        looks: &Looks,
+        by: &(Arc<Call>, Evidence),
+        flying: &HashSet<CallId>,
+    ) -> Told {
+        let mut told = Vec::new();
+        // Under a `where` nobody can tell whether such a row was the queue's.
+        for (name, queue) in self.queues.iter().filter(|(_, it)| it.only.is_none()) {
+            let by_consumer = self.may_claim((name, queue), by);
+            for row in by.1.mentioned(queue, by_consumer) {
+                if looks.values().any(|now| now.contains_key(row))
+                    || state.rows.values().any(|rows| rows.ever_had(row))
+                {
+                    continue;
+                }
+                let mention = Mention {
+                    queue: name.clone(),
+                    row: row.to_owned(),
+                    call: Arc::clone(&by.0),
+                    by_consumer,
+                    beside: flying.clone(),
+                };
+                let rows = state.rows.entry(name.clone()).or_default();
+                told.extend(state.fleeting.note(mention, rows));
+            }
+        }
+        told
     }
 
     /// Whether a call may be one that claims rows, rather than one that puts them there.
@@ -372,6 +410,16 @@ impl Watch {
         name: &str,
         queue: &TableQueue,
     ) -> Result<BTreeMap<String, Row>, String> {
+        let pool = self.pool.as_ref().ok_or("no connection")?;
+        self.look_on(pool, name, queue).await
+    }
+
+    async fn look_on(
+        &self,
+        connection: impl PgExecutor<'_>,
+        name: &str,
+        queue: &TableQueue,
+    ) -> Result<BTreeMap<String, Row>, String> {
         type Columns = (
             String,
             bool,
@@ -381,9 +429,8 @@ impl Watch {
             Option<i32>,
             bool,
         );
-        let pool = self.pool.as_ref().ok_or("no connection")?;
         let sql = queue.rows_sql(self.queues.values());
-        let asked = sqlx::query_as::<_, Columns>(sqlx::AssertSqlSafe(sql)).fetch_all(pool);
+        let asked = sqlx::query_as::<_, Columns>(sqlx::AssertSqlSafe(sql)).fetch_all(connection);
         let rows = tokio::time::timeout(PATIENCE, asked)
             .await
             .map_err(|_| "no answer".to_owned())?
@@ -461,23 +508,19 @@ impl Watch {
         let mut state = self.state.lock().await;
         let put = queue.put.clone().unwrap_or_default();
         let sql = format!("with put as ({put}) select (put.*)::text from put");
+        // The row is read before a consumer can take it away.
+        let mut transaction = pool.begin().await?;
         let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
             .bind(body)
-            .fetch_one(pool)
+            .fetch_one(&mut *transaction)
             .await?;
         let id = row.0.trim_matches(['(', ')']).to_owned();
-        let now = self
-            .look_at(name, queue)
-            .await
-            .map_err(sqlx::Error::Protocol)?;
+        let now = self.look_on(&mut *transaction, name, queue).await;
+        let now = now.map_err(sqlx::Error::Protocol)?;
+        transaction.commit().await?;
         let rows = state.rows.entry(name.to_owned()).or_default();
         if let Some(row) = now.get(&id) {
-            // Somebody may have it already: that is for whoever's reply says so.
-            let waits = Row {
-                in_hand: false,
-                ..row.clone()
-            };
-            return Ok(rows.come(name, &id, &waits).id.clone());
+            return Ok(rows.come(name, &id, row).id.clone());
         }
         Ok(super::copy_id(name, &id))
     }
