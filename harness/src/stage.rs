@@ -26,6 +26,19 @@ pub(crate) fn text_with_ids(text: &[u8]) -> String {
     format!("{WITHIN}{}", String::from_utf8_lossy(text))
 }
 
+/// Behind [`WITHIN`]: small numbers in this text are no ids.
+pub(crate) const TELLING: char = '\u{e000}';
+
+/// A text in which only [telling](is_telling) ids are sought. It may be a date or `worker-1`.
+pub(crate) fn text_with_telling_ids(text: &str) -> String {
+    format!("{WITHIN}{TELLING}{text}")
+}
+
+/// Whether a value that is a known id is so hardly by chance: it is no small number.
+pub(crate) fn is_telling(value: &str) -> bool {
+    value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// One passage of a stage, not yet attributed to messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passage {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::search;
 use crate::ids::MessageName;
-use crate::stage::{Subject, WITHIN};
+use crate::stage::{Subject, TELLING, WITHIN, is_telling};
 
 /// Ids and the messages that they mean. An id never changes its meaning.
 #[derive(Debug, Default)]
@@ -73,16 +73,22 @@ pub(super) fn meanings<'k>(
     let Some(text) = id.strip_prefix(WITHIN) else {
         return known.get(id).into_iter().collect();
     };
+    let telling = text.strip_prefix(TELLING);
+    let text = telling.unwrap_or(text);
+    let counts = |id: &str| telling.is_none() || is_telling(id);
     if let Some(whole) = known.get(text) {
         return vec![whole];
     }
-    let within = known.iter().filter(|(id, _)| stands_in(text, id));
+    let within = known
+        .iter()
+        .filter(|(id, _)| counts(id) && stands_in(text, id));
     let found: Vec<&MessageName> = within.map(|(_, message)| message).collect();
     if !found.is_empty() {
         return found;
     }
     // Perhaps encoded.
-    let finds = search::find(known, &search::Root::Body, text.as_bytes());
+    let mut finds = search::find(known, &search::Root::Body, text.as_bytes());
+    finds.retain(|find| counts(&find.id));
     let exact = finds.iter().filter(|find| find.exact);
     exact.filter_map(|find| known.get(&find.id)).collect()
 }

@@ -31,6 +31,7 @@ class Api(BaseHTTPRequestHandler):
         pass
 
 def serve():
+    ThreadingHTTPServer.request_queue_size = 64
     ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Api).serve_forever()
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ use crate::protocol::concern::{Concerns, Wire};
 use crate::protocol::queue::{Item, QueueEffect};
 use crate::protocol::table;
 use crate::sql::{Found, Sql};
-use crate::stage::{Effect, Subject};
+use crate::stage::{Effect, Subject, is_telling};
 use crate::tap::{PgRequest, Reply, Statement};
 
 /// What the rows of tables that are queues are called which a statement names.
@@ -338,11 +338,6 @@ fn told_ids(
             .cloned()
             .collect(),
     }
-}
-
-/// Whether a value that is a known id is so hardly by chance.
-fn is_telling(value: &str) -> bool {
-    value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 fn subjects(wire: Wire<'_>, stage: &Stage, statements: &[&Statement]) -> Vec<Subject> {

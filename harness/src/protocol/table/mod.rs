@@ -31,11 +31,8 @@ use serde_json::Value;
 pub(crate) use self::evidence::Returned;
 pub(crate) use self::watch::{Seen, Watch};
 use super::queue::Item;
-use crate::stage::text_with_ids;
+use crate::stage::{is_telling, text_with_telling_ids};
 use crate::tap::Statement;
-
-/// Shorter numbers are ids by chance.
-const SHORTEST_NUMBER: usize = 6;
 
 /// A table, or some rows of one, that serve as a queue. All but names are SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -160,14 +157,14 @@ fn collect(value: &Value, into: &mut Vec<String>) {
         Value::Null | Value::Bool(_) => {}
         Value::Number(number) => {
             let text = number.to_string();
-            if text.len() >= SHORTEST_NUMBER {
+            if is_telling(&text) {
                 into.push(text);
             }
         }
         Value::String(text) => {
             match serde_json::from_str::<Value>(text) {
                 Ok(inner @ (Value::Object(_) | Value::Array(_))) => collect(&inner, into),
-                _ => into.push(text_with_ids(text.as_bytes())),
+                _ => into.push(text_with_telling_ids(text)),
             }
             into.push(text.clone());
         }

@@ -205,7 +205,7 @@ impl Director for Board {
     }
 
     fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
-        let ids = [stage::text_with_ids(payload.as_bytes())];
+        let ids = [stage::text_with_telling_ids(payload)];
         let messages = self.state().aliases.messages(&ids);
         self.0.history.append(Event::Notified {
             author: author.clone(),

@@ -189,9 +189,11 @@ impl Board {
             return None;
         };
         let state = self.state();
+        // A content length may equal the number of another job.
+        let values = request.headers.iter().map(|(_, value)| value);
         let named = state
             .aliases
-            .messages(request.headers.iter().map(|(_, value)| value));
+            .messages(values.filter(|value| crate::stage::is_telling(value)));
         let mut named = named.into_iter();
         match (named.next(), named.next()) {
             (Some(one), None) => Some(one),
