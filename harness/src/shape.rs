@@ -5,6 +5,7 @@
 //! |---|---|
 //! | PostgreSQL | the statements without literals and bind values; a `COMMIT` with what it makes durable |
 //! | SQS | the action, and the queue as the manifest names it |
+//! | AMQP | the method, and the queue as the manifest names it |
 //! | HTTP | the method, and the path without ids |
 //! | Redis | the commands, each with its keys without ids |
 //!
@@ -47,7 +48,7 @@ pub enum Asked {
     Statements(String),
     /// A `COMMIT`, with the statements of its transaction that may write.
     Commit(String),
-    /// An action of SQS.
+    /// An action of SQS, or a method of AMQP.
     Action {
         /// `DeleteMessage`.
         action: String,
@@ -83,6 +84,10 @@ impl Shape {
             Request::Http(request) => Asked::Request {
                 method: request.method.to_ascii_uppercase(),
                 path: without_ids(manifest, &call.dependency, &request.path),
+            },
+            Request::Amqp(request) => Asked::Action {
+                action: request.method.to_owned(),
+                queue: request.queue().cloned(),
             },
             Request::Redis(request) => Asked::Commands(commands::shapes(request)),
         };

@@ -18,6 +18,7 @@ use super::results::{Outcome, Results, ResultsError};
 use super::trial::{Order, Trial, rehearse};
 use crate::gherkin::{Interrupt, Shard};
 use crate::ids::{Incarnation, MessageName, RoleName};
+use crate::protocol::amqp;
 use crate::rehearsal::{RehearsalError, Site, Title, Venue};
 use crate::shape::Asked;
 
@@ -553,8 +554,10 @@ fn deletes_last(survey: &[Site]) -> bool {
             _ => "",
         };
         match action {
-            "DeleteMessage" | "DeleteMessageBatch" => _ = deleted.insert(&site.incarnation),
-            "ReceiveMessage" => {}
+            "DeleteMessage" | "DeleteMessageBatch" | amqp::ACK => {
+                _ = deleted.insert(&site.incarnation)
+            }
+            "ReceiveMessage" | amqp::DELIVER | amqp::GET => {}
             _ if deleted.contains(&site.incarnation) => return false,
             _ => {}
         }

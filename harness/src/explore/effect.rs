@@ -142,6 +142,7 @@ fn refusal(protocol: DependencyProtocol) -> &'static str {
         DependencyProtocol::Sqs => "ServiceUnavailable",
         DependencyProtocol::Http => "503",
         DependencyProtocol::Redis => "LOADING",
+        DependencyProtocol::Amqp => "CONNECTION_FORCED",
     }
 }
 

@@ -15,6 +15,7 @@ use super::pairs;
 use crate::fault::{Fault, Point as FaultPoint, Times, Whose};
 use crate::ids::{Incarnation, MessageName, RoleName};
 use crate::manifest::{DependencyProtocol, Manifest};
+use crate::protocol::amqp;
 use crate::rehearsal::Site;
 use crate::shape::{Asked, Shape, Wanted};
 use crate::tap::Side;
@@ -201,6 +202,10 @@ impl Plan {
                 };
                 let suitable = classes.into_iter().filter(|class| {
                     let side = class.boundary.side;
+                    let wanted = Wanted::parse(&class.boundary.call);
+                    if *strike == Strike::Twice && wanted.is_ok_and(|it| it.is_unrepeatable()) {
+                        return false;
+                    }
                     // What strikes every passage of nobody in particular lets nothing begin.
                     strike.side().is_none_or(|only| only == side)
                         && (!wish.every || class.boundary.message.is_some())
@@ -417,8 +422,9 @@ fn in_hand(calls: &[Call]) -> Vec<Class> {
             classes.extend(known.cloned().map(class));
         }
         match action {
-            "ReceiveMessage" => has = true,
+            "ReceiveMessage" | amqp::DELIVER | amqp::GET => has = true,
             "DeleteMessage" | "DeleteMessageBatch" => has = false,
+            _ if amqp::settles(action) => has = false,
             _ => {}
         }
     }

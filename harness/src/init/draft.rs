@@ -42,6 +42,8 @@ pub(super) enum Kind {
     Sqs(Vec<String>),
     /// With its queues.
     Redis(Vec<RedisQueue>),
+    /// With its queues.
+    Amqp(Vec<String>),
     /// An outside service that the harness plays.
     Outside,
 }
@@ -164,13 +166,19 @@ impl Dependency {
                     queues.join(", ")
                 )
             }
-            Kind::Sqs(queues) => {
+            Kind::Amqp(queues) if queues.is_empty() => format!("{{ protocol: amqp, {provide} }}"),
+            Kind::Sqs(queues) | Kind::Amqp(queues) => {
+                let protocol = if matches!(self.kind, Kind::Sqs(_)) {
+                    "sqs"
+                } else {
+                    "amqp"
+                };
                 let queues: Vec<String> = queues
                     .iter()
                     .map(|queue| format!("{queue}: {{}}"))
                     .collect();
                 format!(
-                    "{{ protocol: sqs, {provide}, queues: {{ {} }} }}",
+                    "{{ protocol: {protocol}, {provide}, queues: {{ {} }} }}",
                     queues.join(", ")
                 )
             }

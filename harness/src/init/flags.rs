@@ -16,7 +16,7 @@ pub struct Flags {
     pub root: PathBuf,
     /// `NAME=COMMAND`.
     pub processes: Vec<String>,
-    /// `sqs` or `redis`, or `sqs:orders,shipping`.
+    /// `sqs`, `redis` or `amqp`, or `sqs:orders,shipping`.
     pub queue: Option<String>,
     /// `postgres`.
     pub database: Option<String>,
@@ -102,10 +102,14 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     Ok(draft)
 }
 
-/// Who takes from queues in Redis: the only process, or a person says it. A look at the wires
+/// Who takes from queues of Redis or AMQP: the only process, or a person says it. A look at the wires
 /// tells it only once somebody waits for it.
 fn name_consumers(draft: &mut Draft) {
-    let redis = |one: &Dependency| match &one.kind {
+    let named = |one: &Dependency| match &one.kind {
+        Kind::Amqp(queues) => queues
+            .iter()
+            .map(|it| format!("{}/{it}", one.name))
+            .collect(),
         Kind::Redis(queues) => {
             let names = queues
                 .iter()
@@ -114,7 +118,7 @@ fn name_consumers(draft: &mut Draft) {
         }
         _ => Vec::new(),
     };
-    let queues: Vec<String> = draft.dependencies.iter().flat_map(redis).collect();
+    let queues: Vec<String> = draft.dependencies.iter().flat_map(named).collect();
     if queues.is_empty() {
         return;
     }
@@ -199,6 +203,9 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
             "sqs" => draft
                 .dependencies
                 .push(dependency("queue", Kind::Sqs(names))),
+            "amqp" | "rabbitmq" => draft
+                .dependencies
+                .push(dependency("broker", Kind::Amqp(names))),
             "redis" => {
                 let queues = names.iter().map(|name| RedisQueue::read(name)).collect();
                 draft
@@ -208,7 +215,7 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
             other => {
                 return Err(Refused::new(
                     format!("--queue: `{other}` is not known"),
-                    "known: sqs, redis; with the names of its queues: sqs:orders,shipping; redis:jobs for a list, redis:jobs+doing with the list of what is in hand, redis:jobs@workers for a stream with a group",
+                    "known: sqs, redis, amqp; with the names of its queues: sqs:orders,shipping; redis:jobs for a list, redis:jobs+doing with the list of what is in hand, redis:jobs@workers for a stream with a group",
                 ));
             }
         }
@@ -294,6 +301,14 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
             _ => "url",
         };
         return Some(format!("${{database.{part}}}"));
+    }
+    if draft
+        .dependencies
+        .iter()
+        .any(|one| matches!(one.kind, Kind::Amqp(_)))
+        && let Some(part) = super::values::part_of_broker(&upper)
+    {
+        return Some(format!("${{broker.{part}}}"));
     }
     let redis = draft
         .dependencies
@@ -382,6 +397,29 @@ fn of_queue(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_broker_gets_its_queues_and_its_variables() {
+        let root = tempfile::tempdir().expect("a directory");
+        let source = "os.environ['AMQP_URL'], os.environ['RABBITMQ_VHOST']";
+        std::fs::write(root.path().join("app.py"), source).expect("a file");
+        let draft = of_flags(&Flags {
+            name: "shop".to_owned(),
+            root: root.path().to_owned(),
+            processes: vec!["worker=python3 app.py".to_owned()],
+            queue: Some("amqp:jobs".to_owned()),
+            ..Flags::default()
+        });
+        let text = draft.expect("a draft").text();
+        for part in [
+            "broker: { protocol: amqp, provide: embedded, queues: { jobs: {} } }",
+            "${broker.url}",
+            "${broker.vhost}",
+            "submit: { queue: broker/jobs,",
+        ] {
+            assert!(text.contains(part), "no `{part}` in {text}");
+        }
+    }
 
     #[test]
     fn queues_in_redis_are_lists_or_streams() {

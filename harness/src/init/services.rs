@@ -42,6 +42,12 @@ pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused
     } = making;
     draft.dependencies = known.hosts.into_values().collect();
     for dependency in &draft.dependencies {
+        if matches!(&dependency.kind, Kind::Amqp(queues) if queues.is_empty()) {
+            draft.notes.push(format!(
+                "no variable names a queue of `{}`: list them under its `queues`",
+                dependency.name
+            ));
+        }
         if matches!(&dependency.kind, Kind::Sqs(queues) if queues.is_empty()) {
             return Err(Refused::new(
                 format!(
@@ -338,7 +344,7 @@ fn first_start(name: &str, kind: &Kind, service: &Service) -> Vec<Program> {
 fn dependency(name: &str, kind: Kind, service: &Service) -> Dependency {
     let image = service.image.clone();
     let (image, why) = match &kind {
-        Kind::Postgres | Kind::Redis(_) => (image, None),
+        Kind::Postgres | Kind::Redis(_) | Kind::Amqp(_) => (image, None),
         Kind::Sqs(_) => (
             None,
             Some(format!(
@@ -390,7 +396,7 @@ fn part_of(service: &Service) -> Part {
     ]) {
         return Part::Dependency(Kind::Outside);
     } else if is(&["rabbitmq"]) {
-        return Part::Unknown("RabbitMQ");
+        return Part::Dependency(Kind::Amqp(Vec::new()));
     } else if is(&["kafka", "cp-kafka", "redpanda"]) {
         return Part::Unknown("Kafka");
     } else if is(&["mysql", "mariadb"]) {

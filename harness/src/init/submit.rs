@@ -121,7 +121,7 @@ fn queues(draft: &Draft) -> Vec<(String, String)> {
     let mut queues = Vec::new();
     for dependency in &draft.dependencies {
         let names: Vec<String> = match &dependency.kind {
-            Kind::Sqs(names) => names.clone(),
+            Kind::Sqs(names) | Kind::Amqp(names) => names.clone(),
             Kind::Redis(queues) => queues.iter().map(RedisQueue::name).collect(),
             _ => Vec::new(),
         };

@@ -142,12 +142,22 @@ impl Known {
             let redis = of(|kind| matches!(kind, Kind::Redis(_)))?;
             return Some(Became::Value(format!("${{{redis}.port}}")));
         }
+        if let Some(broker) = of(|kind| matches!(kind, Kind::Amqp(_)))
+            && let Some(part) = part_of_broker(variable).filter(|part| *part != "url")
+        {
+            return Some(Became::Value(format!("${{{broker}.{part}}}")));
+        }
         let queue = variable.contains("QUEUE") && !value.is_empty();
         let is_name = value
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
             && value.starts_with(|c: char| c.is_ascii_alphabetic());
         if queue && is_name && (variable.ends_with("NAME") || variable.ends_with("QUEUE")) {
+            for dependency in self.hosts.values_mut() {
+                if let Kind::Amqp(queues) = &mut dependency.kind {
+                    note(queues, value);
+                }
+            }
             let found = self.hosts.values_mut().find_map(|one| match &mut one.kind {
                 Kind::Sqs(queues) => Some((one.name.clone(), queues)),
                 _ => None,
@@ -158,6 +168,31 @@ impl Known {
         }
         None
     }
+}
+
+/// Which placeholder of an AMQP broker a variable stands for, by its name.
+pub(super) fn part_of_broker(variable: &str) -> Option<&'static str> {
+    if !["AMQP", "RABBIT", "BROKER"]
+        .iter()
+        .any(|word| variable.contains(word))
+    {
+        return None;
+    }
+    Some(
+        match variable
+            .replace("VIRTUAL_HOST", "VHOST")
+            .rsplit('_')
+            .next()?
+        {
+            "HOST" => "host",
+            "PORT" => "port",
+            "VHOST" => "vhost",
+            "USER" | "USERNAME" => "user",
+            "PASS" | "PASSWORD" => "password",
+            "URL" | "URI" | "DSN" | "BROKER" => "url",
+            _ => return None,
+        },
+    )
 }
 
 /// Notes a queue that is named.

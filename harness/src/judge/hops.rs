@@ -16,6 +16,7 @@ pub(super) struct Hops<'e> {
 }
 
 struct Send<'e> {
+    call: CallId,
     at: u64,
     copy: &'e str,
     queue: &'e str,
@@ -54,6 +55,7 @@ impl<'e> Hops<'e> {
                 } => {
                     if let Some(message) = whose.get(message_id.as_str()) {
                         hops.sends.entry(message).or_default().push(Send {
+                            call: *call,
                             at: entry.seq,
                             copy: message_id,
                             queue,
@@ -80,10 +82,11 @@ impl<'e> Hops<'e> {
         hops
     }
 
-    /// Whether a queue had taken a copy that carries the job on when this deletion began.
+    /// Whether a queue had taken a copy that carries the job on when this deletion began, or
+    /// took it in the same transaction.
     pub(super) fn carried_on(&self, message: &MessageName, deletion: &Deletion) -> bool {
         self.onward(message, deletion)
-            .any(|send| send.at < deletion.began)
+            .any(|send| send.at < deletion.began || send.call == deletion.call)
     }
 
     /// Whether such a copy was taken, and only after the deletion: between the two a death

@@ -56,7 +56,11 @@ pub(super) fn read_provided<'n>(
 ) -> Option<Provide> {
     let image = match table.get("image") {
         // There is none of ours for a service that we do not know.
-        None if matches!(protocol, ProtocolName::Http | ProtocolName::Redis) => {
+        None if matches!(
+            protocol,
+            ProtocolName::Http | ProtocolName::Redis | ProtocolName::Amqp
+        ) =>
+        {
             table.need(cx, "image").map(|_| None)
         }
         None => Some(None),
@@ -66,6 +70,7 @@ pub(super) fn read_provided<'n>(
         ProtocolName::Postgres => Some(POSTGRES_PORT),
         ProtocolName::Sqs => Some(SQS_PORT),
         ProtocolName::Redis => Some(REDIS_PORT),
+        ProtocolName::Amqp => Some(crate::protocol::amqp::PORT),
         ProtocolName::Http => None,
     };
     let port = match (table.get("port"), usual) {

@@ -307,6 +307,7 @@ impl<'n> DependencyNames<'n> {
                     "sqs" => Some(ProtocolName::Sqs),
                     "http" => Some(ProtocolName::Http),
                     "redis" => Some(ProtocolName::Redis),
+                    "amqp" => Some(ProtocolName::Amqp),
                     _ => None,
                 },
                 _ => None,

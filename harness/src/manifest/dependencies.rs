@@ -15,7 +15,7 @@ use super::queues::read_queues;
 use super::source::Span;
 use super::table::{Table, choice, list, named_things, scalar, text};
 use super::{
-    Dependency, Place, Protocol, Provide, ReplyBody, Route, RouteReply, Template, redis,
+    Dependency, Place, Protocol, Provide, ReplyBody, Route, RouteReply, Template, amqp, redis,
     table_queue, tls,
 };
 use crate::ids::{DependencyName, RoleName};
@@ -41,7 +41,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
             span,
             what,
             written,
-            &["postgres", "sqs", "http", "redis"],
+            &["postgres", "sqs", "http", "redis", "amqp"],
         )?;
         cx.names.dependencies.get(name)?.protocol
     });
@@ -72,6 +72,9 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         if written != "external" {
             table.refuse(cx, &["url"], "a dependency with `provide: external`");
         }
+        if written != "external" || protocol != ProtocolName::Amqp {
+            table.refuse(cx, &["management_port"], "an external AMQP broker");
+        }
         if written != "process" {
             table.refuse(cx, &["process"], "a dependency with `provide: process`");
         }
@@ -97,7 +100,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         table.refuse(
             cx,
             &["queues"],
-            "a dependency with `protocol: sqs`, `redis` or `postgres`",
+            "a dependency with `protocol: sqs`, `redis`, `amqp` or `postgres`",
         );
     }
     if protocol != ProtocolName::Http {
@@ -118,6 +121,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
             Some(node) => redis::read_queues(cx, node, &table.what("queues")),
         }
         .map(|queues| Protocol::Redis { queues }),
+        ProtocolName::Amqp => amqp::read(cx, &table),
         ProtocolName::Http => {
             let stub = table.get("provide").is_none_or(
                 |node| !matches!(&node.value, Value::Text(written) if ["external", "container", "process"].contains(&written.as_str())),
@@ -159,6 +163,7 @@ fn read_url<'n>(
         ProtocolName::Postgres => &["postgres", "postgresql"],
         ProtocolName::Sqs | ProtocolName::Http => &["http", "https"],
         ProtocolName::Redis => &["redis", "rediss"],
+        ProtocolName::Amqp => &["amqp", "amqps"],
     };
     let url = reqwest::Url::parse(written)
         .ok()

@@ -6,6 +6,7 @@ use indexmap::IndexMap;
 
 use super::{Place, Template, TlsOptions};
 use crate::ids::RoleName;
+use crate::protocol::amqp::AmqpQueue;
 use crate::protocol::http;
 use crate::protocol::redis::RedisQueue;
 use crate::protocol::table::TableQueue;
@@ -28,7 +29,7 @@ impl Dependency {
     pub fn routes(&self) -> &[Route] {
         match &self.protocol {
             Protocol::Http { routes } => routes,
-            Protocol::Postgres { .. } | Protocol::Sqs { .. } | Protocol::Redis { .. } => &[],
+            _ => &[],
         }
     }
 }
@@ -56,6 +57,13 @@ pub enum Protocol {
         /// What serves as a queue there, by the name used in the manifest.
         queues: IndexMap<String, RedisQueue>,
     },
+    /// AMQP 0-9-1.
+    Amqp {
+        /// The queues that are judged, by the name used in the manifest.
+        queues: IndexMap<String, AmqpQueue>,
+        /// Where an external broker has its management API, if not at the usual port.
+        management_port: Option<u16>,
+    },
 }
 
 impl Protocol {
@@ -65,6 +73,7 @@ impl Protocol {
             Self::Sqs { queues } => queues.keys().collect(),
             Self::Redis { queues } => queues.keys().collect(),
             Self::Postgres { queues } => queues.keys().collect(),
+            Self::Amqp { queues, .. } => queues.keys().collect(),
             Self::Http { .. } => Vec::new(),
         }
     }
@@ -81,6 +90,10 @@ impl Protocol {
                 others.any(|other| other.dead_letter.as_deref() == Some(queue))
             }
             Self::Postgres { queues } => {
+                let mut others = queues.values();
+                others.any(|other| other.dead_letter.as_deref() == Some(queue))
+            }
+            Self::Amqp { queues, .. } => {
                 let mut others = queues.values();
                 others.any(|other| other.dead_letter.as_deref() == Some(queue))
             }

@@ -35,11 +35,12 @@ tables! {
         "settings" "messages" "stages" "totals" "terminal" "replay" "order" "resting" "attempts" "operator"
         "observations" "background" "consumption" "findings" "explore" "defects" "limits" "driver" "profiles";
     COMMAND: "command" = "command" "environment";
-    DEPENDENCY: "dependency" = "protocol" "provide" "process" "url" "image" "port"
+    DEPENDENCY: "dependency" = "protocol" "provide" "process" "url" "image" "port" "management_port"
         "environment" "allow_external" "tls" "ca" "region" "queues" "routes";
     QUEUE: "queue" = "attributes" "dead_letter" "consumed";
     REDIS_QUEUE: "queue of Redis" = "list" "stream" "sorted_set" "group" "processing" "claim"
         "dead_letter";
+    AMQP_QUEUE: "queue of RabbitMQ" = "name" "dead_letter" "declare";
     TABLE_QUEUE: "queue of PostgreSQL" = "uses" "table" "id" "where" "waiting" "in_hand" "due" "claim"
         "calls" "put" "expire" "dead_letter";
     DEAD_LETTER: "dead_letter" = "queue" "max_receives" "attempts" "setbacks";

@@ -120,6 +120,7 @@ impl Defect {
                 ProtocolName::Postgres => "write it like `postgres://user:password@127.0.0.1:5432/name`",
                 ProtocolName::Sqs | ProtocolName::Http => "write it like `http://127.0.0.1:8080`",
                 ProtocolName::Redis => "write it like `redis://127.0.0.1:6379`",
+ProtocolName::Amqp => "write it like `amqp://user:password@127.0.0.1:5672`",
             }
             .to_owned(),
             Self::Encryption { fault, .. } => fault.mending(),

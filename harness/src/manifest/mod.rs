@@ -9,6 +9,7 @@
 //! Every value keeps its place until it is read, and all problems of a file are reported
 //! at once. Only the types below leave this module; everything in them has been checked.
 
+mod amqp;
 mod attempts;
 mod background;
 mod command;
@@ -191,6 +192,8 @@ pub enum DependencyProtocol {
     Http,
     /// Redis.
     Redis,
+    /// AMQP 0-9-1.
+    Amqp,
 }
 
 impl Manifest {
@@ -282,6 +285,7 @@ impl Manifest {
             Some(Protocol::Postgres { .. }) => DependencyProtocol::Postgres,
             Some(Protocol::Sqs { .. }) => DependencyProtocol::Sqs,
             Some(Protocol::Redis { .. }) => DependencyProtocol::Redis,
+            Some(Protocol::Amqp { .. }) => DependencyProtocol::Amqp,
             Some(Protocol::Http { .. }) | None => DependencyProtocol::Http,
         }
     }
@@ -293,6 +297,10 @@ impl Manifest {
             if let Protocol::Sqs { queues: own } = &dependency.protocol {
                 let dead = own.values().filter_map(|queue| queue.dead_letter.as_ref());
                 queues.extend(dead.map(|dead| format!("{name}/{}", dead.queue)));
+            }
+            if let Protocol::Amqp { queues: own, .. } = &dependency.protocol {
+                let dead = own.values().filter_map(|queue| queue.dead_letter.as_ref());
+                queues.extend(dead.map(|dead| format!("{name}/{dead}")));
             }
         }
         queues

@@ -9,7 +9,7 @@ use super::route::{check_path_pattern, split_request};
 use super::table::{Table, choice, text};
 use super::{Pattern, RowChange};
 use crate::ids::DependencyName;
-use crate::protocol::redis;
+use crate::protocol::{amqp, redis};
 use crate::sql::Sql;
 
 const PATTERNS: &[&str] = &[
@@ -109,7 +109,12 @@ pub(super) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         "action" => {
             let what = table.what(key);
             let action = text(cx, node, &what).and_then(|action| {
-                cx.one_of(node.span, Noun::Action, action, ACTIONS)?;
+                match protocol {
+                    ProtocolName::Amqp => {
+                        cx.one_of(node.span, Noun::Method, action, &amqp::known())
+                    }
+                    _ => cx.one_of(node.span, Noun::Action, action, ACTIONS),
+                }?;
                 Some(action.to_owned())
             });
             let queue = match table.text(cx, "queue")? {
@@ -205,7 +210,7 @@ impl Pattern {
     /// Whether its calls take messages from a queue.
     pub fn is_receive(&self) -> bool {
         match self {
-            Self::Action { action, .. } => action == "ReceiveMessage",
+            Self::Action { action, .. } => action == "ReceiveMessage" || amqp::is_receive(action),
             Self::Command { command, .. } => redis::is_receive(command),
             _ => false,
         }

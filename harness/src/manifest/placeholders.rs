@@ -142,6 +142,7 @@ impl Placeholders {
                 Some(ProtocolName::Postgres) => {
                     &["url", "host", "port", "user", "password", "name"]
                 }
+                Some(ProtocolName::Amqp) => &["url", "host", "port", "user", "password", "vhost"],
                 _ => &["url", "host", "port"],
             };
             let own = parts.iter().map(|part| format!("{name}.{part}"));

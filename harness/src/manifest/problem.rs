@@ -485,6 +485,8 @@ pub enum Noun {
     Action,
     /// A command of Redis.
     Command,
+    /// A method of AMQP.
+    Method,
 }
 
 impl fmt::Display for Noun {
@@ -504,6 +506,7 @@ impl fmt::Display for Noun {
             Self::Capture => "captured value",
             Self::Action => "SQS action",
             Self::Command => "command of Redis",
+            Self::Method => "method of AMQP",
         })
     }
 }
@@ -529,6 +532,8 @@ pub enum ProtocolName {
     Http,
     /// Redis.
     Redis,
+    /// AMQP 0-9-1.
+    Amqp,
 }
 
 impl ProtocolName {
@@ -539,6 +544,7 @@ impl ProtocolName {
             Self::Sqs => "sqs",
             Self::Http => "http",
             Self::Redis => "redis",
+            Self::Amqp => "amqp",
         }
     }
 
@@ -546,7 +552,7 @@ impl ProtocolName {
     pub fn patterns(self) -> &'static [&'static str] {
         match self {
             Self::Postgres => &["statement", "transaction", "row"],
-            Self::Sqs => &["action"],
+            Self::Sqs | Self::Amqp => &["action"],
             Self::Http => &["request"],
             Self::Redis => &["command"],
         }
@@ -554,13 +560,15 @@ impl ProtocolName {
 
     /// Whether it has queues that processes consume.
     pub fn has_queues(self) -> bool {
-        matches!(self, Self::Sqs | Self::Redis | Self::Postgres)
+        self != Self::Http
     }
 
     /// How it can be provided.
     pub fn provisions(self) -> &'static [&'static str] {
         match self {
-            Self::Postgres | Self::Sqs | Self::Redis => &["embedded", "container", "external"],
+            Self::Postgres | Self::Sqs | Self::Redis | Self::Amqp => {
+                &["embedded", "container", "external"]
+            }
             Self::Http => &["stub", "process", "container", "external"],
         }
     }
@@ -573,6 +581,7 @@ impl fmt::Display for ProtocolName {
             Self::Sqs => "SQS",
             Self::Http => "HTTP",
             Self::Redis => "Redis",
+            Self::Amqp => "AMQP",
         })
     }
 }

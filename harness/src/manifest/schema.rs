@@ -145,12 +145,14 @@ fn shape(table: &str, key: &str) -> &'static str {
         ("defect", "rules") => "[scalar]",
         ("defect", "scenarios") => "[text]",
         ("manifest", "profiles") => "{profile}",
-        ("dependency", "queues") => "{queue|queue of Redis|queue of PostgreSQL|?}",
+        ("dependency", "queues") => {
+            "{queue|queue of Redis|queue of RabbitMQ|queue of PostgreSQL|?}"
+        }
         ("queue of Redis", "processing") | ("queue of PostgreSQL", "calls") => "text|[text]",
         ("dependency", "routes") => "[route]",
-        ("dependency", "protocol") => "=postgres|=sqs|=http|=redis",
+        ("dependency", "protocol") => "=postgres|=sqs|=http|=redis|=amqp",
         ("dependency", "provide") => "=embedded|=container|=stub|=process|=external",
-        ("dependency", "port") => "number",
+        ("dependency", "port" | "management_port") => "number",
         ("dead_letter", "max_receives" | "attempts" | "setbacks") | ("exhausted", "limit") => {
             "scalar"
         }
@@ -201,7 +203,7 @@ fn shape(table: &str, key: &str) -> &'static str {
         (
             _,
             "allow_external" | "write" | "store" | "listens" | "fleet" | "distinct" | "base64"
-            | "requires_write" | "prepares" | "real_time" | "verbose" | "quiet" | "tls",
+            | "declare" | "requires_write" | "prepares" | "real_time" | "verbose" | "quiet" | "tls",
         ) => "flag",
         _ => "text",
     }

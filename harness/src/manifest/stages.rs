@@ -176,7 +176,7 @@ fn read_binding<'n>(
     let calls = read_calls(cx, &calls)?;
     let holder = match calls.protocol {
         ProtocolName::Postgres => None,
-        ProtocolName::Sqs => Some(Holder::QueueMessage),
+        ProtocolName::Sqs | ProtocolName::Amqp => Some(Holder::QueueMessage),
         ProtocolName::Http => Some(Holder::Request),
         ProtocolName::Redis => Some(Holder::Command),
     };

@@ -16,7 +16,7 @@ use self::state::{Entry, Phase, State};
 use super::treatment::{Aftermath, Treatment};
 use super::{ErrorReply, Moment, Outage, Way};
 use crate::history::{Event, History};
-use crate::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
+use crate::ids::{CallId, DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use crate::judge::{Count, Evidence};
 use crate::manifest::Manifest;
 use crate::tap::{Call, Discard, Line, Side};
@@ -249,6 +249,8 @@ impl Outages {
                 });
                 return Some(dependency);
             }
+            // It never died.
+            (Way::Dies, _) => self.restarted(id),
             _ => {}
         }
         self.change();
@@ -351,9 +353,16 @@ impl Outages {
                         .any(|moment| matches!(moment, Moment::Time(_)))
             }
             Phase::Waiting => matches!(entry.outage.from, Some(Moment::Time(_))),
-            Phase::Over => false,
+            Phase::Over => entry.outage.way == Way::Dies,
         });
         on.map(|entry| entry.outage.to_string()).collect()
+    }
+
+    /// Whether a server that had died is being started again.
+    pub fn is_restarting(&self) -> bool {
+        let state = self.state();
+        let mut over = state.entries.iter().filter(|it| it.phase == Phase::Over);
+        over.any(|entry| entry.outage.way == Way::Dies)
     }
 
     /// Outages that are on.
@@ -401,6 +410,7 @@ impl Outages {
             entries,
             declared,
             marked,
+            swallowed,
             ..
         } = &mut *state;
         let Some(entry) = entries
@@ -415,10 +425,13 @@ impl Outages {
             Way::Freezes | Way::Dies => return Treatment::Forward,
             Way::Refuses | Way::Resets => (Treatment::Discard(Discard::Reset), "reset"),
             Way::Hangs => (Treatment::Wait(self.clone().over(id)), "held"),
-            Way::Swallows => (
-                Treatment::Wait(Box::pin(std::future::pending())),
-                "swallowed",
-            ),
+            Way::Swallows => {
+                swallowed.push(call.id);
+                (
+                    Treatment::Wait(Box::pin(std::future::pending())),
+                    "swallowed",
+                )
+            }
             Way::Answers(error) => (Treatment::Answer(error.to(call)), "answered"),
             Way::ReadsOnly => {
                 let refusal = ErrorReply::Code("25006".to_owned());
@@ -432,6 +445,11 @@ impl Outages {
         drop(state);
         self.treat(id, call, Side::Before, what);
         treatment
+    }
+
+    /// Whether an outage keeps this call for ever.
+    pub fn has_swallowed(&self, call: CallId) -> bool {
+        self.state().swallowed.contains(&call)
     }
 
     /// What becomes of the reply to a call; none for nothing.

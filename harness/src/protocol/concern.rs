@@ -92,6 +92,7 @@ impl Request {
             Self::Sqs(request) => request,
             Self::Postgres(request) => request,
             Self::Redis(request) => request,
+            Self::Amqp(request) => request,
         }
     }
 }

@@ -8,6 +8,7 @@ use super::variant::{Kind, Variant};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, RoleName, StageName};
 use crate::manifest::{Manifest, OPERATOR, Protocol};
+use crate::protocol::amqp;
 use crate::protocol::http;
 use crate::shape::{Asked, Shape};
 
@@ -144,8 +145,9 @@ fn misdeeds(manifest: &Manifest, shape: &Shape, site: Site) -> Vec<Misdeed> {
                 Vec::new()
             }
         }
-        Asked::Action { action, .. } => match action.as_str() {
+        Asked::Action { action, queue } => match action.as_str() {
             "DeleteMessage" | "DeleteMessageBatch" => vec![PRETENCE],
+            amqp::ACK | amqp::PUBLISH if queue.is_some() => vec![PRETENCE],
             "SendMessage" | "SendMessageBatch" => vec![PRETENCE, LATER],
             "ChangeMessageVisibility" | "ChangeMessageVisibilityBatch" => vec![PRETENCE, HIDDEN],
             "ReceiveMessage" => vec![HIDDEN, ASKS_ON],

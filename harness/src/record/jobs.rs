@@ -145,6 +145,10 @@ fn values(request: &Request) -> Vec<String> {
                 .chain(texts.map(|one| one.sql.written().to_owned()))
                 .collect()
         }
+        Request::Amqp(request) => request
+            .values()
+            .map(|part| String::from_utf8_lossy(part).into_owned())
+            .collect(),
         Request::Redis(request) => {
             let commands = request.commands.iter();
             commands

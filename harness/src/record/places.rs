@@ -31,7 +31,7 @@ pub(super) fn propose(
         Protocol::Sqs { .. } => in_messages(dependency, runs),
         Protocol::Http { .. } => in_requests(manifest, dependency, runs),
         Protocol::Postgres { .. } => in_binds(dependency, runs),
-        Protocol::Redis { .. } => {
+        Protocol::Redis { .. } | Protocol::Amqp { .. } => {
             let mut sightings = runs.iter().flat_map(|run| {
                 let calls = run.at(dependency);
                 calls.flat_map(|passed| run.sightings(passed))

@@ -168,19 +168,25 @@ impl Seen {
                 }
             }
             Request::Redis(request) => {
-                for command in &request.commands {
-                    for part in &command.arguments {
-                        let finds = search::find(&self.known, &Root::Body, part);
-                        sightings.extend(finds.into_iter().map(|find| Sighting {
-                            spot: Spot::Value,
-                            message: find.message,
-                            id: find.id,
-                        }));
-                    }
-                }
+                let parts = request.commands.iter().flat_map(|it| &it.arguments);
+                sightings.extend(parts.flat_map(|part| self.in_value(part)));
+            }
+            Request::Amqp(request) => {
+                sightings.extend(request.values().flat_map(|part| self.in_value(part)))
             }
         }
         sightings
+    }
+
+    fn in_value(&self, value: &[u8]) -> Vec<Sighting> {
+        let finds = search::find(&self.known, &Root::Body, value).into_iter();
+        finds
+            .map(|find| Sighting {
+                spot: Spot::Value,
+                message: find.message,
+                id: find.id,
+            })
+            .collect()
     }
 
     pub(super) fn in_statement(&self, statement: &Statement) -> Vec<Sighting> {

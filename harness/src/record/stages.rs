@@ -6,6 +6,7 @@ use super::names;
 use super::seen::{Seen, delivered};
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Entry, Manifest};
+use crate::protocol::amqp;
 use crate::protocol::http;
 use crate::rehearsal::Passed;
 use crate::shape::{Asked, Shape};
@@ -161,9 +162,9 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
             let queue = queue.as_ref()?;
             let action = action.strip_suffix("Batch").unwrap_or(action);
             let (name, way) = match action {
-                "ReceiveMessage" => ("received", "from"),
-                "DeleteMessage" => ("deleted", "from"),
-                "SendMessage" => ("sent", "to"),
+                "ReceiveMessage" | amqp::DELIVER | amqp::GET => ("received", "from"),
+                "DeleteMessage" | amqp::ACK => ("deleted", "from"),
+                "SendMessage" | amqp::PUBLISH => ("sent", "to"),
                 _ => return None,
             };
             let call = format!("{{ dependency: {dependency}, action: {action}, queue: {queue} }}");

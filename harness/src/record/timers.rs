@@ -7,6 +7,7 @@ use super::places::all_statements;
 use super::seen::Seen;
 use crate::ids::{DependencyName, RoleName};
 use crate::manifest::{Manifest, Protocol};
+use crate::protocol::amqp;
 use crate::shape::Asked;
 use crate::tap::{Request, Statement};
 
@@ -29,10 +30,7 @@ pub(super) fn consumers(
             .processes
             .get(role)
             .is_some_and(|process| process.consumes.is_empty());
-        let Some(queue) = queue
-            .as_ref()
-            .filter(|_| silent && action == "ReceiveMessage")
-        else {
+        let Some(queue) = queue.as_ref().filter(|_| silent && receives(action)) else {
             continue;
         };
         let dependency = &passed.shape.dependency;
@@ -45,6 +43,10 @@ pub(super) fn consumers(
         }
     }
     consumers
+}
+
+fn receives(action: &str) -> bool {
+    action == "ReceiveMessage" || amqp::is_receive(action)
 }
 
 /// The same of queues in Redis: whoever takes from their key.
@@ -123,7 +125,7 @@ pub(super) fn polls(manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
         let mut calls = runs.iter().flat_map(|run| &run.calls);
         takes || calls.any(|passed| {
             Seen::role(passed) == Some(role)
-                && matches!(&passed.shape.asked, Asked::Action { action, .. } if action == "ReceiveMessage")
+                && matches!(&passed.shape.asked, Asked::Action { action, .. } if receives(action))
         })
     };
     // Of a consumer its receives tell.

@@ -49,6 +49,19 @@ impl Rehearsal {
             self.venue.note_inferred(&warning);
             self.board.history().append(Event::Warned { warning });
         }
+        for (dependency, broker) in &self.dependencies.brokers {
+            for (queue, taken) in broker.unlisted() {
+                let told = format!(
+                    "the system uses a queue `{queue}`, which the manifest does not know: its \
+                     messages were not judged; list it under `queues` of `{dependency}`"
+                );
+                self.board.history().append(if taken {
+                    Event::Trouble { reason: told }
+                } else {
+                    Event::Warned { warning: told }
+                });
+            }
+        }
         for (dependency, service) in &self.dependencies.queues {
             for (at_server, Undeclared { taken }) in service.names.undeclared() {
                 let queue = service.names.of_system(&at_server).unwrap_or(at_server);
@@ -87,6 +100,9 @@ impl Rehearsal {
                     .map(|visitor| visitor.port)
                     .collect()
             }));
+        }
+        if let Some(broker) = dependencies.brokers.get(name) {
+            return broker.callers().map_err(|error| error.to_string());
         }
         if let Some(redis) = dependencies.redis.get(name) {
             let accepted = match dependencies.servers.get(name) {

@@ -18,6 +18,7 @@ use crate::ids::DependencyName;
 use crate::manifest::{FIFO_NAME, Manifest};
 use crate::place::encode;
 use crate::protocol;
+use crate::protocol::amqp::{Broker, BrokerError};
 use crate::protocol::redis::{Expiry, RedisService, View};
 use crate::protocol::sqs::Names;
 use crate::protocol::table::Watch;
@@ -147,6 +148,24 @@ pub enum DependencyError {
     },
 }
 
+fn of_broker(
+    dependency: &DependencyName,
+    action: &'static str,
+    queue: &str,
+    error: &BrokerError,
+) -> DependencyError {
+    DependencyError::Queue {
+        dependency: dependency.clone(),
+        action,
+        queue: queue.to_owned(),
+        reason: error.to_string(),
+    }
+}
+
+fn figure(count: usize) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
+}
+
 /// What a queue holds, by its own attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct QueueCounts {
@@ -166,6 +185,7 @@ pub(super) struct Dependencies {
     pub(super) databases: BTreeMap<DependencyName, Database>,
     pub(super) queues: BTreeMap<DependencyName, QueueService>,
     pub(super) redis: BTreeMap<DependencyName, RedisService>,
+    pub(super) brokers: BTreeMap<DependencyName, Broker>,
     pub(super) stubs: BTreeMap<DependencyName, Stub>,
     pub(super) externals: BTreeMap<DependencyName, SocketAddr>,
     /// Values for `${setting.…}`.
@@ -188,6 +208,7 @@ impl Dependencies {
         database
             .or(queue)
             .or(redis)
+            .or(self.brokers.get(name).map(|broker| broker.address))
             .or(stub)
             .or(external)
             .expect("every dependency of a checked manifest is provided")
@@ -217,6 +238,10 @@ impl Dependencies {
                 ..
             } = database;
             values.extend(database_values(name, at, user, password, own));
+        } else if let Some(broker) = self.brokers.get(name) {
+            let own = broker.values(at).into_iter();
+            values.extend(own.map(|(part, value)| (format!("{name}.{part}"), value)));
+            values.extend(address_values(name, at));
         } else if let Some(service) = self.redis.get(name) {
             values.push((format!("{name}.url"), service.url(at)));
             values.extend(address_values(name, at));
@@ -253,6 +278,9 @@ impl Dependencies {
     /// How many elements of a queue were pushed and not seen to be taken: an answer that
     /// takes one may be on its way. Queues that count what is in flight need none of this.
     pub(super) fn seen_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
+        if let Some(broker) = self.brokers.get(dependency) {
+            return figure(broker.coming());
+        }
         let redis = self.redis.get(dependency);
         redis.map_or(0, |redis| redis.view.waiting(&redis.queues[queue]))
     }
@@ -262,7 +290,7 @@ impl Dependencies {
         if let Some(redis) = self.redis.get(dependency) {
             return redis.queues[queue].name();
         }
-        if self.databases.contains_key(dependency) {
+        if self.databases.contains_key(dependency) || self.brokers.contains_key(dependency) {
             return queue.to_owned();
         }
         self.queues[dependency].queues[queue].name.clone()
@@ -286,6 +314,10 @@ impl Dependencies {
                 let queues = service.queues.iter();
                 queues.map(|(name, queue)| ((dependency.clone(), name.clone()), queue.name()))
             }))
+            .chain(self.brokers.iter().flat_map(|(dependency, broker)| {
+                let queues = broker.queues.keys();
+                queues.map(|name| ((dependency.clone(), name.clone()), name.clone()))
+            }))
             .chain(self.databases.iter().flat_map(|(dependency, database)| {
                 let queues = database.watch.queues();
                 queues.map(|name| ((dependency.clone(), name.clone()), name.clone()))
@@ -300,6 +332,10 @@ impl Dependencies {
         queue: &str,
         receipt: &str,
     ) -> Result<Expiry, DependencyError> {
+        if let Some(broker) = self.brokers.get(dependency) {
+            broker.expire(receipt).await;
+            return Ok(Expiry::Visible);
+        }
         if let Some(redis) = self.redis.get(dependency) {
             return redis
                 .expire(receipt)
@@ -367,6 +403,10 @@ impl Dependencies {
         body: &str,
         attributes: Option<HashMap<String, MessageAttributeValue>>,
     ) -> Result<String, DependencyError> {
+        if let Some(broker) = self.brokers.get(dependency) {
+            let put = broker.put(queue, body).await;
+            return put.map_err(|error| of_broker(dependency, "a publish", queue, &error));
+        }
         if let Some(redis) = self.redis.get(dependency) {
             return redis
                 .put(queue, body)
@@ -417,6 +457,16 @@ impl Dependencies {
         dependency: &DependencyName,
         queue: &str,
     ) -> Result<QueueCounts, DependencyError> {
+        if let Some(broker) = self.brokers.get(dependency) {
+            let counted = broker.counts(queue).await;
+            let (ready, held) =
+                counted.map_err(|error| of_broker(dependency, "a count", queue, &error))?;
+            return Ok(QueueCounts {
+                visible: figure(ready),
+                in_flight: figure(held),
+                delayed: 0,
+            });
+        }
         if let Some(redis) = self.redis.get(dependency) {
             let counted = redis.counts(queue).await;
             let (visible, in_flight, delayed) =

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::manifest::Manifest;
 use crate::protocol::queue::{Item, QueueEffect};
 use crate::protocol::redis::subject;
-use crate::protocol::table;
+use crate::protocol::{amqp, table};
 use crate::stage;
 use crate::tap::{Call, Deletion, Reply, Request, SqsReply};
 
@@ -55,6 +55,7 @@ pub(super) fn of(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<Fact> {
     let effects = match reply {
         Reply::Redis(reply) => &reply.effects,
         Reply::Postgres(reply) => &reply.effects,
+        Reply::Amqp(reply) => &reply.effects,
         _ => &Vec::new(),
     };
     if !effects.is_empty() {
@@ -146,6 +147,7 @@ fn kept(answer: &SqsReply, place: usize) -> Option<bool> {
 pub(super) fn of_effect(manifest: &Manifest, call: &Call, effect: &QueueEffect) -> Fact {
     let ids = |item: &Item| match &call.request {
         Request::Postgres(_) => table::ids_in_item(item),
+        Request::Amqp(_) => amqp::ids_in_item(manifest, &call.dependency, item),
         _ => subject::ids_in_item(manifest, &call.dependency, item),
     };
     match effect {

@@ -15,6 +15,7 @@ use crate::deployment::containers::DependencyContainer;
 use crate::deployment::{Child, Registry, procfs};
 use crate::embedded::database::Server;
 use crate::outage::RealServer;
+use crate::protocol::amqp::RabbitServer;
 use crate::protocol::redis::server::RedisServer;
 
 /// Between two looks at whether a process is stopped, which tells nobody.
@@ -26,6 +27,7 @@ pub(super) enum OwnServer {
     Database(Arc<Server>),
     Queue(OwnQueueServer),
     Redis(RedisServer),
+    Rabbit(RabbitServer),
     Container(Arc<DependencyContainer>),
 }
 
@@ -72,6 +74,7 @@ impl OwnServer {
             Self::Database(server) => server.processes(),
             Self::Queue(server) => vec![server.child().pid()],
             Self::Redis(server) => vec![server.pid()],
+            Self::Rabbit(server) => server.processes(),
             // The engine freezes and thaws these.
             Self::Container(_) => Vec::new(),
         }
@@ -82,6 +85,7 @@ impl OwnServer {
             Self::Database(_) => "the database server",
             Self::Queue(_) => "the queue server",
             Self::Redis(_) => "the Redis server",
+            Self::Rabbit(_) => "the RabbitMQ server",
             Self::Container(_) => "the server in its container",
         }
     }
@@ -98,6 +102,7 @@ impl OwnServer {
                 child.kill().await;
             }
             Self::Redis(server) => server.stop().await,
+            Self::Rabbit(server) => server.stop().await,
             Self::Container(container) => container.remove().await,
         }
         Ok(())
@@ -153,6 +158,10 @@ impl RealServer for OwnServer {
         let server = self.clone();
         Box::pin(async move {
             let outcome = match &server {
+                Self::Rabbit(rabbit) => {
+                    let outcome = rabbit.kill().await;
+                    return Ok(format!("{} {outcome}", server.name()));
+                }
                 Self::Redis(redis) => {
                     let outcome = redis.kill().await;
                     return Ok(format!("{} {outcome}", server.name()));
@@ -182,6 +191,7 @@ impl RealServer for OwnServer {
                 Self::Database(database) => {
                     database.restart().await.map_err(|error| error.to_string())
                 }
+                Self::Rabbit(rabbit) => rabbit.restart().await.map_err(|error| error.to_string()),
                 Self::Redis(redis) => redis.restart().await.map_err(|error| error.to_string()),
                 Self::Queue(OwnQueueServer(running)) => {
                     let journal = running.directory.join("journal");

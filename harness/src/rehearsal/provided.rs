@@ -9,6 +9,7 @@ use crate::deployment::containers::{
 };
 use crate::ids::DependencyName;
 use crate::manifest::{Dependency, Protocol, Provide};
+use crate::protocol::amqp::Access;
 use crate::protocol::redis::server::container_arguments;
 
 /// How long a dependency in a container may take to start.
@@ -65,6 +66,10 @@ impl Provider {
                 (Image::Postgres, postgres_arguments())
             }
             Protocol::Redis { .. } => (Image::Process, container_arguments()),
+            Protocol::Amqp { .. } => {
+                environment.extend(Access::own(&password).variables());
+                (Image::Process, Vec::new())
+            }
             _ if image.is_none() => (
                 Image::queue(&self.program),
                 vec!["--data".to_owned(), "/data".to_owned()],

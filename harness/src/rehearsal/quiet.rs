@@ -68,7 +68,7 @@ impl Rehearsal {
             reasons.extend(settling.remains(self.board.last_effect(), Instant::now()));
             self.board.history().read(|entries| progress.read(entries));
             let start = progress.start_under_way(&self.manifest);
-            if start.is_some() {
+            if start.is_some() || self.board.outages().is_restarting() {
                 deadline = deadline.max((Instant::now() + within).min(last_start));
             }
             let late = Instant::now() >= deadline;

@@ -109,6 +109,10 @@ impl Surroundings {
                     protocol::sqs::open_signing(context, dependencies.names(name), signer).await
                 }
                 Protocol::Http { .. } => protocol::http::open(context).await,
+                Protocol::Amqp { .. } => {
+                    let view = Arc::clone(&dependencies.brokers[name].view);
+                    protocol::amqp::open_before(context, view).await
+                }
                 Protocol::Redis { .. } => {
                     redis::open_before(context, dependencies.view(name)).await
                 }

@@ -7,6 +7,7 @@ use super::sentence::tokens;
 use super::statement::canonical;
 use super::{Asked, Shape, commands, path};
 use crate::manifest::DependencyProtocol;
+use crate::protocol::amqp;
 
 /// A shape as a person names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,10 +65,12 @@ impl Wanted {
                 };
                 Form::Request(method.to_ascii_uppercase(), path)
             }
-            [action, rest @ ..] if is_action(action) && rest.len() <= 1 => Form::Action(
-                (*action).to_owned(),
-                rest.first().map(|queue| (*queue).to_owned()),
-            ),
+            [action, rest @ ..] if (is_action(action) || is_amqp(action)) && rest.len() <= 1 => {
+                Form::Action(
+                    (*action).to_owned(),
+                    rest.first().map(|queue| (*queue).to_owned()),
+                )
+            }
             _ => {
                 let words = canonical(tokens(written));
                 match words.as_slice() {
@@ -89,12 +92,19 @@ impl Wanted {
 
     /// On which wires such calls are made.
     pub fn protocol(&self) -> DependencyProtocol {
-        match self.form {
+        match &self.form {
             Form::Statement(_) | Form::Commit(_) => DependencyProtocol::Postgres,
+            Form::Action(action, _) if is_amqp(action) => DependencyProtocol::Amqp,
             Form::Action(..) => DependencyProtocol::Sqs,
             Form::Request(..) => DependencyProtocol::Http,
             Form::Commands(_) => DependencyProtocol::Redis,
         }
+    }
+
+    /// Whether it is a method of AMQP that nothing ever repeats on its channel.
+    pub fn is_unrepeatable(&self) -> bool {
+        self.action()
+            .is_some_and(|(action, _)| is_amqp(action) && action != amqp::PUBLISH)
     }
 
     /// Whether it is a commit.
@@ -102,7 +112,7 @@ impl Wanted {
         matches!(self.form, Form::Commit(_))
     }
 
-    /// The action of SQS and its queue, where it is one.
+    /// The action of SQS or the method of AMQP, and its queue, where it is one.
     pub fn action(&self) -> Option<(&str, Option<&str>)> {
         match &self.form {
             Form::Action(action, queue) => Some((action, queue.as_deref())),
@@ -190,6 +200,11 @@ fn same_path(one: &str, other: &str) -> bool {
 /// `*` means any method.
 fn is_method(word: &str) -> bool {
     word == "*" || METHODS.contains(&word.to_ascii_uppercase().as_str())
+}
+
+/// A misspelt method of the class `basic` counts too, so that it is refused as one.
+fn is_amqp(word: &str) -> bool {
+    word.starts_with("basic.") || amqp::known().contains(&word)
 }
 
 /// Actions of SQS are written in one word, with more than one capital: `DeleteMessage`.

@@ -1,6 +1,7 @@
 //! What a tap saw of one call and of its reply, as plain values.
 
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
+use crate::protocol::amqp::{AmqpReply, AmqpRequest};
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::protocol::postgres::{PgReply, PgRequest};
 use crate::protocol::redis::{RedisReply, RedisRequest};
@@ -8,7 +9,8 @@ use crate::protocol::sqs::{SqsReply, SqsRequest};
 use crate::protocol::{Answers, Asks};
 
 /// One call: one HTTP request, one SQS action, one PostgreSQL round trip (all messages up to a
-/// Sync, or one simple Query), or one command of Redis (of a transaction its EXEC).
+/// Sync, or one simple Query), one command of Redis (of a transaction its EXEC), or one method
+/// of AMQP.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// Unique in the rehearsal.
@@ -34,6 +36,8 @@ pub enum Request {
     Postgres(PgRequest),
     /// Redis.
     Redis(RedisRequest),
+    /// AMQP 0-9-1.
+    Amqp(AmqpRequest),
 }
 
 /// What the dependency answered, by protocol.
@@ -47,6 +51,8 @@ pub enum Reply {
     Postgres(PgReply),
     /// The answer to a command of Redis, or to a transaction.
     Redis(RedisReply),
+    /// The outcome of a method of AMQP.
+    Amqp(AmqpReply),
     /// The connection ended before a whole answer came.
     Broken {
         /// What was seen instead.
@@ -62,6 +68,7 @@ impl Request {
             Self::Sqs(request) => request,
             Self::Postgres(request) => request,
             Self::Redis(request) => request,
+            Self::Amqp(request) => request,
         }
     }
 }
@@ -74,6 +81,7 @@ impl Reply {
             Self::Sqs(reply) => Some(reply),
             Self::Postgres(reply) => Some(reply),
             Self::Redis(reply) => Some(reply),
+            Self::Amqp(reply) => Some(reply),
             Self::Broken { .. } => None,
         }
     }

@@ -103,6 +103,19 @@ pub trait Director: Send + Sync + 'static {
         drop(id);
     }
 
+    /// Whether a held call will never be decided: nothing passes on its connection any more.
+    fn is_swallowed(&self, call: CallId) -> bool {
+        let _ = call;
+        false
+    }
+
+    /// A client went away without a word: whether its process died. If so, resolves once
+    /// that is recorded.
+    fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
+        let _ = author;
+        Box::pin(async { false })
+    }
+
     /// What a call did to queues, seen after it was told of otherwise.
     fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let _ = (call, effects);
@@ -142,7 +155,7 @@ pub enum Side {
 pub enum Before {
     /// Pass it on.
     Forward,
-    /// Pass it on twice, over HTTP and to Redis; the client gets the second reply. A
+    /// Pass it on twice (HTTP, Redis, an AMQP publish); the client gets the second reply. A
     /// PostgreSQL connection repeats nothing and passes it on once.
     ForwardTwice,
     /// Pass it on over HTTP with this body instead of its own.

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
-use bytes::Buf;
+use bytes::{Buf, BytesMut};
 use rustls::Connection;
 use socket2::SockRef;
 use tokio::net::TcpStream;
@@ -135,6 +135,16 @@ impl Session {
             write_plain(socket, &record).await?;
             self.state().within_record = false;
             plain.advance(count);
+        }
+        Ok(())
+    }
+
+    /// Turns all of `plain` into records, which the caller has to write in order.
+    pub(super) fn seal(&self, plain: &[u8], records: &mut BytesMut) -> io::Result<()> {
+        let mut state = self.state();
+        for part in plain.chunks(RECORD) {
+            records.extend_from_slice(&state.seal(part)?);
+            state.within_record = false;
         }
         Ok(())
     }

@@ -88,6 +88,30 @@ impl Stream {
         }
     }
 
+    /// Writes all of `plain`, behind what an earlier call left in `unsent`. Dropping the future
+    /// loses nothing, so this is not for writes through a gate.
+    pub(crate) async fn write_buffered(
+        &self,
+        plain: &mut BytesMut,
+        unsent: &mut BytesMut,
+    ) -> io::Result<()> {
+        match &self.session {
+            Some(session) => session.seal(plain, unsent)?,
+            None => unsent.extend_from_slice(plain),
+        }
+        plain.clear();
+        while !unsent.is_empty() {
+            match self.socket.try_write(unsent) {
+                Ok(count) => unsent.advance(count),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    self.socket.writable().await?
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     /// Tells the peer that nothing more comes.
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
         if let Some(session) = &self.session {

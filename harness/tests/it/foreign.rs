@@ -173,7 +173,7 @@ pub(crate) fn every_folder_is_tested(programs: &Programs, cases: &[&str]) {
 }
 
 /// The scenarios of a case as its summary has them, with some texts of its manifest replaced.
-fn run(programs: &Programs, case: &str, altered: &[(&str, &str)]) -> Option<Vec<Value>> {
+pub(crate) fn run(programs: &Programs, case: &str, altered: &[(&str, &str)]) -> Option<Vec<Value>> {
     let path = programs.path()?;
     let root = TempDir::new().unwrap();
     copy(&programs.source().join(case), root.path());

@@ -6,6 +6,7 @@
     reason = "what a test cannot do without may panic"
 )]
 
+mod amqp_systems;
 mod browser;
 mod check;
 mod cli_environment;

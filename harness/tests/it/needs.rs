@@ -14,6 +14,8 @@ pub(crate) enum Need {
     Docker,
     /// A PostgreSQL server that is installed.
     Postgres,
+    /// A `rabbitmq-server` that is installed.
+    Rabbit,
     /// A browser that shows pages without a screen.
     Chromium,
     /// That a process may have a PID namespace of its own.
@@ -25,6 +27,7 @@ impl Need {
         match self {
             Self::Docker => "docker",
             Self::Postgres => "postgres",
+            Self::Rabbit => "rabbitmq",
             Self::Chromium => "chromium",
             Self::Namespaces => "namespaces",
         }
@@ -64,6 +67,17 @@ pub(crate) fn chromium() -> Option<&'static str> {
     });
     if found.is_none() {
         Need::Chromium.is_missing(format!("none of {} is there", known.join(", ")));
+    }
+    found
+}
+
+/// Whether a `rabbitmq-server` is installed.
+pub(crate) fn rabbitmq() -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut places = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+    let found = places.any(|place| place.join("rabbitmq-server").exists());
+    if !found {
+        Need::Rabbit.is_missing("there is no rabbitmq-server");
     }
     found
 }

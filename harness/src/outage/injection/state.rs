@@ -24,6 +24,8 @@ pub(super) struct State {
     pub(super) calls: BTreeMap<ConnectionId, u64>,
     /// Calls whose reply an outage treats.
     pub(super) marked: BTreeMap<CallId, FaultId>,
+    /// Calls that are never answered.
+    pub(super) swallowed: Vec<CallId>,
 }
 
 pub(super) struct Entry {

@@ -37,7 +37,7 @@ fn author() -> Author {
 fn said(sql: &str, returned: &[(&str, &str)]) -> Evidence {
     let mut values = Returned::default();
     for (column, value) in returned {
-        values.push(column, (*value).to_owned());
+        values.push(*column, (*value).to_owned());
     }
     let mut evidence = Evidence::default();
     evidence.add(&[Statement::new(sql, Vec::new())], values);

@@ -236,6 +236,14 @@ impl Director for Board {
         self.state().late.contains(&call.id)
     }
 
+    fn is_swallowed(&self, call: CallId) -> bool {
+        self.0.outages.has_swallowed(call)
+    }
+
+    fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
+        Box::pin(self.clone().has_died(author.clone()))
+    }
+
     fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let mut orphans = Vec::new();
         for effect in effects {

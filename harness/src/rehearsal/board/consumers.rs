@@ -110,11 +110,13 @@ impl Board {
                 if seen.is_empty() {
                     continue;
                 }
-                // Only of queues that speak SQS it is noted here who asks them.
+                // Only of queues that speak SQS or AMQP it is noted here who asks them.
                 let asks = |(dependency, queue): &QueueOf| {
                     let taker = (role.clone(), dependency.clone(), queue.clone());
                     let of = self.0.manifest.dependencies.get(dependency);
-                    let is_noted = of.is_some_and(|of| matches!(of.protocol, Protocol::Sqs { .. }));
+                    let is_noted = of.is_some_and(|of| {
+                        matches!(of.protocol, Protocol::Sqs { .. } | Protocol::Amqp { .. })
+                    });
                     !is_noted || state.takers.contains(&taker)
                 };
                 let said = named(true).join(" and ");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::super::ExpectedDeath;
 use super::super::deliveries::Delivery;
@@ -10,6 +11,9 @@ use super::{Board, Life};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
 use crate::tap::Gate;
+
+/// How long after the end of its connections a process that died by itself may be reaped.
+const REAPING: Duration = Duration::from_secs(1);
 
 impl Board {
     /// An incarnation is about to start: its calls count from now on.
@@ -22,6 +26,27 @@ impl Board {
     /// Whether an incarnation was registered and did not end since.
     pub(in crate::rehearsal) fn is_registered(&self, incarnation: &Incarnation) -> bool {
         self.state().living.contains_key(incarnation)
+    }
+
+    /// Waits for the end of a process that may be dying; false if it lives on.
+    pub(super) async fn has_died(self, author: Author) -> bool {
+        let Some(incarnation) = author.incarnation() else {
+            return false;
+        };
+        loop {
+            let reaped = self.until(|| (!self.is_registered(incarnation)).then_some(()));
+            if tokio::time::timeout(REAPING, reaped).await.is_ok() {
+                return true;
+            }
+            if self
+                .state()
+                .gates
+                .get(incarnation)
+                .is_some_and(|gate| !gate.is_closed())
+            {
+                return false;
+            }
+        }
     }
 
     /// It could not be started after all.

@@ -87,7 +87,7 @@ impl Board {
                     self.make_again(call, *later);
                     Ok((held, Some("is made again later")))
                 }
-                Request::Sqs(_) | Request::Postgres(_) | Request::Redis(_) => {
+                Request::Sqs(_) | Request::Postgres(_) | Request::Redis(_) | Request::Amqp(_) => {
                     let reason = "no such call is made again later".to_owned();
                     Err((held, reason))
                 }
@@ -204,6 +204,7 @@ fn pretended(call: &Call) -> Result<Reply, String> {
             return Err("what a database answers, its tap knows alone".to_owned());
         }
         Request::Redis(request) => return redis::pretended(request).map(Reply::Redis),
+        Request::Amqp(request) => return request.pretended(),
         Request::Sqs(request) => request,
     };
     let entries = request.body.get("Entries").and_then(Value::as_array);

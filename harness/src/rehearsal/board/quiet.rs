@@ -11,7 +11,7 @@ use super::{Board, Life};
 use crate::fault::Times;
 use crate::history::Event;
 use crate::ids::{Author, DependencyName, Incarnation, RoleName};
-use crate::manifest::Protocol;
+use crate::manifest::{DependencyProtocol, Protocol};
 
 impl Board {
     /// What still goes on, by what the board knows itself: the queues' own counts are
@@ -100,6 +100,11 @@ impl Board {
                 let latest = self.latest_receive(state, incarnation, dependency, queue);
                 // Who waits for a notice does not look again by itself.
                 if self.is_table(dependency) && Self::rests(state, incarnation, REST) {
+                    continue;
+                }
+                // A broker pushes to whoever has subscribed once.
+                let is_pushed = self.0.manifest.protocol_of(dependency) == DependencyProtocol::Amqp;
+                if is_pushed && latest.is_some() {
                     continue;
                 }
                 // What nobody says need not be asked again and again.

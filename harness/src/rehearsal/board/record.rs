@@ -105,10 +105,8 @@ impl Board {
             let at = (incarnation.clone(), call.dependency.clone(), queue);
             state.receives.insert(at, receive);
         }
-        if let (Request::Redis(request), Some(incarnation)) =
-            (&call.request, call.author.incarnation())
-        {
-            let asked = redis::subject::asks(&self.0.manifest, &call.dependency, request);
+        if let Some(incarnation) = call.author.incarnation() {
+            let asked = self.asked_for(call);
             if let Some(at_most) = asked.iter().map(|(_, at_most)| *at_most).max() {
                 self.0.history.append(Event::Receiving {
                     call: call.id,
@@ -118,6 +116,9 @@ impl Board {
                 });
             }
             for (queue, _) in asked {
+                if let Request::Amqp(_) = call.request {
+                    self.note_taker(&mut state, &incarnation.role, &call.dependency, &queue);
+                }
                 let at = (incarnation.clone(), call.dependency.clone(), queue);
                 let receive = Receive {
                     call: call.id,
@@ -130,6 +131,17 @@ impl Board {
         drop(state);
         self.0.history.nudge();
         messages
+    }
+
+    /// The queues that a call to Redis or an AMQP broker wants messages of, and how many.
+    fn asked_for(&self, call: &Call) -> Vec<(String, u32)> {
+        match &call.request {
+            Request::Redis(request) => {
+                redis::subject::asks(&self.0.manifest, &call.dependency, request)
+            }
+            Request::Amqp(request) => Vec::from_iter(request.asks_of().map(|it| (it.clone(), 1))),
+            _ => Vec::new(),
+        }
     }
 
     fn note_ticks(&self, state: &mut State, call: &Call, began: u64) {
@@ -224,9 +236,7 @@ impl Board {
     pub(super) fn is_receive(&self, state: &State, call: &Call) -> bool {
         match &call.request {
             Request::Sqs(request) => request.action == "ReceiveMessage",
-            Request::Redis(request) => {
-                !redis::subject::asks(&self.0.manifest, &call.dependency, request).is_empty()
-            }
+            Request::Redis(_) | Request::Amqp(_) => !self.asked_for(call).is_empty(),
             Request::Postgres(_) => {
                 let mut receives = state.receives.values();
                 receives.any(|receive| receive.call == call.id)

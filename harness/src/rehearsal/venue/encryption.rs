@@ -15,7 +15,7 @@ use crate::manifest::{Dependency, Manifest, Protocol, Provide};
 use crate::protocol;
 use crate::protocol::sqs::{Names, Signer};
 use crate::tap::{Tap, TapContext, Unwatched};
-use crate::tls::{Authority, Remote, Tls};
+use crate::tls::{Authority, Remote, Tls, Verification};
 
 /// See the module.
 #[derive(Default)]
@@ -31,6 +31,8 @@ struct Secured {
     remote: Arc<Remote>,
     signer: Option<Arc<Signer>>,
     relay: Tap,
+    /// The relay to the management API of an AMQP broker.
+    management: Option<Tap>,
 }
 
 impl Encryption {
@@ -82,6 +84,15 @@ impl Encryption {
             Some(secured) => Ok(secured.relay.address()),
             None => address_of(name, url),
         }
+    }
+
+    /// Where the harness reaches the management API of an AMQP broker that speaks TLS.
+    pub(super) fn management(&self, name: &DependencyName) -> Option<SocketAddr> {
+        self.secured
+            .get(name)?
+            .management
+            .as_ref()
+            .map(Tap::address)
     }
 
     /// Where the server is that the harness itself reaches at `address`.
@@ -184,6 +195,7 @@ impl Secured {
             Protocol::Postgres { .. } => protocol::postgres::open(context).await,
             Protocol::Http { .. } => protocol::http::open(context).await,
             Protocol::Redis { .. } => protocol::redis::open(context).await,
+            Protocol::Amqp { .. } => protocol::amqp::open(context).await,
             Protocol::Sqs { .. } => {
                 // Like a tap of the system, it leads to the queues of this run only.
                 let names = Arc::new(Names::beginning_with(registry.run().as_str()));
@@ -191,12 +203,44 @@ impl Secured {
             }
         };
         let relay = relay.map_err(VenueError::Encryption)?;
+        let mut management = None;
+        if let Protocol::Amqp {
+            management_port, ..
+        } = dependency.protocol
+        {
+            let port = management_port.unwrap_or(protocol::amqp::TLS_MANAGEMENT_PORT);
+            let address = SocketAddr::new(address.ip(), port);
+            management = Some(https_relay(name, url, address, verification).await?);
+        }
         Ok(Some(Self {
             remote,
             signer,
             relay,
+            management,
         }))
     }
+}
+
+/// A relay to an HTTPS service at another port of the host of `url`.
+async fn https_relay(
+    name: &DependencyName,
+    url: &str,
+    address: SocketAddr,
+    verification: &Verification,
+) -> Result<Tap, VenueError> {
+    let failed = |cause| VenueError::Tls {
+        dependency: name.clone(),
+        address,
+        cause,
+    };
+    let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
+    remote.probe().await.map_err(failed)?;
+    let tls = Tls {
+        authority: None,
+        remote: Some(remote),
+    };
+    let relay = protocol::http::open(unwatched(name, address, tls)).await;
+    relay.map_err(VenueError::Encryption)
 }
 
 fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContext {

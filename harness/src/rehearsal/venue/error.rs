@@ -9,6 +9,7 @@ use crate::deployment::{ExitOutcome, RunError, StartError};
 use crate::embedded::database::DatabaseError;
 use crate::ids::DependencyName;
 use crate::manifest::{ManifestError, UnknownPlaceholder};
+use crate::protocol::amqp::BrokerError;
 use crate::protocol::redis::{ClaimError, ServerError};
 use crate::rehearsal::refused::why_of_database;
 use crate::tls::Remote;
@@ -75,6 +76,14 @@ pub enum VenueError {
         manifest: String,
         /// Which.
         source: UnknownPlaceholder,
+    },
+    /// No AMQP broker.
+    #[error("`{dependency}`: {source}")]
+    Broker {
+        /// Which dependency.
+        dependency: DependencyName,
+        /// Why.
+        source: BrokerError,
     },
     /// No Redis.
     #[error("`{dependency}`: {source}")]

@@ -1,6 +1,7 @@
 //! What all rehearsals of one run share: the record of the run, the built system, and
 //! warm servers. A rehearsal then gets a database and queues of its own in milliseconds.
 
+mod amqp;
 mod command;
 mod encryption;
 mod error;
@@ -35,6 +36,7 @@ use crate::deployment::{
 use crate::embedded::database::{Search, Server};
 use crate::ids::{DependencyName, RunId, StageName};
 use crate::manifest::{Manifest, Provide};
+use crate::protocol::amqp::RabbitServer;
 use crate::tap::Tap;
 
 /// What a run needs to know of its surroundings.
@@ -71,6 +73,7 @@ pub struct Venue {
     /// Where each queue service and each external HTTP service is.
     addresses: BTreeMap<DependencyName, SocketAddr>,
     queue_server: Option<Child>,
+    rabbit: Option<RabbitServer>,
     /// What is provided in containers.
     containers: BTreeMap<DependencyName, Arc<DependencyContainer>>,
     driver: Arc<dyn Driver>,
@@ -184,6 +187,7 @@ impl Venue {
             .map_err(VenueError::Encryption)?;
         let Servers {
             server,
+            rabbit,
             queue_server,
             databases,
             addresses,
@@ -197,6 +201,7 @@ impl Venue {
             server,
             databases,
             addresses,
+            rabbit,
             queue_server,
             containers,
             driver,
@@ -303,7 +308,8 @@ impl Venue {
         let passwords = self
             .databases
             .values()
-            .map(|origin| origin.password.clone());
+            .map(|origin| origin.password.clone())
+            .chain(self.rabbit.iter().map(|rabbit| rabbit.door().1.password));
         self.manifest
             .secrets()
             .into_iter()
@@ -327,6 +333,9 @@ impl Venue {
         }
         if let Some(child) = &self.queue_server {
             child.kill().await;
+        }
+        if let Some(rabbit) = &self.rabbit {
+            rabbit.stop().await;
         }
         self.driver.close().await;
         let removing = self.containers.values().map(|container| container.remove());
@@ -388,6 +397,8 @@ fn address_of(dependency: &DependencyName, url: &str) -> Result<SocketAddr, Venu
     let port = parsed
         .port_or_known_default()
         .unwrap_or(match parsed.scheme() {
+            "amqp" => crate::protocol::amqp::PORT,
+            "amqps" => crate::protocol::amqp::TLS_PORT,
             "postgres" | "postgresql" => 5432,
             "redis" | "rediss" => 6379,
             _ => 80,

@@ -77,10 +77,12 @@ impl Venue {
             queues.insert(name.clone(), service);
         }
         let redis = self.redis(manifest, number, &mut servers).await?;
+        let brokers = Box::pin(self.brokers(manifest, number, own, &mut servers)).await?;
         Ok(Dependencies {
             databases,
             queues,
             redis,
+            brokers,
             stubs,
             externals: self.externals(&settings),
             settings,
@@ -192,6 +194,11 @@ impl Venue {
                     .err()
                     .map(|error| format!("`{name}`: its database cannot be emptied: {error}")),
             );
+        }
+        for (name, broker) in &dependencies.brokers {
+            if let Err(error) = broker.close().await {
+                troubles.push(format!("`{name}`: cannot remove its virtual host: {error}"));
+            }
         }
         for (name, server) in &dependencies.servers {
             if let Err(reason) = server.stop().await {

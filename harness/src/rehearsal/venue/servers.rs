@@ -12,6 +12,7 @@ use crate::deployment::{Child, Registry};
 use crate::embedded::database::{Server, ServerOptions};
 use crate::ids::{DependencyName, RunId};
 use crate::manifest::{Dependency, Manifest, Protocol, Provide};
+use crate::protocol::amqp::RabbitServer;
 use crate::rehearsal::provided::Provided;
 
 /// The servers that all rehearsals use, and where they are.
@@ -19,6 +20,7 @@ use crate::rehearsal::provided::Provided;
 pub(super) struct Servers {
     pub(super) server: Option<Server>,
     pub(super) queue_server: Option<Child>,
+    pub(super) rabbit: Option<RabbitServer>,
     pub(super) databases: BTreeMap<DependencyName, Origin>,
     pub(super) addresses: BTreeMap<DependencyName, SocketAddr>,
     pub(super) containers: BTreeMap<DependencyName, Arc<DependencyContainer>>,
@@ -39,7 +41,13 @@ impl Servers {
             let template = template_name(run, name);
             match (&dependency.protocol, &dependency.provide) {
                 // Each rehearsal gets one of its own.
-                (Protocol::Redis { .. }, Provide::Container { .. } | Provide::Embedded) => {}
+                (Protocol::Redis { .. }, Provide::Container { .. } | Provide::Embedded)
+                | (Protocol::Amqp { .. }, Provide::Container { .. }) => {}
+                (Protocol::Amqp { .. }, Provide::Embedded) if started.rabbit.is_none() => {
+                    tell("starting RabbitMQ");
+                    started.rabbit =
+                        Some(super::amqp::start_server(name, None, means, registry).await?);
+                }
                 (_, Provide::Container { .. }) => {
                     started
                         .container(name, dependency, template, means, &**tell)
@@ -63,7 +71,10 @@ impl Servers {
                     started.databases.insert(name.clone(), origin);
                 }
                 (
-                    Protocol::Sqs { .. } | Protocol::Http { .. } | Protocol::Redis { .. },
+                    Protocol::Sqs { .. }
+                    | Protocol::Http { .. }
+                    | Protocol::Redis { .. }
+                    | Protocol::Amqp { .. },
                     Provide::External { url },
                 ) => {
                     started
@@ -81,8 +92,7 @@ impl Servers {
                     let address = queues.expect("started above");
                     started.addresses.insert(name.clone(), address);
                 }
-                (Protocol::Postgres { .. } | Protocol::Http { .. } | Protocol::Redis { .. }, _) => {
-                }
+                _ => {}
             }
         }
         Ok(started)

@@ -50,6 +50,7 @@ impl Nouns {
         }
         let meant: fn(&Dependency) -> bool = match words.last()?.as_str() {
             "queue" | "broker" | "sqs" | "queues" => |it| !it.protocol.queues().is_empty(),
+            "rabbitmq" | "rabbit" | "amqp" => |it| matches!(it.protocol, Protocol::Amqp { .. }),
             "redis" | "cache" => |it| matches!(it.protocol, Protocol::Redis { .. }),
             "database" | "db" | "postgres" | "postgresql" => {
                 |it| matches!(it.protocol, Protocol::Postgres { .. })
@@ -224,6 +225,7 @@ impl Nouns {
             Some(Protocol::Postgres { .. }) => "\"53300\"".to_owned(),
             Some(Protocol::Sqs { .. }) => "\"InternalFailure\"".to_owned(),
             Some(Protocol::Redis { .. }) => "\"LOADING\"".to_owned(),
+            Some(Protocol::Amqp { .. }) => "\"CONNECTION_FORCED\"".to_owned(),
             Some(Protocol::Http { .. }) | None => "503".to_owned(),
         })
     }
@@ -238,6 +240,7 @@ impl Nouns {
             queue.map(|(dependency, _)| &self.manifest.dependencies[dependency].protocol);
         Some(match protocol {
             Some(Protocol::Redis { .. }) => "\"XACK\"".to_owned(),
+            Some(Protocol::Amqp { .. }) => "\"basic.ack\"".to_owned(),
             _ => "\"DeleteMessage\"".to_owned(),
         })
     }

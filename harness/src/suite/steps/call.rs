@@ -9,6 +9,7 @@ use super::objections;
 use crate::fault::{Effect, Fault, Point};
 use crate::gherkin::{Arguments, Step, StepError, StepKind};
 use crate::manifest::{ACTIONS, DependencyProtocol, Manifest, nearest};
+use crate::protocol::amqp;
 use crate::shape::Wanted;
 use crate::suite::Scene;
 use crate::tap::Side;
@@ -269,6 +270,7 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> Result<(), S
             DependencyProtocol::Sqs => "an action of SQS",
             DependencyProtocol::Http => "a request",
             DependencyProtocol::Redis => "a command of Redis",
+            DependencyProtocol::Amqp => "a method of AMQP",
         };
         return Err(StepError::invalid(format!(
             "\"{wanted}\" names {what}, and the manifest has no dependency that takes one"
@@ -280,9 +282,13 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> Result<(), S
     let Some((action, queue)) = wanted.action() else {
         return Ok(());
     };
-    if !ACTIONS.contains(&action) {
-        let error = StepError::invalid(format!("`{action}` is no action of SQS"));
-        return Err(match nearest(action, ACTIONS.iter().copied()) {
+    let (actions, what) = match protocol {
+        DependencyProtocol::Amqp => (amqp::known(), "method of AMQP"),
+        _ => (ACTIONS.to_vec(), "action of SQS"),
+    };
+    if !actions.contains(&action) {
+        let error = StepError::invalid(format!("`{action}` is no {what}"));
+        return Err(match nearest(action, actions) {
             Some(near) => error.with_help(format!("did you mean `{near}`?")),
             None => error,
         });
@@ -306,6 +312,7 @@ fn check(manifest: &Manifest, wanted: &Wanted, effect: &Effect) -> Result<(), St
         Effect::Duplicate if protocol == DependencyProtocol::Postgres => {
             Err(StepError::invalid("a database connection repeats no call"))
         }
+        Effect::Duplicate if wanted.is_unrepeatable() => Err(super::fault::unrepeatable()),
         Effect::AnswerFirst(_) if !wanted.is_commit() => Err(StepError::invalid(
             "only a commit is answered before it is made",
         )

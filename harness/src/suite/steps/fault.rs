@@ -12,6 +12,8 @@ use crate::fault::{Effect, Fault, Point, Times, Until, Whose};
 use crate::gherkin::{Arguments, Step, StepError, StepKind};
 use crate::ids::{DependencyName, RoleName, StageName};
 use crate::manifest::{Binding, DependencyProtocol, Manifest, nearest};
+use crate::protocol::amqp;
+use crate::shape::Wanted;
 use crate::suite::Scene;
 use crate::tap::Side;
 
@@ -387,12 +389,26 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Resu
     if effect.side().is_none() {
         return Ok(());
     }
-    let Binding::Boundary { dependency, .. } = &manifest.stages[stage].binding else {
+    let Binding::Boundary {
+        dependency,
+        pattern,
+        ..
+    } = &manifest.stages[stage].binding
+    else {
         return Err(StepError::invalid(format!(
             "`{stage}` is announced by the process; there is no call that could be interfered with"
         )));
     };
+    let wanted = Wanted::parse(&pattern.written());
+    if *effect == Effect::Duplicate && wanted.is_ok_and(|it| it.is_unrepeatable()) {
+        return Err(unrepeatable());
+    }
     check_call(manifest, dependency, effect)
+}
+
+pub(super) fn unrepeatable() -> StepError {
+    StepError::invalid("of the methods of AMQP only `basic.publish` can arrive twice")
+        .with_help("for a second delivery let the consumer lose its request at `basic.ack`")
 }
 
 fn check_call(
@@ -407,7 +423,10 @@ fn check_call(
         }
         (
             Effect::RefuseEntry(_),
-            DependencyProtocol::Postgres | DependencyProtocol::Http | DependencyProtocol::Redis,
+            DependencyProtocol::Postgres
+            | DependencyProtocol::Http
+            | DependencyProtocol::Redis
+            | DependencyProtocol::Amqp,
         ) => Err(StepError::invalid("only calls to a queue have entries")),
         (Effect::Answer(code) | Effect::RefuseEntry(code), _) => check_code(protocol, code),
         _ => Ok(()),
@@ -425,6 +444,10 @@ pub(super) fn check_code(protocol: DependencyProtocol, code: &str) -> Result<(),
         DependencyProtocol::Sqs => (
             code.starts_with(|first: char| first.is_ascii_alphabetic()),
             "no error of SQS; write its name, such as InternalError",
+        ),
+        DependencyProtocol::Amqp => (
+            amqp::is_error(code),
+            "no error of AMQP; write its name, such as NACK, PRECONDITION_FAILED or CONNECTION_FORCED",
         ),
         DependencyProtocol::Redis => (
             code.bytes().all(|byte| byte.is_ascii_uppercase()),

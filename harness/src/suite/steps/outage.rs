@@ -315,6 +315,11 @@ const ROWS: &str = "its rows are `only`, `of`, `for`, `one message in`, `from`, 
 
 fn check_way(manifest: &Manifest, dependency: &DependencyName, way: &Way) -> Result<(), StepError> {
     let protocol = &manifest.dependencies[dependency].protocol;
+    if let (Protocol::Amqp { .. }, Way::Answers(error) | Way::PerformsAndAnswers(error)) =
+        (protocol, way)
+    {
+        return super::fault::check_code(manifest.protocol_of(dependency), &error.to_string());
+    }
     let fits = match way {
         Way::ReadsOnly => matches!(protocol, Protocol::Postgres { .. }),
         Way::Freezes | Way::Dies => !matches!(protocol, Protocol::Http { .. }),

@@ -340,6 +340,7 @@ fn success(call: &Call) -> Arc<Reply> {
             body: Bytes::new(),
         }),
         Request::Sqs(_) => sqs(json!({})),
+        Request::Amqp(_) => Reply::Amqp(crate::protocol::amqp::AmqpReply::default()),
         Request::Redis(_) => Reply::Redis(crate::protocol::redis::RedisReply::default()),
         Request::Postgres(request) => Reply::Postgres(PgReply {
             tags: vec!["INSERT 0 1".to_owned()],

@@ -1,0 +1,149 @@
+//! The data types in frames: numbers, strings and field tables.
+
+use bytes::{Buf, BufMut, Bytes};
+
+/// A field table with its values as text. An array gives one entry for each element; a
+/// nested table stays as it was sent.
+pub(super) type Table = Vec<(Bytes, Bytes)>;
+
+pub(super) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+/// The first value of this name.
+pub(super) fn get(table: &Table, name: &str) -> Option<String> {
+    let found = table.iter().find(|(key, _)| key == name);
+    found.map(|(_, value)| text(value))
+}
+
+/// Reads fields one after the other. Each read gives nothing when the bytes end too early.
+pub(super) struct Reader(pub(super) Bytes);
+
+impl Reader {
+    pub(super) fn take(&mut self, count: usize) -> Option<Bytes> {
+        (count <= self.0.len()).then(|| self.0.split_to(count))
+    }
+
+    pub(super) fn u8(&mut self) -> Option<u8> {
+        self.0.try_get_u8().ok()
+    }
+
+    pub(super) fn u16(&mut self) -> Option<u16> {
+        self.0.try_get_u16().ok()
+    }
+
+    pub(super) fn u32(&mut self) -> Option<u32> {
+        self.0.try_get_u32().ok()
+    }
+
+    pub(super) fn u64(&mut self) -> Option<u64> {
+        self.0.try_get_u64().ok()
+    }
+
+    /// Flags, the first at index 0.
+    pub(super) fn bits(&mut self) -> Option<[bool; 8]> {
+        let octet = self.u8()?;
+        Some(std::array::from_fn(|bit| octet >> bit & 1 == 1))
+    }
+
+    pub(super) fn short(&mut self) -> Option<Bytes> {
+        let length = self.u8()?;
+        self.take(length.into())
+    }
+
+    pub(super) fn name(&mut self) -> Option<String> {
+        self.short().map(|name| text(&name))
+    }
+
+    fn long(&mut self) -> Option<Bytes> {
+        let length = self.u32()?;
+        self.take(length.try_into().ok()?)
+    }
+
+    pub(super) fn table(&mut self) -> Option<Table> {
+        let mut entries = Self(self.long()?);
+        let mut table = Table::new();
+        while !entries.0.is_empty() {
+            let (name, kind) = (entries.short()?, entries.u8()?);
+            let value = entries.value(kind)?;
+            if kind != b'A' {
+                table.push((name, value));
+                continue;
+            }
+            let mut elements = Self(value);
+            while let Some(kind) = elements.u8() {
+                table.push((name.clone(), elements.value(kind)?));
+            }
+        }
+        Some(table)
+    }
+
+    /// The type letters are those of `RabbitMQ`, which differ from the specification's.
+    fn value(&mut self, kind: u8) -> Option<Bytes> {
+        let written = match kind {
+            b'S' | b'x' | b'F' | b'A' => return self.long(),
+            b'D' => return self.take(5),
+            b'V' => String::new(),
+            b't' => (self.u8()? != 0).to_string(),
+            b'b' => self.u8()?.cast_signed().to_string(),
+            b'B' => self.u8()?.to_string(),
+            b's' => self.u16()?.cast_signed().to_string(),
+            b'u' => self.u16()?.to_string(),
+            b'I' => self.u32()?.cast_signed().to_string(),
+            b'i' => self.u32()?.to_string(),
+            b'l' | b'L' => self.u64()?.cast_signed().to_string(),
+            b'T' => self.u64()?.to_string(),
+            b'f' => f32::from_bits(self.u32()?).to_string(),
+            b'd' => f64::from_bits(self.u64()?).to_string(),
+            _ => return None,
+        };
+        Some(written.into())
+    }
+}
+
+/// Writes fields one after the other.
+#[derive(Default)]
+pub(super) struct Writer(pub(super) Vec<u8>);
+
+impl Writer {
+    pub(super) fn raw(mut self, bytes: &[u8]) -> Self {
+        self.0.put_slice(bytes);
+        self
+    }
+
+    pub(super) fn u8(self, number: u8) -> Self {
+        self.raw(&[number])
+    }
+
+    pub(super) fn u16(self, number: u16) -> Self {
+        self.raw(&number.to_be_bytes())
+    }
+
+    pub(super) fn u32(self, number: u32) -> Self {
+        self.raw(&number.to_be_bytes())
+    }
+
+    pub(super) fn u64(self, number: u64) -> Self {
+        self.raw(&number.to_be_bytes())
+    }
+
+    /// At most 255 bytes of it.
+    pub(super) fn name(self, name: &str) -> Self {
+        let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
+        self.u8(length).raw(&name.as_bytes()[..length.into()])
+    }
+
+    pub(super) fn long(self, bytes: &[u8]) -> Self {
+        let length = u32::try_from(bytes.len()).expect("the harness writes short frames");
+        self.u32(length).raw(bytes)
+    }
+
+    pub(super) fn table(self, entries: &[(&str, &str)]) -> Self {
+        let table = entries
+            .iter()
+            .fold(Self::default(), |table, (name, value)| {
+                table.name(name).u8(b'S').long(value.as_bytes())
+            });
+        self.long(&table.0)
+    }
+}

@@ -1,0 +1,88 @@
+//! AMQP 0-9-1, as `RabbitMQ` speaks it.
+//!
+//! ```text
+//! client ─▶ method ─▶ before? ─▶ gate ─▶ broker      one call at a time, in order
+//! client ◀─────────── after? ◀── reply ─ broker
+//! client ◀─ after? ◀─ before? ◀─ basic.deliver ─     one delivery at a time, in order
+//! ```
+//!
+//! **What a call is.** One method of the client with its content; of a transaction its
+//! `tx.commit`. A delivery that the broker pushes counts as a call of its consumer. Opening and
+//! closing connections and channels are no calls.
+//!
+//! **Methods without a reply** (`basic.ack`, a publish without confirms) are followed by a
+//! barrier: the tap cancels a consumer that does not exist. A channel works in order, so the
+//! answer proves that the method was handled. The client never sees it.
+//!
+//! **Heartbeats** pass at once, also while a call is held.
+
+mod call;
+mod client;
+mod connection;
+mod downward;
+mod ending;
+mod field;
+mod frame;
+mod management;
+mod message;
+mod method;
+mod refusal;
+mod routing;
+mod server;
+mod service;
+mod session;
+mod subject;
+#[cfg(test)]
+mod tests;
+mod upward;
+mod view;
+
+use std::io;
+use std::sync::Arc;
+
+pub use self::call::{AmqpReply, AmqpRequest, Operation};
+pub(crate) use self::client::Access;
+pub use self::client::BrokerError;
+pub(crate) use self::management::Management;
+pub(crate) use self::method::{ACK, DELIVER, GET, PUBLISH, is_receive, known, settles};
+pub(crate) use self::refusal::is_error;
+pub(crate) use self::server::RabbitServer;
+pub(crate) use self::service::Broker;
+pub(crate) use self::subject::ids_in_item;
+pub(crate) use self::view::View;
+use crate::tap::{Tap, TapContext};
+
+/// The usual port of a broker.
+pub(crate) const PORT: u16 = 5672;
+/// The usual port of its management API.
+pub(crate) const MANAGEMENT_PORT: u16 = 15672;
+/// The same two with TLS.
+pub(crate) const TLS_PORT: u16 = 5671;
+pub(crate) const TLS_MANAGEMENT_PORT: u16 = 15671;
+
+/// A queue of the manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AmqpQueue {
+    /// Its name at the broker.
+    pub name: String,
+    /// The queue of the manifest that takes its dead letters.
+    pub dead_letter: Option<String>,
+    /// Whether the harness declares it, and not the system.
+    pub declare: bool,
+}
+
+/// Opens a tap before a broker of whose queues nothing is known.
+///
+/// # Errors
+/// When no port can be had.
+pub async fn open(context: TapContext) -> io::Result<Tap> {
+    open_before(context, Arc::default()).await
+}
+
+/// Opens a tap that tells what becomes of the messages of queues.
+pub(crate) async fn open_before(context: TapContext, view: Arc<View>) -> io::Result<Tap> {
+    Tap::open(context, move |client, connection| {
+        connection::serve(client, connection, Arc::clone(&view))
+    })
+    .await
+}

@@ -1,0 +1,40 @@
+//! The errors that a scenario can have a broker answer with.
+
+/// What an error ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// One publish: its confirm is negative.
+    Nack,
+    /// The channel, with this reply code.
+    Channel(u16),
+    /// The connection, with this reply code.
+    Connection(u16),
+}
+
+pub(super) const NACK: &str = "NACK";
+pub(super) const NOT_FOUND: u16 = 404;
+pub(super) const RESOURCE_LOCKED: u16 = 405;
+pub(super) const INTERNAL_ERROR: u16 = 541;
+
+impl Refusal {
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            NACK => Self::Nack,
+            "CONTENT_TOO_LARGE" => Self::Channel(311),
+            "ACCESS_REFUSED" => Self::Channel(403),
+            "NOT_FOUND" => Self::Channel(NOT_FOUND),
+            "RESOURCE_LOCKED" => Self::Channel(RESOURCE_LOCKED),
+            "PRECONDITION_FAILED" => Self::Channel(406),
+            "CONNECTION_FORCED" => Self::Connection(320),
+            "RESOURCE_ERROR" => Self::Connection(506),
+            "NOT_ALLOWED" => Self::Connection(530),
+            "INTERNAL_ERROR" => Self::Connection(INTERNAL_ERROR),
+            _ => return None,
+        })
+    }
+}
+
+/// Whether a scenario can ask for an error of this name.
+pub(crate) fn is_error(name: &str) -> bool {
+    Refusal::named(name).is_some()
+}

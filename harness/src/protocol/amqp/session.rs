@@ -1,0 +1,165 @@
+//! The state of one channel, and what its methods do to queues.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::call::Operation;
+use super::frame::Command;
+use super::method::{self, Method, Source, id};
+use super::view::Queues;
+use crate::protocol::queue::QueueEffect;
+
+/// An open channel.
+#[derive(Default)]
+pub(super) struct Channel {
+    /// In confirm mode, how many messages the client has published.
+    pub(super) published: Option<u64>,
+    /// In transaction mode, what waits for the commit.
+    pub(super) transaction: Option<Vec<Command>>,
+    pub(super) consumers: HashMap<String, Source>,
+    /// By delivery tag; with a receipt if it comes from a queue of the manifest.
+    pub(super) unacknowledged: BTreeMap<u64, Option<String>>,
+    /// The queue that was declared last, which an empty name means.
+    pub(super) last_queue: String,
+}
+
+/// What a command that was forwarded does to queues.
+#[derive(Default)]
+pub(super) struct Moved {
+    /// What counts from now on.
+    pub(super) effects: Vec<QueueEffect>,
+    /// Copies that count once the broker confirms them.
+    pub(super) unconfirmed: Vec<usize>,
+    /// Doubts that count if the broker accepts the command.
+    pub(super) doubts: Vec<QueueEffect>,
+}
+
+impl Channel {
+    /// Whether the broker answers a command.
+    pub(super) fn is_answered(&self, command: &Command) -> bool {
+        match &command.method {
+            Method::Publish { .. } => self.published.is_some(),
+            Method::Settle { .. } => command.id == id::RECOVER,
+            Method::Topology { no_wait, .. }
+            | Method::Consume { no_wait, .. }
+            | Method::Other { no_wait } => !no_wait,
+            _ => true,
+        }
+    }
+
+    /// The deliveries that an acknowledgement means. A broker refuses a tag that it does not know.
+    fn tags(&self, tag: u64, multiple: bool) -> Vec<u64> {
+        let range = match (tag, multiple) {
+            (0, true) => 0..=u64::MAX,
+            _ if !self.unacknowledged.contains_key(&tag) => return Vec::new(),
+            (_, true) => 0..=tag,
+            (_, false) => tag..=tag,
+        };
+        self.unacknowledged
+            .range(range)
+            .map(|(tag, _)| *tag)
+            .collect()
+    }
+
+    /// What a command would do, for each message.
+    pub(super) fn operations(&self, command: &Command, queues: &Queues) -> Vec<Operation> {
+        let method = method::name(command.id).unwrap_or_default();
+        match (&command.method, &command.message) {
+            (Method::Publish { exchange, key }, Some(message)) => {
+                let route = queues.topology.route(exchange, key, &message.fields);
+                vec![Operation {
+                    method,
+                    queues: route
+                        .queues
+                        .iter()
+                        .filter_map(|it| queues.listed_as(it))
+                        .collect(),
+                    item: Some(message.item("", "")),
+                    receipt: None,
+                }]
+            }
+            (Method::Settle { tag, multiple, .. }, _) => {
+                let of_tag = |tag| {
+                    let receipt = self.unacknowledged[&tag].clone()?;
+                    let item = queues.held(&receipt)?;
+                    Some(Operation {
+                        method,
+                        queues: vec![item.queue.clone()],
+                        item: Some(item),
+                        receipt: Some(receipt),
+                    })
+                };
+                self.tags(*tag, *multiple)
+                    .into_iter()
+                    .filter_map(of_tag)
+                    .collect()
+            }
+            _ if command.id == id::TX_COMMIT => {
+                let mut all: Vec<Operation> = Vec::new();
+                let waiting = self.transaction.iter().flatten();
+                for one in waiting.flat_map(|command| self.operations(command, queues)) {
+                    // An acknowledgement of several covers those that an earlier one has ended.
+                    if one.receipt.is_none() || all.iter().all(|it| it.receipt != one.receipt) {
+                        all.push(one);
+                    }
+                }
+                all
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// A command has gone to the broker.
+    pub(super) fn forwarded(&mut self, command: &Command, queues: &mut Queues, moved: &mut Moved) {
+        match (&command.method, &command.message) {
+            (Method::Publish { exchange, key }, Some(message)) => {
+                let route = queues.topology.route(exchange, key, &message.fields);
+                moved.doubts.extend(queues.doubt(&route));
+                let copies = queues.publish(&route, message).into_iter();
+                if self.published.is_some() {
+                    moved.unconfirmed.extend(copies);
+                } else {
+                    moved
+                        .effects
+                        .extend(copies.map(|copy| QueueEffect::Sent(queues.item(copy))));
+                }
+            }
+            (
+                Method::Settle {
+                    tag,
+                    multiple,
+                    fate,
+                },
+                _,
+            ) => {
+                for tag in self.tags(*tag, *multiple) {
+                    if let Some(receipt) = self.unacknowledged.remove(&tag).flatten() {
+                        moved.effects.extend(queues.settle(&receipt, *fate));
+                    }
+                }
+            }
+            (
+                Method::Consume {
+                    source,
+                    consumer,
+                    no_wait: true,
+                },
+                _,
+            ) => {
+                self.consumers.insert(consumer.clone(), source.clone());
+            }
+            _ => {}
+        }
+        match command.id {
+            id::CONFIRM_SELECT => _ = self.published.get_or_insert(0),
+            id::TX_SELECT => _ = self.transaction.get_or_insert_default(),
+            id::TX_ROLLBACK => self.transaction.iter_mut().for_each(Vec::clear),
+            id::TX_COMMIT => {
+                let waiting = self.transaction.as_mut().map(std::mem::take);
+                for command in waiting.iter().flatten() {
+                    self.forwarded(command, queues, moved);
+                }
+            }
+            _ => {}
+        }
+    }
+}

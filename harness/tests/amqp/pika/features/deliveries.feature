@@ -1,0 +1,73 @@
+Feature: Deliveries and their ends
+
+  Scenario: a published client finds the broker as it is
+    Given the message M1
+    And the variant is conforming
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |
+    And routed was passed 14 times
+    And fetched was passed 14 times
+
+  Scenario: a worker dies with a message in hand
+    Given the messages M1 to M3
+    And the worker is killed at received of M1 once
+    And the worker is killed before "basic.ack" of M2 once
+    And the worker is killed at acknowledged of M3 once
+    When all messages are submitted
+    Then the totals are
+      | completed     | 3 |
+      | left in queue | 0 |
+    And M1 was received 2 times
+    And M2 was received 2 times
+    And M3 was received 1 time
+    And the most that the worker had in hand was 1
+
+  Scenario: a message is requeued, and one is rejected
+    Given the messages M1 to M3
+    And 2 instances of the worker run
+    And the worker is refused with 503 at finished of M1 the first 5 times
+    And the worker is refused with 400 at finished of M2 once
+    When all messages are submitted
+    Then the totals are
+      | completed     | 2 |
+      | left in queue | 0 |
+      | dead letters  | 1 |
+    And M1 was received 6 times
+    And M2 was received 1 time
+
+  Scenario: deliveries and acknowledgements go wrong
+    Given the messages M1 to M6
+    And the worker loses the reply at received of M1 once
+    And the worker loses its request at acknowledged of M2 once
+    And the worker is refused with PRECONDITION_FAILED at acknowledged of M3 once
+    And the worker is refused with CONNECTION_FORCED at acknowledged of M4 once
+    And the worker outlasts the visibility before "basic.ack" of M5 once
+    And the worker loses the reply at acknowledged of M6 once
+    When all messages are submitted
+    Then the totals are
+      | completed     | 6 |
+      | left in queue | 0 |
+    And M1 was received 2 times
+    And M2 was received 2 times
+    And M3 was received 2 times
+    And M4 was received 2 times
+    And M5 was received 2 times
+    And M6 was received 1 time
+
+  Scenario: automatic acknowledgement
+    Given the message M1
+    And the variant is automatic
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |
+
+  Scenario: a queue that the manifest lacks
+    Given the message M1
+    And the variant is unlisted
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |

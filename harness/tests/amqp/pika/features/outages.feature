@@ -1,0 +1,37 @@
+Feature: The broker is ill
+
+  Scenario Outline: it <way>
+    Given the messages M1 to M2
+    And the broker <way>
+      | from  | finished of M1 |
+      | until | 1s             |
+    When all messages are submitted
+    Then the totals are
+      | completed     | 2 |
+      | left in queue | 0 |
+
+    Examples:
+      | way                                   |
+      | refuses connections                   |
+      | resets connections                    |
+      | hangs                                 |
+      | swallows everything                   |
+      | answers "NOT_FOUND"                   |
+      | performs and closes                   |
+      | performs and hangs                    |
+      | performs and answers "INTERNAL_ERROR" |
+
+  Scenario: it freezes, and dies with what it has confirmed
+    Given the messages M1 to M4
+    And the broker freezes
+      | from  | finished of M1 |
+      | until | 1s             |
+    And the broker dies
+      | from  | finished of M3 |
+      | until | 1s             |
+    And the worker is held at received of M1 once
+    When all messages are submitted
+    And the held worker goes on
+    Then the totals are
+      | completed     | 4 |
+      | left in queue | 0 |
