@@ -1,0 +1,22 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: aio-pika
+dependencies:
+  broker:
+    protocol: amqp
+    provide: embedded
+    queues: { jobs: { dead_letter: failed }, failed: {} }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+processes:
+  worker:
+    command: [python3, app.py]
+    environment: { AMQP_URL: "${broker.url}", OUTSIDE: "${outside.url}" }
+    consumes: broker/jobs
+    ready_within: 60s
+messages:
+  submit: { queue: broker/jobs, body: { job: "${message.key}" } }
+  recognise: { broker: [{ body: $.job }], outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+limits: { step: 90s, scenario: 3m }

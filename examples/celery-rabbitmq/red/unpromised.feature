@@ -1,0 +1,20 @@
+Feature: what Celery on RabbitMQ does not promise
+
+  # The default: the message is gone when the task starts.
+  Scenario: early acknowledgement, and a child of the pool dies
+    Given the message M1
+    And the acknowledgement is early
+    And a child of the worker is killed before "POST /charges" of M1 once
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |
+
+  # Without task_reject_on_worker_lost the parent acknowledges the task of a dead child.
+  Scenario: late acknowledgement, and a child of the pool dies
+    Given the message M1
+    And a child of the worker is killed before "POST /charges" of M1 once
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |

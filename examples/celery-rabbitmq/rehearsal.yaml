@@ -1,0 +1,30 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: celery-rabbitmq
+dependencies:
+  broker:
+    protocol: amqp
+    provide: embedded
+    queues: { celery: {} }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+settings:
+  acknowledgement: { default: late, doc: "early, late, or rejecting: late with task_reject_on_worker_lost." }
+  countdown: { default: 0, doc: Seconds until a task is due. }
+processes:
+  api:
+    command: [python3, app.py]
+    environment: { AMQP_URL: "${broker.url}", PORT: "${port}", COUNTDOWN: "${setting.countdown}" }
+    listens: true
+    ready_within: 60s
+  worker:
+    command: celery --app app worker --concurrency 1 --without-mingle --without-heartbeat
+    environment: { AMQP_URL: "${broker.url}", OUTSIDE: "${outside.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
+    consumes: broker/celery
+    ready_within: 60s
+messages:
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
+  recognise: { broker: [{ attribute: id }], outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+limits: { step: 90s, scenario: 3m }

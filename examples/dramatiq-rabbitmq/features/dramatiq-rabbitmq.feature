@@ -1,0 +1,20 @@
+Feature: Dramatiq on RabbitMQ
+
+  Scenario: five jobs, of which one is tried again and one is given up
+    Given the messages M1 to M5
+    And the worker is refused with 503 at "POST /charges" of M2 once
+    And the worker is refused with 503 at "POST /charges" of M3 every time
+    When all messages are submitted
+    Then the totals are
+      | completed     | 4 |
+      | left in queue | 0 |
+      | dead letters  | 1 |
+
+  Scenario: the worker dies with a job in hand
+    Given the message M1
+    And the worker is killed before "POST /charges" of M1 once
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |
+    And M1 was received 2 times

@@ -1,0 +1,27 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: dramatiq-rabbitmq
+dependencies:
+  broker:
+    protocol: amqp
+    provide: embedded
+    queues: { default: { dead_letter: dead }, delayed: { name: default.DQ }, dead: { name: default.XQ } }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+processes:
+  api:
+    command: [python3, app.py]
+    environment: { AMQP_URL: "${broker.url}", PORT: "${port}" }
+    listens: true
+    ready_within: 60s
+  worker:
+    command: dramatiq app --processes 1 --threads 1
+    environment: { AMQP_URL: "${broker.url}", OUTSIDE: "${outside.url}" }
+    consumes: [broker/default, broker/delayed]
+    ready_within: 60s
+messages:
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
+  recognise: { broker: any-value, outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+limits: { step: 90s, scenario: 3m }
