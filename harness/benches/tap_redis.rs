@@ -4,7 +4,7 @@
 #[path = "tap_redis/beside.rs"]
 mod beside;
 
-const COMMAND: &[u8] = b"*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$45\r\n{\"job\":\"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10\"}\r\n";
+const COMMAND: &[u8] = b"*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$46\r\n{\"job\":\"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10\"}\r\n";
 
 fn main() {
     let exchanges = beside::Exchanges {
