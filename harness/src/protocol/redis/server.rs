@@ -210,6 +210,9 @@ pub(crate) fn container_arguments() -> Vec<String> {
         "",
         "--loglevel",
         "verbose",
+        // Taps come from outside the container.
+        "--protected-mode",
+        "no",
     ]
     .map(str::to_owned)
     .to_vec()
