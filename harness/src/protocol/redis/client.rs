@@ -66,12 +66,7 @@ impl Client {
     }
 
     pub(crate) async fn ask(&mut self, words: &[&[u8]]) -> Result<Value, ClientError> {
-        let mut request = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words {
-            request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            request.extend_from_slice(word);
-            request.extend_from_slice(b"\r\n");
-        }
+        let request = written(words);
         in_time(self.side.stream.write(&request)).await?;
         let value = in_time(self.answer()).await?;
         match value.error() {
@@ -95,6 +90,17 @@ impl Client {
             }
         }
     }
+}
+
+/// A command as the protocol writes it.
+pub(super) fn written(words: &[&[u8]]) -> Vec<u8> {
+    let mut request = format!("*{}\r\n", words.len()).into_bytes();
+    for word in words {
+        request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+        request.extend_from_slice(word);
+        request.extend_from_slice(b"\r\n");
+    }
+    request
 }
 
 async fn in_time<T>(doing: impl Future<Output = io::Result<T>>) -> io::Result<T> {

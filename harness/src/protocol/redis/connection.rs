@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::call::{RedisReply, RedisRequest};
 use super::command::{Command, Commands};
+use super::script::Script;
 use super::session::{Class, Session};
 use super::value::{Malformed, Scanner, Value};
 use super::view::View;
@@ -56,6 +57,8 @@ pub(super) struct Connection {
     pub(super) scanner: Scanner,
     /// A call that was forwarded, and whose answer was not seen yet.
     pub(super) outstanding: Option<Arc<Call>>,
+    /// Where that call is a script between two readings.
+    pub(super) script: Option<Script>,
     pub(super) view: Arc<View>,
     commands: Commands,
 }
@@ -90,6 +93,7 @@ pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<
         session: Session::default(),
         scanner: Scanner::default(),
         outstanding: None,
+        script: None,
         view,
         commands: Commands::default(),
     };
@@ -142,6 +146,7 @@ impl Connection {
         match self.session.class(&command) {
             Class::Call(request) => {
                 let transaction = request.transaction;
+                self.session.watches |= command.name == "WATCH";
                 let done = self.call(&sent, request).await;
                 if transaction {
                     self.session.close_transaction();
@@ -196,7 +201,7 @@ impl Connection {
             return Err(Ending::Client(reason));
         }
         let (frame, value) = self.outcome().await?;
-        let reply = reply_to(&call, value, &self.view);
+        let reply = reply_to(&call, value, &self.view, self.script.as_ref()).await;
         match self.held_after(&call, reply).await? {
             After::Deliver => self.deliver(&frame).await,
             After::Discard(how) => Err(Ending::Discarded(how)),
@@ -214,8 +219,12 @@ impl Connection {
     ) -> Result<(), Ending> {
         self.send(call, sent).await?;
         let (_, value) = self.outcome().await?;
-        let reply = Arc::new(reply_to(call, value, &self.view));
-        self.director().after(Arc::clone(call), reply, false).await;
+        let reply = reply_to(call, value, &self.view, self.script.as_ref()).await;
+        let told = self
+            .director()
+            .after(Arc::clone(call), Arc::new(reply), false);
+        self.script = None;
+        told.await;
         if transaction {
             let (again, answers) = self.session.once_more();
             self.forward(&again).await?;
@@ -240,6 +249,7 @@ impl Connection {
     async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, Ending> {
         let director = Arc::clone(&self.context.tap.director);
         let decision = director.after(Arc::clone(call), Arc::new(reply), true);
+        self.script = None;
         let ending = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
@@ -252,6 +262,8 @@ impl Connection {
 
     /// Forwards a call, which is outstanding from then on.
     async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), Ending> {
+        let wrapped = self.wrap(call, sent).await;
+        let sent = wrapped.as_deref().unwrap_or(sent);
         self.outstanding = Some(Arc::clone(call));
         if let Request::Redis(request) = &call.request {
             self.view.sending(&call.author, call.id, request);
@@ -261,8 +273,23 @@ impl Connection {
         if extent == Extent::Nothing {
             self.view.unsent(call.id);
             self.outstanding = None;
+            self.script = None;
         }
         ending.map_or(Ok(()), Err)
+    }
+
+    /// A script between two readings of the queues, where that is needed and can be done.
+    async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
+        let Request::Redis(request) = &call.request else {
+            return None;
+        };
+        if request.transaction || self.session.watches || !request.commands[0].is_script() {
+            return None;
+        }
+        let globs = Some(self.view.globs()).filter(|globs| !globs.is_empty())?;
+        let (bytes, script) = Script::around(sent, &globs, self.view.turn().await);
+        self.script = Some(script);
+        Some(bytes)
     }
 
     async fn forward(&mut self, bytes: &[u8]) -> Result<(), Ending> {
@@ -293,10 +320,11 @@ impl Connection {
     async fn answer(&mut self) -> Result<(Bytes, Value), Ending> {
         loop {
             while let Some((frame, value)) = self.next_frame()? {
-                if !self.session.takes_push(&value) {
-                    return Ok((frame, value));
+                if self.session.takes_push(&value) {
+                    self.deliver(&frame).await?;
+                } else if let Some(answer) = for_client(self.script.as_mut(), (frame, value)) {
+                    return Ok(answer);
                 }
-                self.deliver(&frame).await?;
             }
             tokio::select! {
                 biased;
@@ -372,14 +400,37 @@ pub(super) fn next_frame(
     Ok(Some((frame, value)))
 }
 
-pub(super) fn reply_to(call: &Call, value: Value, view: &View) -> Reply {
-    match &call.request {
-        Request::Redis(request) => {
-            let mut reply = RedisReply::of(request, value);
-            reply.effects =
-                view.answered(&call.author, (call.id, call.connection), request, &reply);
-            Reply::Redis(reply)
-        }
-        _ => unreachable!("a tap makes calls of its own protocol"),
+/// The answer that the client gets, if this frame completes one.
+pub(super) fn for_client(
+    script: Option<&mut Script>,
+    answer: (Bytes, Value),
+) -> Option<(Bytes, Value)> {
+    match script {
+        Some(script) => script.take(answer),
+        None => Some(answer),
     }
+}
+
+pub(super) async fn reply_to(
+    call: &Call,
+    value: Value,
+    view: &View,
+    script: Option<&Script>,
+) -> Reply {
+    let Request::Redis(request) = &call.request else {
+        unreachable!("a tap makes calls of its own protocol");
+    };
+    let at = (call.id, call.connection);
+    if let Some(script) = script {
+        let ran = (&request.commands[0], &value);
+        let effects = view.scripted(&call.author, at, ran, script.readings.as_ref());
+        return Reply::Redis(RedisReply {
+            effects,
+            ..RedisReply::of(request, value)
+        });
+    }
+    let _turn = view.turn().await;
+    let mut reply = RedisReply::of(request, value);
+    reply.effects = view.answered(&call.author, at, request, &reply);
+    Reply::Redis(reply)
 }

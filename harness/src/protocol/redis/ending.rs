@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::connection::{Connection, Ending, next_frame, reply_to};
+use super::connection::{Connection, Ending, for_client, next_frame, reply_to};
 use crate::tap::wire::Side;
 use crate::tap::{Discard, Side as Boundary};
 
@@ -43,6 +43,7 @@ impl Connection {
             mut session,
             mut scanner,
             outstanding: mut late,
+            mut script,
             view,
             ..
         } = self;
@@ -59,10 +60,12 @@ impl Connection {
             while late.is_some() {
                 match next_frame(&mut upstream.buffer, &mut scanner) {
                     Ok(Some((_, value))) if session.takes_push(&value) => {}
-                    Ok(Some((_, value))) => {
-                        if let Some(call) = late.take() {
-                            let reply = Arc::new(reply_to(&call, value, &view));
-                            told = director.after(call, reply, false);
+                    Ok(Some(answer)) => {
+                        if let Some((_, value)) = for_client(script.as_mut(), answer)
+                            && let Some(call) = late.take()
+                        {
+                            let reply = reply_to(&call, value, &view, script.as_ref()).await;
+                            told = director.after(call, Arc::new(reply), false);
                             telling = true;
                         }
                     }
@@ -71,6 +74,7 @@ impl Connection {
                 }
             }
             if late.is_none() {
+                script = None;
                 upstream.buffer.clear();
             }
             tokio::select! {

@@ -65,16 +65,21 @@ impl KeyPattern {
         let mut glob = String::new();
         for piece in &self.pieces {
             match piece {
-                Piece::Literal(text) => {
-                    for character in text.chars() {
-                        if "?*[]^\\".contains(character) {
-                            glob.push('\\');
-                        }
-                        glob.push(character);
-                    }
-                }
+                Piece::Literal(text) => glob.push_str(&Self::escaped(text)),
                 Piece::Anything | Piece::Id => glob.push('*'),
             }
+        }
+        glob
+    }
+
+    /// The pattern for KEYS that matches this text alone.
+    pub(super) fn escaped(text: &str) -> String {
+        let mut glob = String::new();
+        for character in text.chars() {
+            if "?*[]^\\".contains(character) {
+                glob.push('\\');
+            }
+            glob.push(character);
         }
         glob
     }

@@ -21,7 +21,8 @@
 //! **What is refused.** MONITOR, replication and CLIENT REPLY: behind them commands and
 //! answers cannot be told apart any more.
 //!
-//! **Scripts** are calls like others, known by the keys that they name.
+//! **Scripts** are calls like others, known by the keys that they name. What they do to queues
+//! is read from the server (`script`).
 
 mod call;
 mod client;
@@ -32,6 +33,7 @@ pub(crate) mod elements;
 mod ending;
 mod key;
 mod queue;
+mod script;
 pub(crate) mod server;
 mod service;
 mod session;

@@ -62,10 +62,9 @@ impl RedisQueue {
 
     /// Whether a command asks this queue for elements, and for how many at most.
     pub fn is_asked_by(&self, command: &Command) -> Option<u32> {
-        let keys = command.keys();
-        let named = keys.iter().any(|key| key.as_ref() == self.key().as_bytes());
+        let named = command.reaches(self.key());
         let asks = match &self.kind {
-            Kind::List { .. } => command.is_receive() || SCRIPTS.contains(&command.name.as_str()),
+            Kind::List { .. } => command.is_receive() || command.is_script(),
             Kind::Stream { group, .. } => {
                 let wanted = match command.name.as_str() {
                     "XREADGROUP" => command.option("GROUP").map(|at| at + 1),
@@ -76,9 +75,7 @@ impl RedisQueue {
                 asked.is_some_and(|asked| asked.as_ref() == group.as_bytes())
             }
             Kind::Sorted { .. } => {
-                command.is_receive()
-                    || command.name.starts_with("ZRANGE")
-                    || SCRIPTS.contains(&command.name.as_str())
+                command.is_receive() || command.name.starts_with("ZRANGE") || command.is_script()
             }
         };
         (named && asks).then(|| command.at_most())
@@ -86,6 +83,23 @@ impl RedisQueue {
 }
 
 impl Command {
+    /// Whether it runs a script that may write.
+    pub(super) fn is_script(&self) -> bool {
+        SCRIPTS.contains(&self.name.as_str())
+    }
+
+    /// Whether it names a key. A script may name only a namespace, and make its keys of that.
+    pub(super) fn reaches(&self, key: &str) -> bool {
+        self.keys().into_iter().any(|named| {
+            key.as_bytes()
+                .strip_prefix(named.as_ref())
+                .is_some_and(|rest| {
+                    let is_below = rest.starts_with(b":") || named.ends_with(b":");
+                    rest.is_empty() || (is_below && self.is_script())
+                })
+        })
+    }
+
     /// How many elements it asks for at most.
     fn at_most(&self) -> u32 {
         let after = |option: &str| self.option(option).map(|at| at + 1);

@@ -24,6 +24,8 @@ pub(super) enum Class {
 #[derive(Debug, Default)]
 pub(super) struct Session {
     version3: bool,
+    /// Whether keys are watched: a transaction of the tap's own would end that.
+    pub(super) watches: bool,
     /// Commands between MULTI and EXEC, if a transaction is open.
     queued: Option<Vec<Command>>,
     /// A command could not be queued: the transaction will fail as a whole.
@@ -86,6 +88,7 @@ impl Session {
                 self.opened.extend_from_slice(sent);
                 self.queue_answers = 1;
             }
+            "UNWATCH" if self.queued.is_none() => self.watches = false,
             "HELLO" if !failed => {
                 match command.arguments.first().map(std::convert::AsRef::as_ref) {
                     Some(b"3") => self.version3 = true,
@@ -111,6 +114,7 @@ impl Session {
     /// The transaction is over.
     pub(super) fn close_transaction(&mut self) {
         self.queued = None;
+        self.watches = false;
         self.aborted = false;
         self.opened.clear();
         self.queue_answers = 0;

@@ -338,13 +338,12 @@ pub(crate) fn asks_of(name: &str, request: &RedisRequest) -> bool {
         let keys = command.keys().into_iter();
         let mut keys = keys.map(|key| String::from_utf8_lossy(key));
         let takes = command.is_receive() || command.name.starts_with("ZRANGE");
-        let scripts = ["EVAL", "EVALSHA", "FCALL"].contains(&command.name.as_str());
-        (takes || scripts)
+        (takes || command.is_script())
             && keys.any(|key| {
                 let group = name
                     .strip_prefix(&*key)
                     .and_then(|rest| rest.strip_prefix('/'));
-                key == name || group.is_some_and(|group| command.option(group).is_some())
+                command.reaches(name) || group.is_some_and(|group| command.option(group).is_some())
             })
     })
 }

@@ -112,7 +112,7 @@ impl View {
             keys.iter().any(|key| {
                 let text = String::from_utf8_lossy(key);
                 let mut processing = queue.processing.iter();
-                queue.key().as_bytes() == key.as_ref()
+                command.reaches(queue.key())
                     || processing.any(|pattern| pattern.matches(&text).is_some())
             })
         });
@@ -529,7 +529,7 @@ impl State {
     }
 
     /// The element that is worked on at this key, by this name.
-    fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<usize> {
+    pub(super) fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<usize> {
         let at = (key.clone(), handle.clone());
         self.copies.iter().position(|copy| match &copy.at {
             At::Processing(places) => places.contains(&at),

@@ -85,12 +85,17 @@ impl Copy {
 
     /// Whether a name or a content that stands somewhere else means this element.
     pub(super) fn is_meant_by(&self, other: &[u8]) -> bool {
-        self.text == other || stands_in(&self.text, other) || stands_in(other, &self.text)
+        is_meant(&self.text, other)
     }
 }
 
+/// Whether two texts are the same, or one holds the other.
+pub(super) fn is_meant(text: &[u8], other: &[u8]) -> bool {
+    text == other || stands_in(text, other) || stands_in(other, text)
+}
+
 /// Whether a text stands in a longer one, by itself.
-fn stands_in(short: &[u8], long: &[u8]) -> bool {
+pub(super) fn stands_in(short: &[u8], long: &[u8]) -> bool {
     if short.len() < SHORTEST_WITHIN || short.len() >= long.len() {
         return false;
     }
@@ -129,7 +134,15 @@ impl State {
     ) {
         let name = queue.name();
         let is_set = matches!(queue.kind, Kind::Sorted { .. });
-        let free = |copy: &&mut Copy| copy.pushing.is_none() && copy.text == text;
+        // It may come back with a mark in it, and still bear the name that it was kept by.
+        let rewritten = |copy: &Copy| match &copy.at {
+            At::Processing(places) if copy.queue == name => removed
+                .iter()
+                .any(|at| places.contains(at) && at.1 != copy.text && stands_in(&at.1, &text)),
+            _ => false,
+        };
+        let free =
+            |copy: &&mut Copy| copy.pushing.is_none() && (copy.text == text || rewritten(copy));
         let there = |copy: &Copy| copy.queue == name && copy.at == At::Waiting;
         let known = |copy: &Copy| there(copy) || matches!(copy.at, At::Claimed(_));
         if is_set
@@ -158,6 +171,7 @@ impl State {
         if let Some(copy) = back {
             copy.pushing = Some((call, Some(copy.at.clone())));
             copy.at = At::Waiting;
+            copy.text = text;
             return;
         }
         let mut copy = self.new_copy(queue, text);

@@ -16,11 +16,12 @@ mod apply;
 mod copy;
 mod moves;
 mod scores;
+mod scripts;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
@@ -39,6 +40,8 @@ pub use crate::protocol::queue::{Item, QueueEffect};
 pub(crate) struct View {
     queues: IndexMap<String, RedisQueue>,
     state: Mutex<State>,
+    /// Held while a script is under way.
+    scripts: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +66,7 @@ impl View {
         Self {
             queues,
             state: Mutex::default(),
+            scripts: Arc::default(),
         }
     }
 

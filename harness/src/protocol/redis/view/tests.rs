@@ -3,7 +3,7 @@ use super::*;
 use crate::ids::Incarnation;
 use crate::protocol::redis::KeyPattern;
 
-fn worker(start: u32) -> Author {
+pub(super) fn worker(start: u32) -> Author {
     Author::Process(Incarnation {
         role: "worker".into(),
         instance: 1,
@@ -11,7 +11,7 @@ fn worker(start: u32) -> Author {
     })
 }
 
-fn queue(kind: Kind, processing: &[&str]) -> RedisQueue {
+pub(super) fn queue(kind: Kind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
         kind,
         processing: processing
@@ -22,7 +22,7 @@ fn queue(kind: Kind, processing: &[&str]) -> RedisQueue {
     }
 }
 
-fn list(key: &str, processing: &[&str]) -> RedisQueue {
+pub(super) fn list(key: &str, processing: &[&str]) -> RedisQueue {
     let key = key.to_owned();
     queue(Kind::List { key }, processing)
 }
@@ -84,7 +84,7 @@ impl Told {
     }
 }
 
-fn shown(effect: &QueueEffect) -> String {
+pub(super) fn shown(effect: &QueueEffect) -> String {
     match effect {
         QueueEffect::Sent(item) => format!("{} got {}", item.queue, item.copy),
         QueueEffect::Delivered(item, receipt) => format!("{} gave {receipt}", item.queue),
@@ -449,4 +449,19 @@ fn what_no_wire_tells_is_said() {
         told.one(&one, "LRANGE jobs 0 -1", Value::List(Vec::new())),
         NONE
     );
+}
+
+#[test]
+fn what_comes_back_with_a_mark_is_the_same_element() {
+    let mut told = Told::of(&[("jobs", list("jobs", &["kept"]))]);
+    let (one, two) = (worker(1), worker(2));
+    told.one(&one, "BRPOP jobs 0", pair("jobs", "{tag1}"));
+    told.one(&one, "HSET kept tag1 [{tag1}]", number(1));
+    let restore = ["HDEL kept tag1", "RPUSH jobs {tag1,again}"];
+    assert_eq!(
+        told.does(&two, &restore, vec![number(1); 2]),
+        ["jobs-1~1 is back"]
+    );
+    let popped = told.one(&two, "BRPOP jobs 0", pair("jobs", "{tag1,again}"));
+    assert_eq!(popped, ["jobs gave jobs-1~2"]);
 }
