@@ -310,13 +310,20 @@ pub fn ids_in_message(
     dependency: &DependencyName,
     message: &Value,
 ) -> Vec<String> {
-    let Some(Recognise::Places(places)) = manifest.messages.recognise.get(dependency) else {
-        return Vec::new();
-    };
-    places
-        .iter()
-        .flat_map(|place| place::lookup_message(place, message))
-        .collect()
+    match manifest.messages.recognise.get(dependency) {
+        Some(Recognise::Places(places)) => places
+            .iter()
+            .flat_map(|place| place::lookup_message(place, message))
+            .collect(),
+        Some(Recognise::AnyValue) => {
+            let attributes = message.get("MessageAttributes").and_then(Value::as_object);
+            let attributes = attributes.into_iter().flatten();
+            let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
+            let all = place::message_body(message).into_iter().chain(texts);
+            all.map(|text| text_with_ids(text.as_bytes())).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 type Bound<'m> = (&'m StageName, &'m Stage, &'m Pattern);

@@ -203,9 +203,10 @@ fn read_recognise<'n>(
             // Its protocol is reported where the dependency stands.
             None => None,
             Some(ProtocolName::Postgres) => read_binds(cx, node, &title),
-            Some(ProtocolName::Sqs) => read_places(cx, node, &title, Holder::QueueMessage),
+            Some(ProtocolName::Sqs | ProtocolName::Amqp) => {
+                read_values(cx, node, &title, Holder::QueueMessage)
+            }
             Some(ProtocolName::Redis) => read_values(cx, node, &title, Holder::Command),
-            Some(ProtocolName::Amqp) => read_values(cx, node, &title, Holder::QueueMessage),
             Some(ProtocolName::Http) => read_places(cx, node, &title, Holder::Request)
                 .and_then(|places| check_segments(cx, node, name, &names.routes, places)),
         };

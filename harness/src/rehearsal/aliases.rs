@@ -79,18 +79,22 @@ pub(super) fn meanings<'k>(
     if let Some(whole) = known.get(text) {
         return vec![whole];
     }
+    // In base64 a short id stands between two signs by chance.
+    let is_encoded = search::meaningful_base64(text).is_some();
     let within = known
         .iter()
-        .filter(|(id, _)| counts(id) && stands_in(text, id));
+        .filter(|(id, _)| counts(id))
+        .filter(|(id, _)| (!is_encoded || id.len() >= UNMISTAKABLE) && stands_in(text, id));
     let found: Vec<&MessageName> = within.map(|(_, message)| message).collect();
     if !found.is_empty() {
         return found;
     }
     // Perhaps encoded.
-    let mut finds = search::find(known, &search::Root::Body, text.as_bytes());
-    finds.retain(|find| counts(&find.id));
-    let exact = finds.iter().filter(|find| find.exact);
-    exact.filter_map(|find| known.get(&find.id)).collect()
+    let finds = search::find(known, &search::Root::Body, text.as_bytes());
+    let sure = finds
+        .iter()
+        .filter(|find| counts(&find.id) && (find.exact || find.id.len() >= UNMISTAKABLE));
+    sure.filter_map(|find| known.get(&find.id)).collect()
 }
 
 /// Whether a text holds an id, as it is or encoded.
@@ -125,6 +129,13 @@ mod tests {
         );
         assert!(find(b"M10").is_empty());
         assert_eq!(find(b"X0190b2c4-7d1e-7c3fq"), BTreeSet::from(["M2".into()]));
+        // Pickled, packed with zlib, and in base64.
+        let packed = b"eJxrYKotZIhgZmBgyMpPKmSMEAKyDAwtDZKMkk10zVMMU3XNk43TCpmK9QDFOgmq";
+        assert_eq!(find(packed), BTreeSet::from(["M2".into()]));
+        assert!(
+            find(b"gAJ+M1+A").is_empty(),
+            "letters of base64 name nobody"
+        );
         let encoded = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, "{\"a\":\"M1\"}");
         assert_eq!(find(encoded.as_bytes()), BTreeSet::from(["M1".into()]));
     }

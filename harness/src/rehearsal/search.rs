@@ -238,7 +238,7 @@ impl Search<'_> {
 }
 
 /// What a text is base64 of, if that looks like anything: words of a language are base64 too.
-fn meaningful_base64(text: &str) -> Option<Vec<u8>> {
+pub(super) fn meaningful_base64(text: &str) -> Option<Vec<u8>> {
     if text.len() < 8 {
         return None;
     }

@@ -7,7 +7,7 @@ use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Stage};
 use crate::place;
 use crate::protocol::concern::{Concerns, Wire, subjects_of};
-use crate::stage::{Subject, ids_in_message};
+use crate::stage::{Subject, WITHIN, ids_in_message};
 use crate::tap::{Reply, SqsRequest};
 
 impl Concerns for SqsRequest {
@@ -21,7 +21,8 @@ impl Concerns for SqsRequest {
     fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         let items = items(&self.body).into_iter();
         items
-            .map(|item| ids_in_message(manifest, dependency, item))
+            .map(|item| ids_in_message(manifest, dependency, item).into_iter())
+            .map(|ids| ids.filter(|id| !id.starts_with(WITHIN)).collect())
             .collect()
     }
 
