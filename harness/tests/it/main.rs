@@ -44,6 +44,7 @@ mod python;
 mod python_system;
 mod queue_server;
 mod record;
+mod redis_servers;
 mod redis_systems;
 mod reports;
 mod show;

@@ -16,6 +16,8 @@ pub(crate) enum Need {
     Postgres,
     /// A `rabbitmq-server` that is installed.
     Rabbit,
+    /// A Redis server that is installed.
+    Redis,
     /// A browser that shows pages without a screen.
     Chromium,
     /// That a process may have a PID namespace of its own.
@@ -28,6 +30,7 @@ impl Need {
             Self::Docker => "docker",
             Self::Postgres => "postgres",
             Self::Rabbit => "rabbitmq",
+            Self::Redis => "redis",
             Self::Chromium => "chromium",
             Self::Namespaces => "namespaces",
         }
@@ -80,6 +83,12 @@ pub(crate) fn rabbitmq() -> bool {
         Need::Rabbit.is_missing("there is no rabbitmq-server");
     }
     found
+}
+
+/// Whether a Redis server is installed.
+pub(crate) fn redis() -> bool {
+    let asked = Command::new("redis-server").arg("--version").output();
+    asked.map_err(|error| Need::Redis.is_missing(error)).is_ok()
 }
 
 /// Whether a container engine answers.

@@ -4,12 +4,12 @@
 use crate::foreign::{every_folder_is_tested, judged_as_expected};
 use crate::python::Programs;
 
-const REDIS: Programs = Programs {
+pub(crate) const REDIS: Programs = Programs {
     folder: "redis",
     imports: "import redis",
 };
 
-const CASES: [&str; 7] = [
+const CASES: [&str; 10] = [
     "list-second",
     "stream-group",
     "delayed-set",
@@ -17,6 +17,10 @@ const CASES: [&str; 7] = [
     "two-owners",
     "finished-dead-letter",
     "killed-child",
+    // In `redis_servers`.
+    "scripted",
+    "ill-server",
+    "conformance",
 ];
 
 #[test]

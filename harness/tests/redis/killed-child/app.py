@@ -15,4 +15,14 @@ def loop(r):
         else:
             r.lmove("taken", "jobs")
 
-serve(loop)
+# The child pops for itself and keeps the message only afterwards; the parent only replaces it.
+def pool(r):
+    while os.fork():
+        os.wait()
+    while True:
+        if popped := r.blpop("jobs", 1):
+            r.rpush("taken", popped[1])
+            work(r, json.loads(popped[1])["job"])
+            r.lrem("taken", 1, popped[1])
+
+serve(pool if os.environ["VARIANT"] == "broken-pool" else loop)

@@ -12,8 +12,9 @@ Feature: One child of a worker is killed
     And M2 was received <received> times
 
     Examples:
-      | variant | where                  | received |
-      | broken  | at charging            | 2        |
-      | mended  | before "POST /charges" | 2        |
-      | mended  | at finished            | 2        |
-      | other   | at popped              | 1        |
+      | variant     | where                  | received |
+      | broken      | at charging            | 2        |
+      | mended      | before "POST /charges" | 2        |
+      | mended      | at finished            | 2        |
+      | other       | at popped              | 1        |
+      | broken-pool | before "RPUSH taken"   | 2        |

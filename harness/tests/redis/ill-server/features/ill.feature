@@ -1,0 +1,18 @@
+Feature: The server itself fails
+
+  Scenario Outline: the server <fails> with messages in it
+    Given the messages M1 to M3
+    And the worker is held at finished of M1 once
+    And the redis <fails>
+      | from  | finished of M2 |
+      | until | 500ms          |
+    When all messages are submitted
+    And the held worker goes on
+    Then the totals are
+      | completed     | 3 |
+      | left in queue | 0 |
+
+    Examples:
+      | fails   |
+      | freezes |
+      | dies    |
