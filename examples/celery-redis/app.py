@@ -1,0 +1,40 @@
+"""Celery on Redis: an API that enqueues a job, and a task that charges for it."""
+import json, os, urllib.request
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+from celery import Celery
+
+ACKNOWLEDGEMENT = os.environ.get("ACKNOWLEDGEMENT")
+app = Celery("app", broker=os.environ["REDIS_URL"])
+app.conf.update(
+    task_acks_late=ACKNOWLEDGEMENT != "early",
+    task_reject_on_worker_lost=ACKNOWLEDGEMENT == "rejecting",
+    worker_enable_remote_control=False,
+    broker_transport_options={
+        "visibility_timeout": int(os.environ.get("VISIBILITY", 3600)),
+        # Look for overdue messages every second, not every hundred.
+        "unacked_restore_interval": 1,
+        "unacked_restore_throttle": 1,
+        "unacked_mutex_expire": 2,
+    },
+)
+
+
+@app.task(autoretry_for=[OSError], default_retry_delay=0)
+def charge(job):
+    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+
+
+class Api(BaseHTTPRequestHandler):
+    def do_POST(self):
+        job = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["job"]
+        charge.apply_async([job], task_id=job, countdown=int(os.environ["COUNTDOWN"]))
+        body = json.dumps({"job": job}).encode()
+        self.send_response(201)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+if __name__ == "__main__":
+    HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Api).serve_forever()

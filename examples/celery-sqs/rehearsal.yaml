@@ -1,0 +1,26 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: celery-sqs
+dependencies:
+  queue: { protocol: sqs, provide: embedded, queues: { celery: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+settings:
+  acknowledgement: { default: late, doc: "early, late, or rejecting: late with task_reject_on_worker_lost." }
+  visibility: { default: 30, doc: The visibility timeout in seconds. }
+  countdown: { default: 0, doc: Seconds until a task is due. }
+processes:
+  api:
+    command: [python3, app.py]
+    environment: { QUEUE: "${queue.url}", PORT: "${port}", COUNTDOWN: "${setting.countdown}" }
+    listens: true
+  worker:
+    command: celery --app app worker --concurrency 1 --without-gossip --without-mingle --without-heartbeat
+    environment: { QUEUE: "${queue.url}", OUTSIDE: "${outside.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
+    consumes: queue/celery
+messages:
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
+  recognise: { queue: [{ body: "$ | base64 | json | $.headers.id" }], outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+limits: { step: 90s, scenario: 3m, linger: 1s }

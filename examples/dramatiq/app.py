@@ -1,0 +1,29 @@
+"""Dramatiq on Redis: an API that enqueues a job, and a task that charges for it."""
+import json, os, urllib.request
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import dramatiq
+from dramatiq.brokers.redis import RedisBroker
+
+# A worker counts as dead after 8 seconds, not 60, and every fetch looks for the dead.
+dramatiq.set_broker(RedisBroker(url=os.environ["REDIS_URL"], heartbeat_timeout=8_000, maintenance_chance=1_000_000))
+
+
+@dramatiq.actor(max_retries=1, min_backoff=100, max_backoff=100)
+def charge(job):
+    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+
+
+class Api(BaseHTTPRequestHandler):
+    def do_POST(self):
+        job = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["job"]
+        charge.send(job)
+        body = json.dumps({"job": job}).encode()
+        self.send_response(201)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+if __name__ == "__main__":
+    HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Api).serve_forever()

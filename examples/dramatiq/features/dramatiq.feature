@@ -1,0 +1,30 @@
+Feature: Dramatiq on Redis
+
+  Scenario: five jobs, of which one fails and is tried again
+    Given the messages M1 to M5
+    And the worker is refused with 503 at "POST /charges" of M2 once
+    When all messages are submitted
+    Then the totals are
+      | completed        | 5 |
+      | left in queue    | 0 |
+      | outside requests | 5 |
+    And M2 was sent 3 times
+
+  Scenario: a worker dies with a job in hand
+    Given the message M1
+    And the worker is killed before "POST /charges" of M1 once
+    When all messages are submitted
+    Then the totals are
+      | completed        | 1 |
+      | left in queue    | 0 |
+      | outside requests | 1 |
+    And M1 was received 2 times
+
+  Scenario: a job that always fails becomes a dead letter
+    Given the messages M1 to M2
+    And the worker is refused with 503 at "POST /charges" of M2 every time
+    When all messages are submitted
+    Then the totals are
+      | completed     | 1 |
+      | left in queue | 0 |
+      | dead letters  | 1 |

@@ -1,0 +1,23 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: pyqs
+dependencies:
+  queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+settings: { visibility: { default: 30, doc: The visibility timeout in seconds. } }
+processes:
+  api:
+    command: [python3, app.py]
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", PORT: "${port}" }
+    listens: true
+  worker:
+    command: pyqs jobs
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
+    consumes: queue/jobs
+messages:
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
+  recognise: { queue: [{ body: "$.args[0]" }], outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+limits: { step: 90s, scenario: 3m, linger: 1s }

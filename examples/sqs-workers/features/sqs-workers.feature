@@ -1,0 +1,21 @@
+Feature: sqs-workers
+
+  Scenario: five jobs, of which one fails and is tried again
+    Given the messages M1 to M5
+    And the worker is refused with 503 at "POST /charges" of M2 once
+    When all messages are submitted
+    Then the totals are
+      | completed        | 5 |
+      | left in queue    | 0 |
+      | outside requests | 5 |
+    And M2 was received 2 times
+
+  Scenario: a worker dies with a job in hand
+    Given the message M1
+    And the worker is killed before "POST /charges" of M1 once
+    When all messages are submitted
+    Then the totals are
+      | completed        | 1 |
+      | left in queue    | 0 |
+      | outside requests | 1 |
+    And M1 was received 2 times

@@ -1,0 +1,22 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: sqs-workers
+dependencies:
+  queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 30 } } } }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+processes:
+  api:
+    command: [python3, app.py]
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", PORT: "${port}" }
+    listens: true
+  worker:
+    command: [python3, -c, "import app; app.queue.process_queue()"]
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", OUTSIDE: "${outside.url}" }
+    consumes: queue/jobs
+messages:
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
+  recognise: { queue: any-value, outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+limits: { step: 90s, scenario: 3m, linger: 1s }
