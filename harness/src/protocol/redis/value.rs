@@ -381,32 +381,35 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(100_000))]
+        // 100,000 inputs: values are dear to make, so each is split in ten ways.
+        #![proptest_config(ProptestConfig::with_cases(10_000))]
 
         #[test]
         fn frames_are_found_and_read_however_they_are_split(
             all in prop::collection::vec(values(), 1..4),
-            cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
+            ways in prop::collection::vec(prop::collection::vec(any::<prop::sample::Index>(), 0..6), 10),
         ) {
             let mut bytes = Vec::new();
             for value in &all {
                 written(value, &mut bytes);
             }
-            let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len())).collect();
-            cuts.sort_unstable();
-            cuts.push(bytes.len());
-            let (mut buffer, mut scanner, mut found) = (Vec::new(), Scanner::default(), Vec::new());
-            let mut from = 0;
-            for cut in cuts {
-                buffer.extend_from_slice(&bytes[from..cut]);
-                from = cut;
-                while !buffer.is_empty() {
-                    let Some(length) = scanner.frame(&buffer).unwrap() else { break };
-                    let frame: Vec<u8> = buffer.drain(..length).collect();
-                    found.push(Value::read(&Bytes::from(frame)).unwrap());
+            for cuts in ways {
+                let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len())).collect();
+                cuts.sort_unstable();
+                cuts.push(bytes.len());
+                let (mut buffer, mut scanner, mut found) = (Vec::new(), Scanner::default(), Vec::new());
+                let mut from = 0;
+                for cut in cuts {
+                    buffer.extend_from_slice(&bytes[from..cut]);
+                    from = cut;
+                    while !buffer.is_empty() {
+                        let Some(length) = scanner.frame(&buffer).unwrap() else { break };
+                        let frame: Vec<u8> = buffer.drain(..length).collect();
+                        found.push(Value::read(&Bytes::from(frame)).unwrap());
+                    }
                 }
+                prop_assert_eq!(&found, &all);
             }
-            prop_assert_eq!(found, all);
         }
     }
 
