@@ -1,7 +1,6 @@
 # yaml-language-server: $schema=../../docs/manifest.schema.json
 version: 1
 name: arq
-
 dependencies:
   redis:
     protocol: redis
@@ -27,3 +26,4 @@ messages:
 stages: { finished: { process: worker, after: { dependency: redis, command: ZREM, key: "arq:queue" } } }
 terminal: { completed: { stage: finished } }
 totals: { completed: { witness: { add: [finished], distinct: true } } }
+limits: { step: 90s, scenario: 3m }

@@ -1,7 +1,6 @@
 # yaml-language-server: $schema=../../docs/manifest.schema.json
 version: 1
 name: pgqueuer
-
 dependencies:
   database: { protocol: postgres, provide: embedded, queues: { jobs: { uses: pgqueuer } } }
   outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
@@ -27,3 +26,4 @@ stages:
   finished: { process: worker, after: { dependency: database, row: finished } }
 terminal: { completed: { stage: finished } }
 totals: { completed: { witness: { add: [finished], distinct: true } } }
+limits: { step: 90s, scenario: 3m }

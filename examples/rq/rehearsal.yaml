@@ -1,7 +1,6 @@
 # yaml-language-server: $schema=../../docs/manifest.schema.json
 version: 1
 name: rq
-
 dependencies:
   redis:
     protocol: redis
@@ -28,3 +27,4 @@ messages:
 stages: { finished: { process: worker, after: { dependency: redis, command: XADD, key: "rq:results:{job}" } } }
 terminal: { completed: { stage: finished } }
 totals: { completed: { witness: { add: [finished], distinct: true } } }
+limits: { step: 90s, scenario: 3m }

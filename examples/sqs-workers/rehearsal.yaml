@@ -19,4 +19,4 @@ messages:
 stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { witness: { add: [charged], distinct: true } } }
-limits: { step: 90s, scenario: 3m, linger: 1s }
+limits: { step: 90s, scenario: 3m }
