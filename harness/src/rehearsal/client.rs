@@ -12,7 +12,7 @@ use reqwest::redirect::Policy;
 use serde_json::Value;
 
 use super::messages::{key_of, uuid_of};
-use super::{ProcessError, Rehearsal, RehearsalError};
+use super::{ProcessError, Refusal, Rehearsal, RehearsalError};
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::{
@@ -21,8 +21,8 @@ use crate::manifest::{
 use crate::place;
 use crate::tap::{Call, HttpRequest, Reply, Request};
 
-/// How long the client waits for an answer unless the scenario says otherwise.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// How long the client waits for an answer that the scenario may be keeping from it.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// How a submission ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -192,7 +192,7 @@ impl Rehearsal {
         let method = Method::from_bytes(submit.method.as_bytes()).unwrap_or(Method::POST);
         let mut request = http_client()
             .request(method, format!("http://{front}{path}"))
-            .timeout(self.patience)
+            .timeout(self.patience.unwrap_or_else(|| self.longest_wait()))
             .header("content-type", "application/json");
         for (name, value) in &submit.headers {
             match value.render(&lookup) {
@@ -200,11 +200,30 @@ impl Rehearsal {
                 Err(source) => return Err(placeholder(&submit.role, source)),
             }
         }
-        let answer = match request.body(body).send().await {
-            Ok(answer) => answer,
-            Err(error) => return Ok(ClientAnswer::none(innermost(&error))),
+        let sent = tokio::select! {
+            sent = request.body(body).send() => sent.map_err(|error| innermost(&error)),
+            () = self.kept_waiting(&posting.content), if self.patience.is_none() => {
+                Err("operation timed out".to_owned())
+            }
         };
-        Ok(understood(&submit.job, path, answer).await)
+        Ok(match sent {
+            Ok(answer) => understood(&submit.job, path, answer).await,
+            Err(reason) => ClientAnswer::none(reason),
+        })
+    }
+
+    /// A slow answer breaks no promise, and a busy machine makes every answer slow: an
+    /// undisturbed system gets most of the time that a step may take.
+    fn longest_wait(&self) -> Duration {
+        self.manifest.limits.step.mul_f64(0.75).max(PATIENCE)
+    }
+
+    /// Resolves after [`PATIENCE`] if the scenario may be the reason that no answer came.
+    async fn kept_waiting(&self, message: &MessageName) {
+        tokio::time::sleep(PATIENCE).await;
+        if self.refusal(message, None) == Refusal::System && self.own_doings().is_empty() {
+            future::pending::<()>().await;
+        }
     }
 
     /// The value of a placeholder in what a client sends.
@@ -279,6 +298,7 @@ impl Rehearsal {
         let front = self.processes.front(role).await?;
         let answer = match http_client()
             .get(format!("http://{front}{path}"))
+            .timeout(self.longest_wait())
             .send()
             .await
         {

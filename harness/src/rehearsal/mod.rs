@@ -162,7 +162,7 @@ pub struct Rehearsal {
     injections: Vec<Injection>,
     stop_expected: bool,
     /// How long the client waits for an answer.
-    patience: Duration,
+    patience: Option<Duration>,
     /// Who deleted a message early and does nothing but receive for so long is at rest.
     rest: Duration,
 }
@@ -244,7 +244,7 @@ impl Rehearsal {
             directory,
             injections: Vec::new(),
             stop_expected: plan.stop_expected(),
-            patience: plan.patience().unwrap_or(client::PATIENCE),
+            patience: plan.patience(),
             rest: plan.rest().unwrap_or(quiet::LONG_REST),
         };
         let unjudged = preflight::unjudged(&rehearsal.manifest).filter(|_| !plan.is_surveyed());

@@ -139,7 +139,7 @@ impl Rehearsal {
         Ok(reasons)
     }
 
-    fn own_doings(&self) -> Vec<String> {
+    pub(super) fn own_doings(&self) -> Vec<String> {
         let mut own = self.board.outages().in_force();
         own.extend(self.board.standing());
         own
