@@ -34,12 +34,12 @@ pub(super) fn of(points: &[Point]) -> Vec<Point> {
     pairs
 }
 
-/// Some of them, chosen by a seed, in the order in which they were chosen.
+/// Some of them, chosen by a seed, in the order in which they were chosen: a run that ends
+/// early has tried a fair sample too.
 pub(super) fn some(mut pairs: Vec<Point>, most: usize, seed: u64) -> Vec<Point> {
-    if pairs.len() > most {
-        pairs.shuffle(&mut StdRng::seed_from_u64(seed));
-        pairs.truncate(most);
-    }
+    pairs.sort_by_cached_key(Point::key);
+    pairs.shuffle(&mut StdRng::seed_from_u64(seed));
+    pairs.truncate(most);
     pairs
 }
 
@@ -124,8 +124,10 @@ mod tests {
             .collect();
         let all = of(&points);
         assert_eq!(all.len(), 81);
-        assert_eq!(some(all.clone(), 100, 1), all);
+        let unlimited = some(all.clone(), usize::MAX, 1);
+        assert!(all.iter().all(|pair| unlimited.contains(pair)));
         let sample = some(all.clone(), 10, 1);
+        assert_eq!(unlimited[..10], sample);
         assert_eq!(sample.len(), 10);
         assert_eq!(some(all.clone(), 10, 1), sample);
         assert_ne!(some(all, 10, 2), sample);
