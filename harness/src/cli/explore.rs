@@ -161,25 +161,16 @@ pub(super) fn explore<A: Application>(
         );
     }
     surroundings.say(&text);
-    let exit = conclude(
+    if course.interrupted {
+        return Ok(Exit::Interrupted);
+    }
+    conclude(
         arguments,
         &request,
         accepted.as_ref(),
         &answer,
         surroundings,
-    )?;
-    Ok(if course.interrupted {
-        Exit::Interrupted
-    } else if request.shard.is_some() && answer.exit() == Exit::Unproven {
-        // A share is whole when all that fell to it was proven.
-        let unproven = course
-            .outcomes
-            .iter()
-            .any(|one| one.mark.exit() != Exit::Passed);
-        if unproven { exit } else { Exit::Passed }
-    } else {
-        exit
-    })
+    )
 }
 
 fn reports_of(arguments: &ExploreArguments) -> PathBuf {
@@ -205,7 +196,7 @@ fn conclude(
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
     let found = Accepted::of(answer.outcomes);
-    let mut exit = answer.exit();
+    let mut exit = answer.exit(request.shard);
     if let Some(accepted) = accepted {
         let asked = accepted.only(&request.strikes, &request.processes);
         if asked.points.len() < accepted.points.len() {
@@ -215,16 +206,11 @@ fn conclude(
                 accepted.points.len()
             ));
         }
-        let share = request.shard.is_some();
-        let regressions = asked.regressions(&found, answer.plan, share);
-        for regression in &regressions {
+        exit = Exit::Passed;
+        for (worse, regression) in asked.regressions(&found, answer.plan, request.shard) {
             surroundings.say(&format!("worse than accepted: {regression}\n"));
+            exit = exit.max(worse);
         }
-        exit = if regressions.is_empty() {
-            Exit::Passed
-        } else {
-            exit.max(Exit::Failed)
-        };
     }
     if let Some(file) = arguments.accept.as_deref() {
         let file = listed(arguments, file);

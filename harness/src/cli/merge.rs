@@ -55,5 +55,5 @@ pub(super) fn merge(
         answer.limits()
     );
     surroundings.say(&text);
-    Ok(answer.exit())
+    Ok(answer.exit(None))
 }

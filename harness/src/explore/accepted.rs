@@ -10,6 +10,7 @@ use super::mark::Mark;
 use super::point::{Plan, Point};
 use super::results::Outcome;
 use crate::accepted::{self, AcceptedError};
+use crate::gherkin::{Exit, Shard};
 use crate::ids::RoleName;
 
 /// What was accepted, in the order of points.
@@ -71,36 +72,41 @@ impl Accepted {
         }
     }
 
-    /// What is worse than what was accepted: new failures, points without a proof, points
-    /// that are gone. What stands in the plan and was not tried is left to another `share`, if
-    /// this is one.
-    pub fn regressions(&self, found: &Self, plan: &Plan, share: bool) -> Vec<String> {
-        let planned: BTreeSet<String> = plan.points.iter().map(Point::key).collect();
+    /// What is worse than what was accepted, each with the exit that it calls for: new
+    /// failures, points without a proof, points that are gone, points of this shard that were
+    /// not tried. An error of the harness cannot be accepted, and is no failure of the system.
+    pub fn regressions(
+        &self,
+        found: &Self,
+        plan: &Plan,
+        shard: Option<Shard>,
+    ) -> Vec<(Exit, String)> {
+        let told = |point: &str, now: &str| match self.points.get(point) {
+            Some(accepted) => format!("{point}: {now}, accepted as {accepted}"),
+            None => format!("{point}: {now}, a new point"),
+        };
         let mut regressions = Vec::new();
         for (point, mark) in &found.points {
-            let accepted = self.points.get(point);
-            let well = matches!(mark, Mark::Survived | Mark::Unreached);
-            if !well && accepted != Some(mark) {
-                let before = accepted.map_or_else(
-                    || "a new point".to_owned(),
-                    |accepted| format!("accepted as {accepted}"),
-                );
-                regressions.push(format!("{point}: {mark}, {before}"));
+            let exit = match mark {
+                Mark::Survived | Mark::Unreached => continue,
+                Mark::Error => Exit::Broken,
+                _ if self.points.get(point) == Some(mark) => continue,
+                _ => Exit::Failed,
+            };
+            regressions.push((exit, told(point, mark.word())));
+        }
+        for (_, point) in plan.share(shard) {
+            let key = point.key();
+            if point.then.is_none() && !found.points.contains_key(&key) {
+                regressions.push((Exit::Failed, told(&key, "not tried")));
             }
         }
-        for (point, mark) in &self.points {
-            if found.points.contains_key(point) {
-                continue;
-            }
+        let planned: BTreeSet<String> = plan.points.iter().map(Point::key).collect();
+        for point in self.points.keys() {
             // Which pairs are tried is chance.
             let pair = point.contains(", and ");
-            match planned.contains(point) {
-                true if share || pair => {}
-                true => regressions.push(format!("{point}: not tried, accepted as {mark}")),
-                false if pair => {}
-                false => {
-                    regressions.push(format!("{point}: no longer a point, accepted as {mark}"));
-                }
+            if !pair && !planned.contains(point) && !found.points.contains_key(point) {
+                regressions.push((Exit::Failed, told(point, "no longer a point")));
             }
         }
         regressions
@@ -126,9 +132,9 @@ mod tests {
     fn what_was_accepted_is_no_regression() {
         let accepted = list(&[("a", Mark::Survived), ("b", Mark::Lost)]);
         let none = Plan::default();
-        assert!(accepted.regressions(&accepted, &none, false).is_empty());
+        assert!(accepted.regressions(&accepted, &none, None).is_empty());
         let mended = list(&[("a", Mark::Survived), ("b", Mark::Survived)]);
-        assert!(accepted.regressions(&mended, &none, false).is_empty());
+        assert!(accepted.regressions(&mended, &none, None).is_empty());
     }
 
     #[test]
@@ -136,13 +142,21 @@ mod tests {
         let accepted = list(&[("a", Mark::Survived), ("b", Mark::Survived)]);
         let found = list(&[("a", Mark::Twice), ("c", Mark::Unproven)]);
         assert_eq!(
-            accepted.regressions(&found, &Plan::default(), false),
+            accepted.regressions(&found, &Plan::default(), None),
             [
                 "a: twice, accepted as survived",
                 "c: unproven, a new point",
                 "b: no longer a point, accepted as survived",
             ]
+            .map(|told| (Exit::Failed, told.to_owned()))
         );
+    }
+
+    #[test]
+    fn an_error_of_the_harness_is_neither_accepted_nor_a_failure() {
+        let errors = list(&[("a", Mark::Error)]);
+        let found = errors.regressions(&errors, &Plan::default(), None);
+        assert!(matches!(found[..], [(Exit::Broken, _)]), "{found:?}");
     }
 
     #[test]
@@ -190,11 +204,17 @@ mod tests {
             ..Plan::default()
         };
         let nothing = Accepted::default();
-        assert!(accepted.regressions(&nothing, &plan, true).is_empty());
-        let told = accepted.regressions(&nothing, &plan, false);
+        let shard = |number| Some(Shard { number, of: 2 });
+        assert!(accepted.regressions(&nothing, &plan, shard(2)).is_empty());
+        assert_eq!(accepted.regressions(&nothing, &plan, shard(1)).len(), 1);
+        assert_eq!(nothing.regressions(&nothing, &plan, None).len(), 1);
+        let told = accepted.regressions(&nothing, &plan, None);
         assert_eq!(
             told,
-            [format!("{}: not tried, accepted as survived", point.key())]
+            [(
+                Exit::Failed,
+                format!("{}: not tried, accepted as survived", point.key())
+            )]
         );
     }
 }

@@ -12,7 +12,7 @@ use super::effect::Strike;
 use super::mark::Mark;
 use super::point::{Plan, Point};
 use super::results::Outcome;
-use crate::gherkin::Exit;
+use crate::gherkin::{Exit, Shard};
 use crate::ids::RoleName;
 
 /// A place as wide as a table bears it.
@@ -29,14 +29,15 @@ pub struct Answer<'a> {
 }
 
 impl Answer<'_> {
-    /// How the run exits.
-    pub fn exit(&self) -> Exit {
+    /// How a run exits that was to try all points, or those of one shard.
+    pub fn exit(&self, shard: Option<Shard>) -> Exit {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
-        let worst = exits.max().unwrap_or(Exit::Unproven);
-        // Of pairs a share is enough, which is told.
-        let alone = self.alone().count();
+        let worst = exits.max().unwrap_or(Exit::Passed);
+        // Of pairs a sample is enough, which is told.
+        let share = self.plan.share(shard);
+        let due = share.iter().filter(|(_, point)| point.then.is_none());
         let tried = self.outcomes.iter().filter(|one| one.point.then.is_none());
-        if tried.count() < alone {
+        if self.plan.points.is_empty() || tried.count() < due.count() {
             return worst.max(Exit::Unproven);
         }
         worst

@@ -167,15 +167,7 @@ pub async fn explore(
         found = explorer.without_faults() => found?,
         () = interrupt.raised() => return Err(ExploreError::Interrupted),
     };
-    let mine: Vec<(usize, &Point)> = plan
-        .points
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| {
-            let shard = request.shard;
-            shard.is_none_or(|shard| index % shard.of == shard.number - 1)
-        })
-        .collect();
+    let mine = plan.share(request.shard);
     let mut results = Results::begin(&request.directory, &plan)?;
     let mut outcomes: BTreeMap<usize, Outcome> = BTreeMap::new();
     let mut open = Vec::new();

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::effect::Strike;
 use super::pairs;
 use crate::fault::{Fault, Point as FaultPoint, Times, Whose};
+use crate::gherkin::Shard;
 use crate::ids::{Incarnation, MessageName, RoleName};
 use crate::manifest::{DependencyProtocol, Manifest};
 use crate::protocol::amqp;
@@ -226,6 +227,19 @@ impl Plan {
             plan.points.extend(pairs::some(all, most, seed));
         }
         plan
+    }
+
+    /// The points that fall to a shard, with their indexes. They are dealt by name, because
+    /// the order in which timers first call differs from machine to machine.
+    pub fn share(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
+        let mut points: Vec<(usize, &Point)> = self.points.iter().enumerate().collect();
+        if let Some(shard) = shard {
+            points.sort_by_cached_key(|(_, point)| (point.then.is_some(), point.key()));
+            let dealt = points.into_iter().skip(shard.number - 1).step_by(shard.of);
+            points = dealt.collect();
+            points.sort_by_key(|(index, _)| *index);
+        }
+        points
     }
 
     /// How many boundaries the points of one effect stand for.

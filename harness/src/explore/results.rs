@@ -1,7 +1,7 @@
 //! What was found, written as it comes: an interrupted exploration goes on where it was,
 //! and shards are put together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -194,21 +194,24 @@ pub fn merge(directories: &[PathBuf]) -> Result<(Plan, Vec<Outcome>), ResultsErr
         }
     }
     let plan = first.map(|(_, plan)| plan).unwrap_or_default();
-    let outcomes = plan
+    let mut outcomes: Vec<Outcome> = plan
         .points
         .iter()
         .filter_map(|point| {
             // Each shard found by itself for what a point stands; one of them is told.
-            let outcome = found.get(&point.key())?.clone();
+            let outcome = found.remove(&point.key())?;
             let point = point.clone();
             Some(Outcome { point, ..outcome })
         })
         .collect();
+    // Pairs that only another shard's sample has.
+    outcomes.extend(found.into_values());
     Ok((plan, outcomes))
 }
 
-fn keys(plan: &Plan) -> Vec<String> {
-    plan.points.iter().map(Point::key).collect()
+fn keys(plan: &Plan) -> BTreeSet<String> {
+    let single = plan.points.iter().filter(|point| point.then.is_none());
+    single.map(Point::key).collect()
 }
 
 fn failed(what: &'static str, path: &Path, source: std::io::Error) -> ResultsError {
