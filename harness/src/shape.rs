@@ -18,6 +18,7 @@ mod path;
 mod sentence;
 mod statement;
 mod wanted;
+mod writes;
 
 use std::fmt;
 
@@ -30,6 +31,7 @@ use crate::tap::{Call, PgRequest, Request};
 
 pub use self::instead::instead;
 pub use self::wanted::{NotAShape, Wanted};
+pub(crate) use self::writes::calls_function;
 
 /// The shape of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use super::{Application, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::explore::{
     Accepted, Answer, Course, ExploreError, Outcome, Progress, Proven, Request, Strike,
-    explore as run, proofs, read_outcomes, write_counterexamples,
+    explore as run, keep_report, proofs, read_outcomes, write_counterexamples,
 };
 use crate::gherkin::{
     self, Exit, Interrupt, Place, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection,
@@ -152,6 +152,10 @@ pub(super) fn explore<A: Application>(
         proving.as_secs_f64(),
     );
     text += &answer.limits();
+    let report = format!("{text}\n{}", answer.merged());
+    let report = keep_report(&request.directory, report.trim_start(), &answer.proven)
+        .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
+    let _ = writeln!(text, "what was merged, and why: {}", report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
     if course.interrupted {
         let _ = writeln!(
@@ -379,12 +383,16 @@ fn halt(error: &ExploreError) -> Halt {
         ExploreError::Rehearsal(_) | ExploreError::Results(_) => Exit::Broken,
         ExploreError::Unsound { mark, .. } => mark.exit(),
         ExploreError::Ignored { .. } | ExploreError::NoPoints { .. } => Exit::Invalid,
+        ExploreError::Blind => Exit::Unproven,
         ExploreError::Interrupted => return interrupted(),
     };
     let help = match error {
         ExploreError::Unsound { .. } => {
             Some("mend that first: exploring takes what happens without faults as right")
         }
+        ExploreError::Blind => Some(
+            "name the end of a message under `terminal` (`rehearse record` shows the calls to choose from), or leave less out under `explore.ignore`",
+        ),
         _ => None,
     };
     let report = match help {
@@ -411,7 +419,7 @@ fn told(progress: &Progress<'_>) -> String {
                 text,
                 "two rehearsals without faults: {:.2} s; {} boundaries, {} points",
                 took.as_secs_f64(),
-                plan.boundaries,
+                plan.order.len(),
                 plan.points.len(),
             );
             if here < &plan.points.len() {

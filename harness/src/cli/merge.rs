@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::explore::run_directory;
 use super::{Halt, REPORTS, Surroundings};
-use crate::explore::{Answer, merge as put_together};
+use crate::explore::{Answer, merge as put_together, read_proven};
 use crate::gherkin::Exit;
 
 #[derive(Clone, Debug, Args)]
@@ -42,10 +42,14 @@ pub(super) fn merge(
         Halt::invalid(miette::miette!(help = help, "{error}"))
     })?;
     let took: Duration = outcomes.iter().map(|outcome| outcome.took).sum();
+    let mut proven = BTreeMap::new();
+    for run in &runs {
+        proven.extend(read_proven(run).map_err(|error| Halt::invalid(miette::miette!("{error}")))?);
+    }
     let answer = Answer {
         plan: &plan,
         outcomes: &outcomes,
-        proven: BTreeMap::new(),
+        proven,
     };
     let text = format!(
         "{}{}\n{}{}",

@@ -82,7 +82,7 @@ pub(super) fn record<A: Application>(
         ..info
     };
     let (recording, manifest, runs) = watched(application, &path, &text, &info, surroundings)?;
-    surroundings.say(&table(&manifest, &runs, &Recording::messages()));
+    surroundings.say(&table(&manifest, &runs, &Recording::submitted(&manifest)));
     let doubts = recording.doubts(&manifest, &runs);
     let mut told = String::new();
     if recording.added().is_empty() {

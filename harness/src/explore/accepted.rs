@@ -193,6 +193,7 @@ mod tests {
             class: Class {
                 boundary,
                 merged: Vec::new(),
+                is_idle: false,
             },
             strike: Strike::Kill,
             every: false,

@@ -14,6 +14,7 @@ use super::point::{Plan, Point};
 use super::results::Outcome;
 use crate::gherkin::{Exit, Shard};
 use crate::ids::RoleName;
+use crate::timeline::LEGEND;
 
 /// A place as wide as a table bears it.
 const WIDEST: usize = 72;
@@ -73,7 +74,7 @@ impl Answer<'_> {
                 let cells = strikes
                     .iter()
                     .map(|strike| marks.get(strike).cloned().unwrap_or_else(|| "·".to_owned()));
-                table.add_row(std::iter::once(place).chain(cells));
+                table.add_row(std::iter::once(shortened(&place)).chain(cells));
             }
             let _ = writeln!(text, "{table}");
         }
@@ -88,11 +89,13 @@ impl Answer<'_> {
             .iter()
             .map(|outcome| (outcome.point.key(), outcome))
             .collect();
-        for point in self
+        let own = self
             .alone()
-            .filter(|point| point.class.boundary.process == *role)
-        {
-            let place = shortened(&point.class.boundary.place());
+            .filter(|point| point.class.boundary.process == *role);
+        let mut points: Vec<&Point> = own.collect();
+        points.sort_by_cached_key(|point| self.plan.position(&point.class.boundary));
+        for point in points {
+            let place = point.class.boundary.place();
             let mark = found
                 .get(&point.key())
                 .map_or_else(|| "not tried".to_owned(), |outcome| shown(outcome.mark));
@@ -102,6 +105,30 @@ impl Answer<'_> {
             }
         }
         rows
+    }
+
+    /// Which boundaries each point stands for, and why.
+    pub fn merged(&self) -> String {
+        let mut text = String::new();
+        for point in self.alone().filter(|point| !point.class.merged.is_empty()) {
+            let why = if point.class.is_idle {
+                "a call that handles no message is one point"
+            } else {
+                "nothing became durable between them"
+            };
+            let _ = writeln!(
+                text,
+                "{} also stands for these, because {why}:",
+                point.key()
+            );
+            for boundary in &point.class.merged {
+                let _ = writeln!(text, "    {}", boundary.place());
+            }
+        }
+        if text.is_empty() {
+            text += "nothing was merged\n";
+        }
+        text
     }
 
     /// What failed: points with one cause together, each with its counterexample.
@@ -123,6 +150,13 @@ impl Answer<'_> {
             }
             if let Some(rule) = first.mark.rule() {
                 let _ = writeln!(text, "    rule: {rule}");
+            }
+            if !first.excerpt.is_empty() {
+                let _ = writeln!(
+                    text,
+                    "    {LEGEND}\n      {}",
+                    first.excerpt.join("\n      ")
+                );
             }
             if let Some(history) = &first.history {
                 let _ = writeln!(text, "    history: {}", history.display());

@@ -20,22 +20,34 @@ pub(super) struct Baseline {
     columns: BTreeMap<String, BTreeSet<String>>,
     left_out: BTreeSet<Place>,
     ignored: BTreeSet<String>,
+    /// Tables of which the rows that name no message are compared too.
+    whole: BTreeSet<String>,
+    /// Whether something became durable after everything seemed quiet.
+    pub(super) is_late: bool,
     /// When who deleted a message and only receives is at rest; none: after the usual time.
     pub(super) rest: Option<Duration>,
 }
 
 impl Baseline {
     /// Compares two rehearsals without faults.
-    pub(super) fn of(explore: &Explore, first: Durable, second: &Durable) -> Self {
+    pub(super) fn of(
+        explore: &Explore,
+        first: Durable,
+        second: &Durable,
+        whole: BTreeSet<String>,
+    ) -> Self {
         let mut baseline = Self {
             durable: Durable::default(),
             columns: BTreeMap::new(),
             left_out: BTreeSet::new(),
             ignored: explore.ignore.iter().cloned().collect(),
+            whole,
+            is_late: false,
             rest: None,
         };
         for table in first.tables.union(&second.tables) {
-            let (one, other) = (rows(&first, table), rows(second, table));
+            let whole = baseline.is_whole(table);
+            let (one, other) = (rows(&first, table, whole), rows(second, table, whole));
             if one.len() != other.len() {
                 baseline.left_out.insert(Place::Table(table.clone()));
                 continue;
@@ -73,12 +85,30 @@ impl Baseline {
         baseline
     }
 
+    pub(super) fn is_whole(&self, table: &str) -> bool {
+        self.whole.contains(table)
+    }
+
+    /// Whether nothing that is compared shows that a message was handled at all.
+    pub(super) fn is_blind(&self) -> bool {
+        let nothing = Durable {
+            queues: self
+                .durable
+                .queues
+                .keys()
+                .map(|queue| (queue.clone(), 0))
+                .collect(),
+            ..Durable::default()
+        };
+        self.differences(&nothing, &[]).is_empty()
+    }
+
     /// What `explore.ignore` names and is not there, with the nearest name.
     pub(super) fn unknown(&self, manifest: &Manifest) -> Vec<(String, Option<String>)> {
         let mut known: BTreeSet<String> = self.durable.tables.clone();
         known.extend(self.durable.queues.keys().cloned());
         known.extend(manifest.dependencies.keys().map(ToString::to_string));
-        for row in &self.durable.rows {
+        for row in self.durable.rows.iter().chain(&self.durable.unnamed) {
             let columns = row.columns.keys();
             known.extend(columns.map(|column| format!("{}.{column}", row.table)));
         }
@@ -172,9 +202,11 @@ impl Baseline {
     /// The rows of a table as lines of what is compared.
     fn lines(&self, durable: &Durable, table: &str, excused: &[MessageName]) -> Vec<String> {
         // Where there is no row without faults, any is too much, and shown as a whole.
-        let known = !rows(&self.durable, table).is_empty();
+        let whole = self.is_whole(table);
+        let known = !rows(&self.durable, table, whole).is_empty();
         let compared = self.columns.get(table).filter(|_| known);
-        rows(durable, table)
+        // Nobody can tell an excused message's share in a row that names none.
+        rows(durable, table, whole && excused.is_empty())
             .into_iter()
             .filter(|row| !excused.iter().any(|message| row.messages.contains(message)))
             .map(|row| line(row, compared))
@@ -193,8 +225,9 @@ pub(crate) fn line(row: &Row, compared: Option<&BTreeSet<String>>) -> String {
     format!("{{{}}}", columns.join(","))
 }
 
-pub(crate) fn rows<'d>(durable: &'d Durable, table: &str) -> Vec<&'d Row> {
-    let rows = durable.rows.iter();
+pub(crate) fn rows<'d>(durable: &'d Durable, table: &str, whole: bool) -> Vec<&'d Row> {
+    let unnamed = if whole { &durable.unnamed[..] } else { &[] };
+    let rows = durable.rows.iter().chain(unnamed);
     rows.filter(|row| row.table == table).collect()
 }
 
@@ -247,6 +280,7 @@ mod tests {
         Durable {
             tables: rows.iter().map(|row| row.table.clone()).collect(),
             rows,
+            unnamed: Vec::new(),
             writes: vec![write; writes],
             queues: BTreeMap::from([("queue/jobs".to_owned(), 0)]),
         }
@@ -259,7 +293,7 @@ mod tests {
         };
         let first = durable(&[("jobs", &[("id", "1"), ("at", "5"), ("tries", "1")])], 1);
         let second = durable(&[("jobs", &[("id", "1"), ("at", "6"), ("tries", "1")])], 1);
-        Baseline::of(&explore, first, &second)
+        Baseline::of(&explore, first, &second, BTreeSet::new())
     }
 
     #[test]
@@ -286,6 +320,13 @@ mod tests {
     }
 
     #[test]
+    fn where_nothing_is_compared_nothing_can_be_missed() {
+        assert!(!baseline(&["jobs"]).is_blind());
+        assert!(!baseline(&["partner"]).is_blind());
+        assert!(baseline(&["jobs", "partner"]).is_blind());
+    }
+
+    #[test]
     fn a_person_says_what_is_not_compared() {
         let seen = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
         let ignoring = baseline(&["jobs.tries", "partner"]);
@@ -297,7 +338,7 @@ mod tests {
     fn a_table_that_holds_more_the_second_time_is_left_out_and_that_is_told() {
         let row: (&str, &[(&str, &str)]) = ("log", &[("id", "1")]);
         let (once, twice) = (durable(&[row], 0), durable(&[row, row], 0));
-        let baseline = Baseline::of(&Explore::default(), once, &twice);
+        let baseline = Baseline::of(&Explore::default(), once, &twice, BTreeSet::new());
         assert!(baseline.differences(&durable(&[], 0), &[]).is_empty());
         assert!(baseline.left_out()[0].starts_with("table log is not compared"));
     }

@@ -27,6 +27,7 @@ impl Expected {
         places
             .map(|place| Self {
                 place: match place {
+                    Place::Table(name) if baseline.is_whole(name) => format!("whole table {name}"),
                     Place::Table(name) => format!("table {name}"),
                     Place::Service(name) => format!("service {name}"),
                     Place::Queue(name) => format!("queue {name}"),
@@ -50,7 +51,7 @@ pub enum Proof {
 }
 
 /// A counterexample that was run once more.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Proven {
     /// Its feature.
     pub feature: PathBuf,
@@ -86,18 +87,24 @@ pub fn write<'o>(
         let words: Vec<&str> = slug.split('-').filter(|word| !word.is_empty()).collect();
         let slug: String = words.join("-").chars().take(60).collect();
         let file = directory.join(format!("{:02}-{slug}.feature", number + 1));
-        fs::write(&file, feature(outcome.messages, outcome))?;
+        fs::write(&file, feature(outcome))?;
         files.push(file);
     }
     Ok(files)
 }
 
 /// The feature of an outcome.
-pub(super) fn feature(messages: u32, outcome: &Outcome) -> String {
+fn feature(outcome: &Outcome) -> String {
     let lines: Vec<String> = outcome.point.parts().iter().flat_map(struck).collect();
-    let declared = match messages {
-        1 => "message M1".to_owned(),
-        many => format!("messages M1 to M{many}"),
+    let messages: Vec<String> = match &outcome.alone {
+        Some(message) => vec![message.to_string()],
+        None => (1..=outcome.messages)
+            .map(|number| format!("M{number}"))
+            .collect(),
+    };
+    let declared = match messages.as_slice() {
+        [one] => format!("message {one}"),
+        many => format!("messages M1 to M{}", many.len()),
     };
     let mut text = format!(
         "Feature: found by exploring: {}\n\n  Scenario: {}\n",
@@ -118,11 +125,11 @@ pub(super) fn feature(messages: u32, outcome: &Outcome) -> String {
     for line in &lines {
         let _ = writeln!(text, "    And {line}");
     }
-    for number in 1..=messages {
-        let keyword = if number == 1 { "When" } else { "And" };
+    for (index, message) in messages.iter().enumerate() {
+        let keyword = if index == 0 { "When" } else { "And" };
         let _ = writeln!(
             text,
-            "    {keyword} the client submits M{number} until it is told its job"
+            "    {keyword} the client submits {message} until it is told its job"
         );
     }
     let _ = writeln!(text, "    Then everything is quiet");

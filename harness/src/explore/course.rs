@@ -1,36 +1,26 @@
 //! The course of an exploration: two rehearsals without faults, then one for each point.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use tokio::sync::Semaphore;
 
 use super::baseline::Baseline;
-use super::counterexample::Expected;
 use super::effect::Strike;
+use super::explorer::Explorer;
 use super::mark::Mark;
-use super::point::{Plan, Point, Wish};
+use super::point::{Plan, Point};
 use super::results::{Outcome, Results, ResultsError};
-use super::trial::{Order, Trial, rehearse};
 use crate::gherkin::{Interrupt, Shard};
-use crate::ids::{Incarnation, MessageName, RoleName};
-use crate::protocol::amqp;
-use crate::rehearsal::{RehearsalError, Site, Title, Venue};
-use crate::shape::Asked;
+use crate::ids::{MessageName, RoleName};
+use crate::rehearsal::{RehearsalError, Venue};
 
-/// How often a point is tried at which the fault does not land.
-const TRIES: u32 = 3;
-/// Where the ids of databases begin: no small number is taken for one, and what a sequence
-/// hands out differs between the two rehearsals without faults.
-const OFFSETS: [i64; 2] = [700_000, 810_000];
-
-/// Where nobody was seen to work on a message that it had deleted, whoever only receives for
-/// so long does not either.
-const REST: Duration = Duration::from_secs(1);
+/// How many rehearsals may linger for each that runs: each has a deployment of its own.
+const LINGERING: usize = 3;
 
 /// What is to be explored.
 #[derive(Clone, Debug)]
@@ -90,6 +80,11 @@ pub enum ExploreError {
         /// What is there.
         nearest: Option<String>,
     },
+    /// Every point would survive, whatever the system does.
+    #[error(
+        "a lost message would go unseen: without faults it leaves no row, no outside write and nothing in a queue that is compared, and the manifest names no end"
+    )]
+    Blind,
     /// There is nothing to try.
     #[error("no process made a call that could be struck{}", .of.as_ref().map(|of| format!(" for {of}")).unwrap_or_default())]
     NoPoints {
@@ -161,7 +156,7 @@ pub async fn explore(
     let explorer = Explorer {
         venue,
         request,
-        messages: request.messages,
+        alone: false,
     };
     let (baseline, plan) = tokio::select! {
         found = explorer.without_faults() => found?,
@@ -239,7 +234,7 @@ pub async fn explore(
 /// Points that are being tried.
 struct Trying<'a> {
     explorer: &'a Explorer<'a>,
-    baseline: &'a Baseline,
+    baseline: &'a Arc<Baseline>,
     interrupt: &'a Interrupt,
     results: Results,
     outcomes: BTreeMap<usize, Outcome>,
@@ -268,7 +263,10 @@ impl Trying<'_> {
         let limit = explorer.request.until.map(|until| self.begun + until);
         let count = open.len();
         let failed = &failed;
+        let jobs = explorer.request.jobs.get().min(count.max(1));
+        let turns = &Arc::new(Semaphore::new(jobs));
         let trying = open.into_iter().map(|(index, point)| async move {
+            let turn = Arc::clone(turns).acquire_owned().await.ok();
             let over = limit.is_some_and(|limit| Instant::now() >= limit);
             if interrupt.is_raised() || over {
                 return None;
@@ -279,12 +277,11 @@ impl Trying<'_> {
                 .find(|part| point.then.is_some() && failed.contains(&part.key()));
             let outcome = match known {
                 Some(part) => Outcome::known(point, &part),
-                None => explorer.try_point(index, point, baseline).await,
+                None => explorer.try_point(index, point, baseline, turn).await,
             };
             Some((index, outcome))
         });
-        let mut trying =
-            futures::stream::iter(trying).buffer_unordered(explorer.request.jobs.get());
+        let mut trying = futures::stream::iter(trying).buffer_unordered(jobs * (1 + LINGERING));
         let mut tried = 0;
         loop {
             let next = tokio::select! {
@@ -318,241 +315,4 @@ impl Trying<'_> {
             left: until.map_or(left, |until| left.min(until.saturating_sub(elapsed))),
         });
     }
-}
-
-#[derive(Clone, Copy)]
-struct Explorer<'a> {
-    venue: &'a Arc<Venue>,
-    request: &'a Request,
-    /// How many messages each rehearsal submits.
-    messages: u32,
-}
-
-impl Explorer<'_> {
-    fn messages(&self) -> Vec<MessageName> {
-        let names = (1..=self.messages).map(|number| format!("M{number}"));
-        names.map(MessageName::new).collect()
-    }
-
-    fn order(&self, name: &str, offset: i64, point: Option<&Point>) -> Order {
-        Order {
-            title: Title {
-                run: self.request.run.clone(),
-                scenario: point.map_or_else(|| "no fault".to_owned(), Point::key),
-                place: name.to_owned(),
-                seed: self.request.seed,
-                real_time: false,
-            },
-            messages: self.messages(),
-            faults: point.map(Point::faults).unwrap_or_default(),
-            instances: self.company(point.map_or(&[], std::slice::from_ref)),
-            offset,
-            directory: self.request.directory.join("points").join(name),
-            recorded: false,
-            rest: None,
-        }
-    }
-
-    /// Two instances at least of everybody who takes messages from a queue.
-    fn in_company(&self) -> Vec<(RoleName, u32)> {
-        let processes = self.venue.manifest().processes.iter();
-        let consumers = processes.filter(|(_, process)| !process.consumes.is_empty());
-        consumers
-            .filter(|(_, process)| process.instances > 0)
-            .map(|(role, process)| (role.clone(), process.instances.max(2)))
-            .collect()
-    }
-
-    /// Whoever is to take what others lose needs to be there: a second instance.
-    fn company(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
-        let mut roles: BTreeSet<RoleName> = BTreeSet::new();
-        for part in points.iter().flat_map(Point::parts) {
-            if part.strike.gives_away() {
-                roles.insert(part.class.boundary.process);
-            }
-        }
-        let processes = &self.venue.manifest().processes;
-        let several = roles.into_iter().filter_map(|role| {
-            let instances = processes.get(&role)?.instances;
-            Some((role, instances.max(2)))
-        });
-        several.collect()
-    }
-
-    /// Two rehearsals without faults: what is durable then, and where faults can strike.
-    async fn without_faults(&self) -> Result<(Baseline, Plan), ExploreError> {
-        let manifest = self.venue.manifest();
-        let name = |number: u32| format!("no-fault-{number}-of-{}", self.messages);
-        let first = rehearse(self.venue, self.order(&name(1), OFFSETS[0], None));
-        let mut company = self.order(&name(2), OFFSETS[1], None);
-        if self
-            .request
-            .strikes
-            .iter()
-            .any(|strike| strike.gives_away())
-        {
-            // What tells instances apart is not compared.
-            company.instances = self.in_company();
-        }
-        let second = rehearse(self.venue, company);
-        let (first, second) = futures::join!(first, second);
-        let (first, second) = (first?, second?);
-        for trial in [&first, &second] {
-            let (mark, reasons) = Mark::of(trial, &[]);
-            if mark != Mark::Survived {
-                return Err(ExploreError::Unsound { mark, reasons });
-            }
-        }
-        let wish = Wish {
-            of: &self.request.of,
-            processes: &self.request.processes,
-            strikes: &self.request.strikes,
-            unmerged: self.request.unmerged,
-            every: self.request.every,
-            pairs: self.request.pairs.map(|most| (most, self.request.seed)),
-        };
-        let plan = Plan::of(manifest, &first.survey, &wish);
-        if plan.points.is_empty() {
-            let of = Some(self.request.of.clone());
-            return Err(ExploreError::NoPoints { of });
-        }
-        let mut baseline = Baseline::of(&manifest.explore, first.durable, &second.durable);
-        if [&first.survey, &second.survey]
-            .into_iter()
-            .all(|survey| deletes_last(survey))
-        {
-            baseline.rest = Some(REST);
-        }
-        if let Some((name, nearest)) = baseline.unknown(manifest).into_iter().next() {
-            return Err(ExploreError::Ignored { name, nearest });
-        }
-        Ok((baseline, plan))
-    }
-
-    /// Tells failures with one message where one is enough.
-    async fn with_one_message(
-        &self,
-        outcomes: &mut [Outcome],
-        interrupt: &Interrupt,
-    ) -> Result<(), ExploreError> {
-        let enough = self.messages > 1 && self.request.of.as_str() == "M1";
-        if !enough || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
-            return Ok(());
-        }
-        let alone = Explorer {
-            messages: 1,
-            ..*self
-        };
-        // Alone the message may take another course, and there is nothing to compare with.
-        let Ok((baseline, _)) = alone.without_faults().await else {
-            return Ok(());
-        };
-        let failures = outcomes.iter_mut().enumerate();
-        for (index, outcome) in failures.filter(|(_, outcome)| outcome.mark.is_failure()) {
-            if interrupt.is_raised() {
-                return Err(ExploreError::Interrupted);
-            }
-            let again = alone.try_point(index, &outcome.point, &baseline).await;
-            if again.mark == outcome.mark {
-                *outcome = again;
-            }
-        }
-        Ok(())
-    }
-
-    /// Tries a point; one at which the fault does not land is tried again. What cannot be
-    /// run is an error of this point alone.
-    async fn try_point(&self, index: usize, point: &Point, baseline: &Baseline) -> Outcome {
-        let begun = Instant::now();
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            let fewer = if self.messages < self.request.messages {
-                "alone-"
-            } else {
-                ""
-            };
-            let name = format!("{fewer}{:04}-{tries}", index + 1);
-            let mut order = self.order(&name, OFFSETS[0], Some(point));
-            let parts = point.parts();
-            let begins_anew = parts.iter().all(|part| part.strike.ends_its_process());
-            order.rest = baseline.rest.filter(|_| begins_anew);
-            let directory = order.directory.clone();
-            let trial = match rehearse(self.venue, order).await {
-                Ok(trial) => trial,
-                Err(error) => {
-                    return Outcome::error(point, &error.to_string(), tries, begun.elapsed());
-                }
-            };
-            let differences = baseline.differences(&trial.durable, &self.excused(&trial));
-            let (mut mark, reasons) = Mark::of(&trial, &differences);
-            if matches!(mark, Mark::Survived | Mark::Unproven) && trial.unreached {
-                mark = Mark::Unreached;
-            }
-            if matches!(mark, Mark::Survived | Mark::Unreached) {
-                // Of what went well nobody reads the history; there may be thousands.
-                let _ = fs::remove_dir_all(&directory);
-            }
-            if mark == Mark::Unproven && tries < TRIES {
-                continue;
-            }
-            let expected = Expected::of(baseline, &differences);
-            return Outcome {
-                point: point.clone(),
-                messages: self.messages,
-                mark,
-                reasons,
-                tries,
-                took: begun.elapsed(),
-                history: (!matches!(mark, Mark::Survived | Mark::Unreached))
-                    .then_some(trial.history),
-                expected,
-            };
-        }
-    }
-
-    /// Messages with an end that the manifest allows under faults; one that is struck every
-    /// time may also be put aside for a person.
-    fn excused(&self, trial: &Trial) -> Vec<MessageName> {
-        let manifest = self.venue.manifest();
-        let allowed: BTreeSet<&String> = manifest.explore.allowed.iter().collect();
-        let ends = trial.ends.iter();
-        let excused = ends.filter(|(_, end)| allowed.contains(end));
-        let mut excused: Vec<MessageName> = excused.map(|(message, _)| message.clone()).collect();
-        let aside = || {
-            let queues = manifest.dead_letter_queues();
-            queues.iter().any(|queue| {
-                trial
-                    .durable
-                    .queues
-                    .get(queue)
-                    .is_some_and(|count| *count > 0)
-            })
-        };
-        if trial.for_ever && !excused.contains(&self.request.of) && aside() {
-            excused.push(self.request.of.clone());
-        }
-        excused
-    }
-}
-
-/// Whether nobody did anything but receive once it had deleted its message: then whoever is
-/// started anew does not work on in silence either.
-fn deletes_last(survey: &[Site]) -> bool {
-    let mut deleted: BTreeSet<&Incarnation> = BTreeSet::new();
-    for site in survey {
-        let action = match &site.shape.asked {
-            Asked::Action { action, .. } => action.as_str(),
-            _ => "",
-        };
-        match action {
-            "DeleteMessage" | "DeleteMessageBatch" | amqp::ACK => {
-                _ = deleted.insert(&site.incarnation)
-            }
-            "ReceiveMessage" | amqp::DELIVER | amqp::GET => {}
-            _ if deleted.contains(&site.incarnation) => return false,
-            _ => {}
-        }
-    }
-    !deleted.is_empty()
 }

@@ -18,6 +18,8 @@ pub struct Durability {
 enum Place {
     /// Rows of a table, by these columns.
     Table(String, BTreeSet<String>),
+    /// The same, with the rows that name no message.
+    WholeTable(String, BTreeSet<String>),
     Service(String),
     Queue(String),
 }
@@ -30,11 +32,14 @@ impl Durability {
     pub fn new(place: &str, line: Option<&str>) -> Result<Self, String> {
         let place = match place.split_once(' ') {
             Some(("table", name)) => Place::Table(name.trim().to_owned(), BTreeSet::new()),
+            Some(("whole", rest)) if let Some(name) = rest.strip_prefix("table ") => {
+                Place::WholeTable(name.trim().to_owned(), BTreeSet::new())
+            }
             Some(("service", name)) => Place::Service(name.trim().to_owned()),
             Some(("queue", name)) => Place::Queue(name.trim().to_owned()),
             _ => {
                 return Err(format!(
-                    "`{place}` is no place; write `table NAME`, `service NAME` or `queue DEPENDENCY/QUEUE`"
+                    "`{place}` is no place; write `table NAME`, `whole table NAME`, `service NAME` or `queue DEPENDENCY/QUEUE`"
                 ));
             }
         };
@@ -58,7 +63,7 @@ impl Durability {
     pub fn add(&mut self, line: Option<&str>) -> Result<(), String> {
         let Some(line) = line else { return Ok(()) };
         let line = match &mut self.place {
-            Place::Table(_, columns) => {
+            Place::Table(_, columns) | Place::WholeTable(_, columns) => {
                 let row: Map<String, Value> = serde_json::from_str(line)
                     .map_err(|error| format!("`{line}` is no row in JSON: {error}"))?;
                 let own: BTreeSet<String> = row.keys().cloned().collect();
@@ -84,6 +89,7 @@ impl Durability {
     pub fn place(&self) -> String {
         match &self.place {
             Place::Table(name, _) => format!("table {name}"),
+            Place::WholeTable(name, _) => format!("whole table {name}"),
             Place::Service(name) => format!("service {name}"),
             Place::Queue(name) => format!("queue {name}"),
         }
@@ -100,7 +106,7 @@ impl Durability {
     /// When there is no such place.
     pub fn seen(&self, durable: &Durable) -> Result<String, String> {
         match &self.place {
-            Place::Table(name, columns) => {
+            Place::Table(name, columns) | Place::WholeTable(name, columns) => {
                 if !durable.tables.contains(name) {
                     let known: Vec<&str> = durable.tables.iter().map(String::as_str).collect();
                     return Err(format!(
@@ -109,7 +115,7 @@ impl Durability {
                     ));
                 }
                 let compared = (!columns.is_empty()).then_some(columns);
-                let rows = rows(durable, name);
+                let rows = rows(durable, name, matches!(self.place, Place::WholeTable(..)));
                 Ok(told(
                     rows.into_iter().map(|row| line(row, compared)).collect(),
                 ))
@@ -153,6 +159,7 @@ mod tests {
                 columns,
                 messages: BTreeSet::from(["M1".into()]),
             }],
+            unnamed: Vec::new(),
             writes: Vec::new(),
             queues: BTreeMap::from([("queue/jobs".to_owned(), 2)]),
             tables: BTreeSet::from(["parcels".to_owned()]),

@@ -156,7 +156,12 @@ impl FromStr for Strike {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let found = Self::ALL.into_iter().find(|strike| strike.name() == text);
+        let name = text.to_ascii_lowercase().replace([' ', '_'], "-");
+        let found = match name.as_str() {
+            "sigkill" => Some(Self::Kill),
+            "sigterm" => Some(Self::Terminate),
+            name => Self::ALL.into_iter().find(|strike| strike.name() == name),
+        };
         found.ok_or_else(|| {
             let known: Vec<&str> = Self::ALL.into_iter().map(Self::name).collect();
             format!("`{text}` is no effect; known: {}", known.join(", "))
@@ -196,6 +201,8 @@ mod tests {
         for strike in Strike::ALL {
             assert_eq!(strike.name().parse(), Ok(strike));
         }
+        assert_eq!("SIGTERM".parse(), Ok(Strike::Terminate));
+        assert_eq!("lost reply".parse(), Ok(Strike::LostReply));
         let refused = "kil".parse::<Strike>().expect_err("no effect");
         assert!(refused.contains("known: kill"), "{refused}");
     }

@@ -8,6 +8,7 @@ use super::difference::Difference;
 use super::trial::Trial;
 use crate::gherkin::Exit;
 use crate::judge::{Finding, Violation};
+use crate::rehearsal::Blame;
 
 /// The rule that nobody dies whom no fault killed.
 const UNASKED: &str = "no process dies unasked";
@@ -117,10 +118,10 @@ impl Mark {
         if let Some(unrest) = &trial.unrest {
             reasons.push(unrest.text.clone());
             // Who is struck every time and never given up is tried for ever.
-            let mark = if unrest.own_doing && !trial.for_ever {
-                Self::Unproven
-            } else {
-                Self::Stuck
+            let mark = match unrest.blame {
+                Blame::Harness => Self::Error,
+                Blame::Scenario if !trial.for_ever => Self::Unproven,
+                Blame::Scenario | Blame::System => Self::Stuck,
             };
             return (mark, reasons);
         }

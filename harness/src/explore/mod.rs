@@ -17,10 +17,12 @@ mod course;
 mod difference;
 mod durability;
 mod effect;
+mod explorer;
 mod mark;
 mod pairs;
 mod point;
 mod results;
+mod survey;
 mod trial;
 
 pub use accepted::Accepted;
@@ -33,5 +35,7 @@ pub use durability::Durability;
 pub use effect::Strike;
 pub use mark::Mark;
 pub use point::{Boundary, Class, Plan, Point};
-pub use results::{Outcome, Results, ResultsError, merge, read_outcomes, read_plan};
+pub use results::{
+    Outcome, Results, ResultsError, keep_report, merge, read_outcomes, read_plan, read_proven,
+};
 pub(crate) use trial::{Order, rehearse};

@@ -60,6 +60,7 @@ mod tests {
                     message: of.map(Into::into),
                 },
                 merged: Vec::new(),
+                is_idle: false,
             },
             strike: Strike::Kill,
             every: false,

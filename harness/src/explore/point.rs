@@ -5,20 +5,21 @@
 //! nothing became durable are therefore one point: after a call, and before the next;
 //! before and after a call that changes nothing for good.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod calls;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use self::calls::{calls_of, each, each_alive, in_hand, merged};
 use super::effect::Strike;
 use super::pairs;
 use crate::fault::{Fault, Point as FaultPoint, Times, Whose};
 use crate::gherkin::Shard;
-use crate::ids::{Incarnation, MessageName, RoleName};
+use crate::ids::{MessageName, RoleName};
 use crate::manifest::{DependencyProtocol, Manifest};
-use crate::protocol::amqp;
 use crate::rehearsal::Site;
-use crate::shape::{Asked, Shape, Wanted};
+use crate::shape::Wanted;
 use crate::tap::Side;
 
 /// One boundary of a call, as it can be found again in another rehearsal.
@@ -43,6 +44,9 @@ pub struct Class {
     pub boundary: Boundary,
     /// The others.
     pub merged: Vec<Boundary>,
+    /// Whether they were merged as the two sides of a poll, a timer or a call at the start.
+    #[serde(default)]
+    pub is_idle: bool,
 }
 
 /// A point with what is done there.
@@ -65,8 +69,9 @@ pub struct Point {
 pub struct Plan {
     /// The points.
     pub points: Vec<Point>,
-    /// How many boundaries the calls have that were found.
-    pub boundaries: usize,
+    /// The boundaries of all calls that were found, in their order.
+    #[serde(default)]
+    pub order: Vec<Boundary>,
     /// How many pairs of faults there are; some of them stand at the end of the points.
     #[serde(default)]
     pub pairs: usize,
@@ -193,7 +198,8 @@ impl Plan {
                 continue;
             }
             let calls = calls_of(role, survey, wish.of);
-            plan.boundaries += calls.iter().map(Call::boundaries).sum::<usize>();
+            plan.order
+                .extend(each(&calls).into_iter().map(|class| class.boundary));
             for strike in wish.strikes {
                 let classes = match (strike.ends_its_process(), wish.unmerged) {
                     _ if strike.gives_away() => in_hand(&calls),
@@ -229,6 +235,17 @@ impl Plan {
         plan
     }
 
+    /// Where a boundary stands among the calls; a later poll stands with the first.
+    pub(super) fn position(&self, wanted: &Boundary) -> Option<usize> {
+        let find = |wanted: &Boundary| self.order.iter().position(|one| one == wanted);
+        find(wanted).or_else(|| {
+            find(&Boundary {
+                nth: 1,
+                ..wanted.clone()
+            })
+        })
+    }
+
     /// The points that fall to a shard, with their indexes. They are dealt by name, because
     /// the order in which timers first call differs from machine to machine.
     pub fn share(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
@@ -247,243 +264,6 @@ impl Plan {
         let alone = points.iter().filter(|point| point.then.is_none());
         alone.map(|point| 1 + point.class.merged.len()).sum()
     }
-}
-
-/// A call of a process, with its two boundaries.
-struct Call {
-    by: Incarnation,
-    before: Option<Boundary>,
-    after: Option<Boundary>,
-    durable: bool,
-    /// Whether it is part of the handling of the message.
-    handles: bool,
-    /// Whether it was made again: a poll, and no part of a start.
-    again: bool,
-    /// What it asks of a queue, if it does.
-    action: Option<String>,
-}
-
-impl Call {
-    fn boundaries(&self) -> usize {
-        usize::from(self.before.is_some()) + usize::from(self.after.is_some())
-    }
-}
-
-/// The calls of a process in their order: those of the message's handling, and of the
-/// others each shape once.
-fn calls_of(role: &RoleName, survey: &[Site], of: &MessageName) -> Vec<Call> {
-    let own = survey.iter().filter(|site| site.incarnation.role == *role);
-    let sites: Vec<&Site> = own.collect();
-    let of_message = handling(&sites, of);
-    let mut idle: BTreeSet<&Shape> = BTreeSet::new();
-    let mut calls = Vec::new();
-    for (index, site) in sites.iter().enumerate() {
-        let handles = of_message.contains(&index);
-        let messages = site.messages();
-        let of_others = !messages.is_empty() && !messages.contains(of);
-        if of_others {
-            continue;
-        }
-        let is_known = sites
-            .iter()
-            .enumerate()
-            .any(|(other, another)| of_message.contains(&other) && another.shape == site.shape);
-        if !handles && (is_known || !idle.insert(&site.shape)) {
-            continue;
-        }
-        let name = name_of(&site.shape, &sites);
-        let again = sites
-            .iter()
-            .filter(|other| other.shape == site.shape)
-            .count()
-            > 1;
-        let boundary = |side: Side| boundary(role, side, &name, index, &sites, of, &of_message);
-        calls.push(Call {
-            by: site.incarnation.clone(),
-            before: boundary(Side::Before),
-            after: site.after.as_ref().and_then(|_| boundary(Side::After)),
-            durable: site.durable,
-            handles,
-            again,
-            action: match &site.shape.asked {
-                Asked::Action { action, .. } => Some(action.clone()),
-                _ => None,
-            },
-        });
-    }
-    calls
-}
-
-/// Which calls handle the message: those that name it, and those of nobody that the same
-/// incarnation makes between two of them.
-fn handling(sites: &[&Site], of: &MessageName) -> BTreeSet<usize> {
-    let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
-    for (index, site) in sites.iter().enumerate() {
-        if site.messages().contains(of) {
-            let span = spans.entry(&site.incarnation).or_insert((index, index));
-            span.1 = index;
-        }
-    }
-    let within = |index: usize| {
-        let (site, messages) = (sites[index], sites[index].messages());
-        let span = spans.get(&site.incarnation);
-        let between = span.is_some_and(|(first, last)| (*first..=*last).contains(&index));
-        messages.contains(of) || (between && messages.is_empty())
-    };
-    (0..sites.len()).filter(|index| within(*index)).collect()
-}
-
-/// The shortest name of a shape that means no other shape of the process.
-fn name_of(shape: &Shape, sites: &[&Site]) -> String {
-    let names = shape.names();
-    let whole = names.last().cloned().unwrap_or_default();
-    let tells_apart = |name: &String| {
-        Wanted::parse(name).is_ok_and(|wanted| {
-            wanted.is(shape)
-                && sites
-                    .iter()
-                    .all(|site| site.shape == *shape || !wanted.is(&site.shape))
-        })
-    };
-    names.into_iter().find(tells_apart).unwrap_or(whole)
-}
-
-/// A boundary of the call at this place, numbered as the fault will count it.
-fn boundary(
-    role: &RoleName,
-    side: Side,
-    name: &str,
-    index: usize,
-    sites: &[&Site],
-    of: &MessageName,
-    handled: &BTreeSet<usize>,
-) -> Option<Boundary> {
-    let wanted = Wanted::parse(name).ok()?;
-    if !wanted.is(&sites[index].shape) {
-        return None;
-    }
-    let same = || {
-        let named = sites
-            .iter()
-            .enumerate()
-            .filter(|(_, other)| wanted.is(&other.shape));
-        named.filter_map(|(at, other)| match side {
-            Side::Before => Some((at, &other.before)),
-            Side::After => Some((at, other.after.as_ref()?)),
-        })
-    };
-    // Where some of them name nobody, a fault could not tell whose they are.
-    let anonymous = same().any(|(_, messages)| messages.is_empty());
-    let counted =
-        same().filter(|(at, messages)| *at <= index && (anonymous || messages.contains(of)));
-    let mut nth = u32::try_from(counted.count()).ok()?;
-    let message = (!anonymous).then(|| of.clone());
-    // How often it polls before the message comes is chance; the first poll is always there.
-    if anonymous && is_poll(name, sites, handled) {
-        nth = nth.min(1);
-    }
-    (nth > 0).then(|| Boundary {
-        process: role.clone(),
-        side,
-        call: name.to_owned(),
-        nth,
-        message,
-    })
-}
-
-/// Whether calls of this name are also made while no message is handled.
-fn is_poll(name: &str, sites: &[&Site], handled: &BTreeSet<usize>) -> bool {
-    let Ok(wanted) = Wanted::parse(name) else {
-        return false;
-    };
-    let idle = |(index, site): (usize, &&Site)| !handled.contains(&index) && wanted.is(&site.shape);
-    sites.iter().enumerate().any(idle)
-}
-
-fn each(calls: &[Call]) -> Vec<Class> {
-    let boundaries = calls
-        .iter()
-        .flat_map(|call| call.before.iter().chain(&call.after));
-    boundaries.map(|boundary| class(boundary.clone())).collect()
-}
-
-/// For what leaves the process alive: of polls the second is struck. A process that cannot
-/// start may give up, and whoever started it starts it again.
-fn each_alive(calls: &[Call]) -> Vec<Class> {
-    let mut classes = Vec::new();
-    for call in calls.iter().filter(|call| call.handles || call.again) {
-        for boundary in call.before.iter().chain(&call.after) {
-            let mut boundary = boundary.clone();
-            if !call.handles && boundary.message.is_none() {
-                boundary.nth = 2;
-            }
-            classes.push(class(boundary));
-        }
-    }
-    classes
-}
-
-/// Calls of somebody who has the message of a queue in hand: behind its receive, up to its
-/// deletion.
-fn in_hand(calls: &[Call]) -> Vec<Class> {
-    let mut classes = Vec::new();
-    let mut has = false;
-    for call in calls.iter().filter(|call| call.handles) {
-        let action = call.action.as_deref().unwrap_or_default();
-        // What leaves no trace may name nobody, and two instances make it at once.
-        if has && call.durable {
-            let known = call.before.iter().filter(|one| one.message.is_some());
-            classes.extend(known.cloned().map(class));
-        }
-        match action {
-            "ReceiveMessage" | amqp::DELIVER | amqp::GET => has = true,
-            "DeleteMessage" | "DeleteMessageBatch" => has = false,
-            _ if amqp::settles(action) => has = false,
-            _ => {}
-        }
-    }
-    classes
-}
-
-fn class(boundary: Boundary) -> Class {
-    Class {
-        boundary,
-        merged: Vec::new(),
-    }
-}
-
-/// Boundaries between which nothing became durable, together.
-fn merged(calls: &[Call]) -> Vec<Class> {
-    let mut classes = Vec::new();
-    let mut open: BTreeMap<&Incarnation, Vec<Boundary>> = BTreeMap::new();
-    for call in calls.iter().filter(|call| call.handles) {
-        let group = open.entry(&call.by).or_default();
-        group.extend(call.before.clone());
-        if call.durable {
-            classes.extend(represented(std::mem::take(group)));
-        }
-        group.extend(call.after.clone());
-    }
-    classes.extend(open.into_values().filter_map(represented));
-    // Polls and timers of an idle process are one point each.
-    for call in calls.iter().filter(|call| !call.handles) {
-        let both = call.before.iter().chain(&call.after).cloned().collect();
-        classes.extend(represented(both));
-    }
-    classes
-}
-
-/// The boundary that stands for its group: the first that tells whose it is.
-fn represented(mut group: Vec<Boundary>) -> Option<Class> {
-    if group.is_empty() {
-        return None;
-    }
-    let named = group.iter().position(|boundary| boundary.message.is_some());
-    let boundary = group.remove(named.unwrap_or(0));
-    Some(Class {
-        merged: group,
-        ..class(boundary)
-    })
 }
 
 #[cfg(test)]

@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::counterexample::Expected;
+use super::counterexample::{Expected, Proven};
 use super::mark::Mark;
 use super::point::{Plan, Point};
+use crate::ids::MessageName;
 
 const PLAN: &str = "plan.json";
+const PROVEN: &str = "counterexamples.json";
+const REPORT: &str = "report.txt";
 const POINTS: &str = "points.jsonl";
 
 /// What was found at a point.
@@ -24,6 +27,9 @@ pub struct Outcome {
     /// How many messages were submitted; nought: it was not tried.
     #[serde(default)]
     pub messages: u32,
+    /// The only message that was submitted, if the failure needs no other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alone: Option<MessageName>,
     /// What became of the system.
     pub mark: Mark,
     /// What was found.
@@ -34,6 +40,9 @@ pub struct Outcome {
     pub took: Duration,
     /// The history, unless all went well.
     pub history: Option<PathBuf>,
+    /// The lines of that history that lead to the mark.
+    #[serde(default)]
+    pub excerpt: Vec<String>,
     /// What should have been durable, where something else is.
     pub expected: Vec<Expected>,
 }
@@ -53,11 +62,13 @@ impl Outcome {
         Self {
             point: point.clone(),
             messages: 0,
+            alone: None,
             mark: Mark::Error,
             reasons: vec![reason.to_owned()],
             tries,
             took,
             history: None,
+            excerpt: Vec::new(),
             expected: Vec::new(),
         }
     }
@@ -129,12 +140,46 @@ impl Results {
     }
 }
 
+/// Keeps the report of a run, and what came of its counterexamples; gives the report's path.
+///
+/// # Errors
+/// When they cannot be written.
+pub fn keep_report(
+    directory: &Path,
+    report: &str,
+    proven: &BTreeMap<String, Proven>,
+) -> Result<PathBuf, ResultsError> {
+    let path = directory.join(PROVEN);
+    let text = serde_json::to_string_pretty(proven).map_err(std::io::Error::other);
+    text.and_then(|text| fs::write(&path, text))
+        .map_err(|source| failed("write", &path, source))?;
+    let path = directory.join(REPORT);
+    fs::write(&path, report).map_err(|source| failed("write", &path, source))?;
+    Ok(path)
+}
+
+/// The counterexamples of a run, by [`Point::key`]. A run that was killed has none.
+///
+/// # Errors
+/// When their list is there and cannot be read.
+pub fn read_proven(directory: &Path) -> Result<BTreeMap<String, Proven>, ResultsError> {
+    let path = directory.join(PROVEN);
+    if path.exists() {
+        read_json(path)
+    } else {
+        Ok(BTreeMap::new())
+    }
+}
+
 /// Reads the plan that a run left.
 ///
 /// # Errors
 /// When it is none.
 pub fn read_plan(directory: &Path) -> Result<Plan, ResultsError> {
-    let path = directory.join(PLAN);
+    read_json(directory.join(PLAN))
+}
+
+fn read_json<T: serde::de::DeserializeOwned>(path: PathBuf) -> Result<T, ResultsError> {
     let text = fs::read_to_string(&path).map_err(|source| failed("read", &path, source))?;
     serde_json::from_str(&text).map_err(|error| ResultsError::Content {
         path,

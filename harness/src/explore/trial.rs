@@ -7,14 +7,16 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::fault::{Fault, Times};
 use crate::ids::{MessageName, RoleName};
 use crate::judge::Judgement;
 use crate::rehearsal::{
-    Blame, Durable, Passed, Plan, Rehearsal, RehearsalError, Site, Submission, Title, Unrest, Venue,
+    Blame, Durable, Passed, Plan, Refusal, Rehearsal, RehearsalError, Site, Submission, Title,
+    Unrest, Venue,
 };
+use crate::timeline;
 
 /// How often a client that was not told its job tries again.
 const TRIES: u32 = 20;
@@ -35,6 +37,26 @@ pub(crate) struct Order {
     pub(crate) recorded: bool,
     /// When who deleted a message and only receives is at rest; none: after the usual time.
     pub(crate) rest: Option<Duration>,
+    /// Kinds of content for some of the messages; the others are of the manifest's first.
+    pub(crate) kinds: BTreeMap<MessageName, String>,
+    /// Asked once everything is quiet: whether to watch for `limits.linger` more.
+    pub(crate) lingers: Lingers,
+    /// Its place among those that run side by side; lingering needs none.
+    pub(crate) turn: Option<OwnedSemaphorePermit>,
+}
+
+/// Decides by what is durable, and by the ends of messages, whether a rehearsal lingers.
+pub(crate) type Lingers = Box<dyn Fn(&Durable, &Ends) -> bool + Send>;
+
+/// The last end of each message that has one.
+pub(crate) type Ends = BTreeMap<MessageName, String>;
+
+/// How things stood when everything was quiet for the first time.
+#[derive(Default)]
+pub(crate) struct FirstQuiet {
+    pub(crate) durable: Durable,
+    /// How many calls had been made.
+    pub(crate) calls: usize,
 }
 
 /// What a rehearsal came to.
@@ -43,8 +65,11 @@ pub(crate) struct Trial {
     pub(crate) durable: Durable,
     /// Every call.
     pub(crate) survey: Vec<Site>,
-    /// The last end of each message that has one.
-    pub(crate) ends: BTreeMap<MessageName, String>,
+    /// Empty unless it lingered.
+    pub(crate) first_quiet: FirstQuiet,
+    pub(crate) ends: Ends,
+    /// The lines of its history that show what was found, or else what disturbed it last.
+    pub(crate) excerpt: Vec<String>,
     /// Why it did not come to rest.
     pub(crate) unrest: Option<Restless>,
     pub(crate) history: PathBuf,
@@ -61,8 +86,7 @@ pub(crate) struct Trial {
 /// Why a rehearsal did not come to rest.
 pub(crate) struct Restless {
     pub(crate) text: String,
-    /// Whether nothing but the harness's own fault kept it from that.
-    pub(crate) own_doing: bool,
+    pub(crate) blame: Blame,
 }
 
 /// Runs one rehearsal from its fresh deployment to its end, on a thread and a runtime of its
@@ -119,12 +143,15 @@ impl Drop for Running {
     }
 }
 
-async fn rehearse_here(venue: &Arc<Venue>, order: Order) -> Result<Trial, RehearsalError> {
+async fn rehearse_here(venue: &Arc<Venue>, mut order: Order) -> Result<Trial, RehearsalError> {
     let mut plan = Plan::default();
     let kinds = &venue.manifest().messages.kinds;
     let kind = kinds.keys().next().map_or("plain", String::as_str);
     for message in &order.messages {
-        plan.declare(message, kind);
+        plan.declare(
+            message,
+            order.kinds.get(message).map_or(kind, String::as_str),
+        );
     }
     plan.survey(order.offset);
     for (role, instances) in order.instances {
@@ -144,7 +171,19 @@ async fn rehearse_here(venue: &Arc<Venue>, order: Order) -> Result<Trial, Rehear
     }
     let directory = order.directory;
     let mut rehearsal = Rehearsal::start(venue, &plan, &order.title, directory).await?;
-    let done = drive(&mut rehearsal, &order.messages).await;
+    let mut done = drive(&mut rehearsal, &order.messages).await;
+    let mut first_quiet = FirstQuiet::default();
+    if let Ok((durable, None)) = &mut done
+        && (rehearsal.awaits_fault() || (order.lingers)(durable, &ends(&rehearsal)))
+    {
+        first_quiet.durable = std::mem::take(durable);
+        first_quiet.calls = rehearsal.survey().len();
+        drop(order.turn.take());
+        rehearsal.linger().await;
+        done = drive(&mut rehearsal, &[]).await;
+    }
+    // What the end of the rehearsal does to its processes explains nothing.
+    let last = rehearsal.history().last();
     let concluded = match &done {
         Ok((_, None)) => ("passed", Vec::new()),
         Ok((_, Some(restless))) => ("failed", vec![restless.text.clone()]),
@@ -155,25 +194,38 @@ async fn rehearse_here(venue: &Arc<Venue>, order: Order) -> Result<Trial, Rehear
     rehearsal.end().await;
     let recording = rehearsal.recording();
     let (durable, unrest) = done?;
-    let ends = rehearsal.ledger(|ledger| {
-        let accounts = ledger.accounts.iter();
-        let last = accounts.filter_map(|(message, account)| {
-            let (_, end) = account.ends.last()?;
-            Some((message.clone(), end.clone()))
-        });
-        last.collect()
+    let judgement = rehearsal.judgement();
+    let violated = judgement.violations.iter().flat_map(|one| &one.evidence);
+    let doubted = judgement.errors.iter().flat_map(|one| &one.evidence);
+    let cited: Vec<u64> = violated.chain(doubted).copied().collect();
+    let excerpt = rehearsal.history().read(|entries| {
+        let before_end = entries.partition_point(|entry| entry.seq <= last);
+        timeline::leading_to(&entries[..before_end], &cited)
     });
     Ok(Trial {
-        judgement: rehearsal.judgement(),
+        judgement,
+        first_quiet,
+        excerpt,
         durable,
         survey,
-        ends,
+        ends: ends(&rehearsal),
         unrest,
         history: rehearsal.history().path().to_owned(),
         recording,
         struck,
         for_ever,
         unreached: rehearsal.lacks_what_may_be(),
+    })
+}
+
+fn ends(rehearsal: &Rehearsal) -> Ends {
+    rehearsal.ledger(|ledger| {
+        let accounts = ledger.accounts.iter();
+        let last = accounts.filter_map(|(message, account)| {
+            let (_, end) = account.ends.last()?;
+            Some((message.clone(), end.clone()))
+        });
+        last.collect()
     })
 }
 
@@ -187,7 +239,7 @@ async fn drive(
         Ok(unrest) => unrest?,
         Err(_) => Some(Restless {
             text: format!("it took longer than {limit:?} (`limits.scenario`)"),
-            own_doing: false,
+            blame: Blame::Harness,
         }),
     };
     Ok((rehearsal.durable().await?, unrest))
@@ -206,22 +258,29 @@ async fn settle(
                     refusal = None;
                     break;
                 }
-                Submission::Refused { reason, .. } => {
-                    refusal = Some(reason);
+                Submission::Refused { reason, status } => {
+                    refusal = Some((reason, rehearsal.refusal(message, status)));
                     tokio::time::sleep(BETWEEN_TRIES).await;
                 }
             }
         }
-        if let Some(reason) = refusal {
+        if let Some((reason, refusal)) = refusal {
             return Ok(Some(Restless {
                 text: format!("the client of {message} was never told its job: {reason}"),
-                own_doing: false,
+                blame: match refusal {
+                    Refusal::System => Blame::System,
+                    Refusal::Scenario => Blame::Scenario,
+                    Refusal::Harness | Refusal::Manifest | Refusal::Request => Blame::Harness,
+                },
             }));
         }
     }
     let quiet = rehearsal.snapshot().await?;
     Ok(quiet.err().map(|unrest| Restless {
-        own_doing: matches!(&unrest, Unrest::NotQuiet(not_quiet) if not_quiet.blame() != Blame::System),
+        blame: match &unrest {
+            Unrest::NotQuiet(not_quiet) => not_quiet.blame(),
+            Unrest::Stopped(_) => Blame::System,
+        },
         text: unrest.to_string(),
     }))
 }

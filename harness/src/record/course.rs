@@ -1,5 +1,6 @@
 //! The course of a recording: what is missing is put in until nothing is.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,8 +64,23 @@ impl Recording {
         }
     }
 
-    /// The messages that are submitted.
-    pub fn messages() -> Vec<MessageName> {
+    /// One message more for each further kind of content. A kind that kills is a fault.
+    fn of_other_kinds(manifest: &Manifest) -> BTreeMap<MessageName, String> {
+        let others = manifest.messages.kinds.iter().skip(1);
+        let others = others.filter(|(_, kind)| kind.kills.is_none());
+        let names =
+            (Self::messages().len() + 1..).map(|number| MessageName::new(format!("M{number}")));
+        names.zip(others.map(|(name, _)| name.clone())).collect()
+    }
+
+    /// All messages that are submitted.
+    pub fn submitted(manifest: &Manifest) -> Vec<MessageName> {
+        let others = Self::of_other_kinds(manifest).into_keys();
+        Self::messages().into_iter().chain(others).collect()
+    }
+
+    /// The messages of the first kind: what both pass is a stage.
+    fn messages() -> Vec<MessageName> {
         vec!["M1".into(), "M2".into()]
     }
 
@@ -161,7 +177,7 @@ impl Recording {
     }
 }
 
-/// Two rehearsals without faults, two messages each.
+/// Two rehearsals without faults.
 ///
 /// # Errors
 /// When the system cannot be run at all.
@@ -174,7 +190,10 @@ pub async fn watch(venue: &Arc<Venue>, watch: &Watch) -> Result<Vec<Seen>, Rehea
             seed: watch.seed,
             real_time: false,
         },
-        messages: Recording::messages(),
+        messages: Recording::submitted(venue.manifest()),
+        kinds: Recording::of_other_kinds(venue.manifest()),
+        lingers: Box::new(|_, _| false),
+        turn: None,
         faults: Vec::new(),
         offset: OFFSETS[number],
         directory: watch.directory.join(format!("recording-{}", number + 1)),

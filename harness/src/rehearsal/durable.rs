@@ -19,6 +19,8 @@ const SHORTEST_NUMBER: usize = 5;
 pub struct Durable {
     /// Rows that name a message.
     pub rows: Vec<Row>,
+    /// All other rows: balances, counters, children of a row that names a message.
+    pub unnamed: Vec<Row>,
     /// Writes of outside services that the harness plays.
     pub writes: Vec<Write>,
     /// How many messages each queue holds, by `dependency/queue`.
@@ -27,7 +29,7 @@ pub struct Durable {
     pub tables: BTreeSet<String>,
 }
 
-/// A row that names a message.
+/// A row of a table.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// Its table: with its schema unless that is `public`, and with its dependency where
@@ -51,6 +53,22 @@ pub struct Write {
 }
 
 impl Rehearsal {
+    /// Whether a fault that has to strike has not been triggered yet.
+    pub fn awaits_fault(&self) -> bool {
+        self.board.awaits_fault()
+    }
+
+    /// Gives timers that the manifest does not name `limits.linger` to do their work. A fault
+    /// that waits for such a timer gets twice that time to strike first.
+    pub async fn linger(&self) {
+        let linger = self.manifest.limits.linger;
+        let mut changes = self.board.history().watch();
+        let struck = async { while self.awaits_fault() && changes.changed().await.is_ok() {} };
+        // One that does not strike is reported by the judge.
+        let _ = tokio::time::timeout(linger.saturating_mul(2), struck).await;
+        tokio::time::sleep(linger).await;
+    }
+
     /// What is durable at this moment; meant for when everything is quiet.
     ///
     /// # Errors
@@ -71,9 +89,10 @@ impl Rehearsal {
                 };
                 durable.tables.insert(table.clone());
                 let rows = rows.into_iter().map(|row| names.row(&table, row));
-                durable
-                    .rows
-                    .extend(rows.filter(|row| !row.messages.is_empty()));
+                let (unnamed, named): (Vec<Row>, Vec<Row>) =
+                    rows.partition(|row| row.messages.is_empty());
+                durable.rows.extend(named);
+                durable.unnamed.extend(unnamed);
             }
         }
         for (name, dependency) in &self.manifest.dependencies {

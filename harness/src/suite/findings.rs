@@ -105,9 +105,6 @@ fn counted(violations: &[Violation]) -> Vec<(Violation, usize)> {
     counted
 }
 
-/// So many lines of a history tell why a scenario did not pass.
-const EXCERPT: usize = 10;
-
 /// The lines of the history that convict: those that the gravest findings cite, and what
 /// led there.
 pub(super) fn convicting(
@@ -124,10 +121,7 @@ pub(super) fn convicting(
         .flat_map(|evidence| &evidence.entries)
         .copied()
         .collect();
-    let lines = timeline::lines(entries);
-    let excerpt = timeline::excerpt(&lines, &cited, EXCERPT);
-    let is_cited = |seq| excerpt.cited.contains(&seq);
-    timeline::printed(&excerpt.lines, is_cited, |_, text| text.to_owned())
+    timeline::leading_to(entries, &cited)
 }
 
 #[cfg(test)]
@@ -162,7 +156,7 @@ mod tests {
         let outcome = ScenarioOutcome::left_out();
         let evidence = evidence_of(&judgement, &outcome);
         let lines = convicting(&story.entries(), &outcome, &evidence);
-        assert!(lines.len() > 2 && lines.len() <= EXCERPT, "{lines:?}");
+        assert!(lines.len() > 2 && lines.len() <= 10, "{lines:?}");
         assert!(lines.iter().any(|line| line.starts_with('▶')), "{lines:?}");
         assert!(lines.iter().all(|line| line.contains("M1")), "{lines:?}");
     }

@@ -2,8 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use super::{Kind, Line, Weight};
+use super::{Kind, Line, Weight, lines, printed};
+use crate::history::Entry;
 use crate::ids::MessageName;
+
+/// What stands above a printed excerpt.
+pub const LEGEND: &str = "what led there (`▶` shows it, `!` disturbed):";
+/// So many lines of a history tell why a rehearsal did not pass.
+const ROOM: usize = 10;
+
+/// The cited entries and what led there, as plain lines.
+pub fn leading_to(entries: &[Entry], cited: &[u64]) -> Vec<String> {
+    let lines = lines(entries);
+    let excerpt = excerpt(&lines, cited, ROOM);
+    let is_cited = |seq| excerpt.cited.contains(&seq);
+    printed(&excerpt.lines, is_cited, |_, text| text.to_owned())
+}
 
 /// Lines that belong together.
 pub struct Excerpt<'l> {

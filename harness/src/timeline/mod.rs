@@ -9,7 +9,7 @@ mod record;
 mod spans;
 
 pub use ended::{Part, Place};
-pub use excerpt::{Excerpt, excerpt};
+pub use excerpt::{Excerpt, LEGEND, excerpt, leading_to};
 pub use line::{Kind, Line, Weight, lines};
 pub use printed::{Mark, printed};
 pub use record::{Figure, Lane, LaneOf, Log, Moment, RECORD, Record};

@@ -99,6 +99,10 @@ fn found_broken(folder: &str, mark: &str, place: &str) {
         "{seen}"
     );
     assert!(seen.contains("(fails again)"), "{seen}");
+    assert!(seen.contains("what led there"), "{seen}");
+    let report = seen.lines().find_map(|line| line.strip_prefix("what was merged, and why: "));
+    let report = fs::read_to_string(system.root.path().join("system").join(report.unwrap())).unwrap();
+    assert!(report.contains("because nothing became durable between them"), "{report}");
     assert!(seen.contains("coverage 100 %"), "{seen}");
 }
 
@@ -151,6 +155,36 @@ fn an_outbox_that_is_marked_before_the_send_is_found() {
 #[test]
 fn an_outbox_that_is_marked_after_the_send_survives_everywhere() {
     survives("marks-before-it-sends");
+}
+
+#[test]
+fn a_second_debit_of_a_row_that_names_no_message_is_found() {
+    found_broken("debits-twice", "wrong-end", "after update accounts");
+}
+
+#[test]
+fn a_crash_between_two_functions_is_found() {
+    found_broken("marks-by-a-function", "lost", "after select is_new (?)");
+}
+
+#[test]
+fn what_a_timer_that_nobody_declared_mends_is_not_lost() {
+    survives("marks-by-a-function");
+}
+
+#[test]
+fn a_counterexample_has_only_the_message_that_it_needs() {
+    let Some(system) = System::new("calls-without-a-key", "broken") else {
+        return;
+    };
+    let seen = said(&system.rehearse(&["explore", "--messages", "3", "--of", "M2"]));
+    let feature = seen.lines().find_map(|line| {
+        let rest = line.trim().strip_prefix("repeat:  rehearse ")?;
+        rest.strip_suffix(" (fails again)")
+    });
+    let feature = system.root.path().join("system").join(feature.expect(&seen));
+    let feature = fs::read_to_string(feature).unwrap();
+    assert!(feature.contains("Given the message M2\n"), "{feature}");
 }
 
 #[test]

@@ -1,5 +1,7 @@
+use super::calls::Call;
 use super::*;
-use crate::shape::Asked;
+use crate::ids::Incarnation;
+use crate::shape::{Asked, Shape};
 
 fn site(shape: &str, messages: &[&str], durable: bool) -> Site {
     let messages: Vec<MessageName> = messages.iter().copied().map(Into::into).collect();
@@ -13,6 +15,7 @@ fn site(shape: &str, messages: &[&str], durable: bool) -> Site {
             dependency: "database".into(),
             asked: Asked::Statements(shape.to_owned()),
         },
+        named: !messages.is_empty(),
         before: messages.clone(),
         after: Some(messages),
         durable,
@@ -123,4 +126,17 @@ fn whoever_has_a_message_in_hand_is_struck_before_each_call_that_leaves_a_trace(
             ("before \"DeleteMessage\" of M1".to_owned(), 0),
         ]
     );
+}
+
+#[test]
+fn a_heartbeat_during_the_handling_changes_no_point() {
+    let heartbeat = |in_hand| Site {
+        named: false,
+        ..site("update alive set at = ?", in_hand, true)
+    };
+    let mut sites = handling_of_m1();
+    sites.push(heartbeat(&[]));
+    let expected = places(&sites, merged);
+    sites.insert(3, heartbeat(&["M1"]));
+    assert_eq!(places(&sites, merged), expected);
 }

@@ -8,7 +8,7 @@ use super::interference::Interfered;
 use crate::checkpoint;
 use crate::fault::Point;
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
-use crate::shape::Shape;
+use crate::shape::{Shape, calls_function};
 use crate::stage::Subject;
 use crate::tap::{Call, Reply, Request, Side};
 
@@ -25,6 +25,8 @@ pub struct Site {
     pub after: Option<Vec<MessageName>>,
     /// Whether it changed something for good.
     pub durable: bool,
+    /// Whether an id in the call tells whom it concerned, and not just what its author had in hand.
+    pub named: bool,
 }
 
 impl Site {
@@ -81,6 +83,12 @@ impl Board {
         };
         kept.into_iter()
             .map(|kept| Site {
+                named: std::iter::once(&kept.before)
+                    .chain(&kept.after)
+                    .flat_map(|concerned| &concerned.subjects)
+                    .flat_map(|subject| state.aliases.of_subject(subject))
+                    .next()
+                    .is_some(),
                 before: messages(&kept.before),
                 after: kept.after.as_ref().map(messages),
                 incarnation: kept.incarnation,
@@ -118,7 +126,8 @@ impl Board {
             return;
         };
         let in_hand = self.state().sole_in_hand(&call.author);
-        let durable = changes(call, reply);
+        let durable = changes(call, reply)
+            || matches!(reply, Reply::Postgres(reply) if reply.durable.iter().any(calls_function));
         let mut sites = self.sites();
         let known = sites
             .as_mut()

@@ -72,6 +72,13 @@ impl Board {
         missing.peek().is_some() && missing.all(|armed| armed.fault.may)
     }
 
+    /// Whether a fault that has to strike has not been triggered yet.
+    pub(in crate::rehearsal) fn awaits_fault(&self) -> bool {
+        let state = self.state();
+        let mut faults = state.faults.iter();
+        faults.any(|armed| armed.triggered == 0 && !armed.fault.may)
+    }
+
     /// Whether some fault was triggered whose effect was not seen yet.
     pub(in crate::rehearsal) fn has_faults_at_work(&self) -> bool {
         self.state().faults.iter().any(Armed::is_at_work)

@@ -23,7 +23,7 @@ pub(super) fn pack() -> Vec<Step<Scene>> {
                 })
             }),
         Step::then("this is durable")
-            .doc("Compares what is durable once everything is quiet: all rows of a table that name a message (`| table parcels | {\"id\":\"<M1>\"} |`, the columns that stand there), all writes of a service (`| service partner | POST /labels of M1 |`), and how many messages a queue holds (`| queue queue/jobs | 0 |`). Where there should be none, write `nothing`.")
+            .doc("Compares what is durable once everything is quiet and `limits.linger` is over: all rows of a table that name a message (`| table parcels | {\"id\":\"<M1>\"} |`, the columns that stand there) or simply all of them (`| whole table accounts | {\"balance\":90} |`), all writes of a service (`| service partner | POST /labels of M1 |`), and how many messages a queue holds (`| queue queue/jobs | 0 |`). Where there should be none, write `nothing`.")
             .example("Then this is durable")
             .group(GROUP)
             .checked(|_, table| read(table).err().unwrap_or_default())
@@ -32,6 +32,8 @@ pub(super) fn pack() -> Vec<Step<Scene>> {
                 Box::pin(async move {
                     let expected = read(table.as_ref())
                         .map_err(|mut objections| StepError::from(objections.remove(0)))?;
+                    scene.snapshot().await?;
+                    scene.running().await?.linger().await;
                     scene.snapshot().await?;
                     let durable = scene.running().await?.durable().await;
                     let durable = durable.map_err(StepError::broken)?;

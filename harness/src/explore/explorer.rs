@@ -1,0 +1,282 @@
+//! The rehearsals of an exploration: those without faults, and one for a point.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::baseline::Baseline;
+use super::counterexample::Expected;
+use super::course::{ExploreError, Request};
+use super::mark::Mark;
+use super::point::{Plan, Point, Wish};
+use super::results::Outcome;
+use super::survey::{deletes_last, tables_of_work};
+use super::trial::{Ends, Order, Trial, rehearse};
+use crate::gherkin::Interrupt;
+use crate::ids::{MessageName, RoleName};
+use crate::manifest::Manifest;
+use crate::rehearsal::{Title, Venue};
+
+/// How often a point is tried at which the fault does not land.
+const TRIES: u32 = 3;
+/// Where the ids of databases begin: no small number is taken for one, and what a sequence
+/// hands out differs between the two rehearsals without faults.
+const OFFSETS: [i64; 2] = [700_000, 810_000];
+
+/// Where nobody was seen to work on a message that it had deleted, whoever only receives for
+/// so long does not either.
+const REST: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+pub(super) struct Explorer<'a> {
+    pub(super) venue: &'a Arc<Venue>,
+    pub(super) request: &'a Request,
+    /// Whether only the message that is struck is submitted.
+    pub(super) alone: bool,
+}
+
+impl Explorer<'_> {
+    fn messages(&self) -> Vec<MessageName> {
+        if self.alone {
+            return vec![self.request.of.clone()];
+        }
+        let names = (1..=self.request.messages).map(|number| format!("M{number}"));
+        names.map(MessageName::new).collect()
+    }
+
+    fn order(&self, name: &str, offset: i64, point: Option<&Point>) -> Order {
+        Order {
+            title: Title {
+                run: self.request.run.clone(),
+                scenario: point.map_or_else(|| "no fault".to_owned(), Point::key),
+                place: name.to_owned(),
+                seed: self.request.seed,
+                real_time: false,
+            },
+            messages: self.messages(),
+            faults: point.map(Point::faults).unwrap_or_default(),
+            instances: self.company(point.map_or(&[], std::slice::from_ref)),
+            offset,
+            directory: self.request.directory.join("points").join(name),
+            recorded: false,
+            rest: None,
+            kinds: BTreeMap::new(),
+            lingers: Box::new(|_, _| true),
+            turn: None,
+        }
+    }
+
+    /// Two instances at least of everybody who takes messages from a queue.
+    fn in_company(&self) -> Vec<(RoleName, u32)> {
+        let processes = self.venue.manifest().processes.iter();
+        let consumers = processes.filter(|(_, process)| !process.consumes.is_empty());
+        consumers
+            .filter(|(_, process)| process.instances > 0)
+            .map(|(role, process)| (role.clone(), process.instances.max(2)))
+            .collect()
+    }
+
+    /// Whoever is to take what others lose needs to be there: a second instance.
+    fn company(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
+        let mut roles: BTreeSet<RoleName> = BTreeSet::new();
+        for part in points.iter().flat_map(Point::parts) {
+            if part.strike.gives_away() {
+                roles.insert(part.class.boundary.process);
+            }
+        }
+        let processes = &self.venue.manifest().processes;
+        let several = roles.into_iter().filter_map(|role| {
+            let instances = processes.get(&role)?.instances;
+            Some((role, instances.max(2)))
+        });
+        several.collect()
+    }
+
+    /// Two rehearsals without faults: what is durable then, and where faults can strike.
+    pub(super) async fn without_faults(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
+        let manifest = self.venue.manifest();
+        let name = |number: u32| format!("no-fault-{number}-of-{}", self.messages().len());
+        let first = rehearse(self.venue, self.order(&name(1), OFFSETS[0], None));
+        let mut company = self.order(&name(2), OFFSETS[1], None);
+        if self
+            .request
+            .strikes
+            .iter()
+            .any(|strike| strike.gives_away())
+        {
+            // What tells instances apart is not compared.
+            company.instances = self.in_company();
+        }
+        let second = rehearse(self.venue, company);
+        let (first, second) = futures::join!(first, second);
+        let (first, second) = (first?, second?);
+        for trial in [&first, &second] {
+            let (mark, reasons) = Mark::of(trial, &[]);
+            if mark != Mark::Survived {
+                return Err(ExploreError::Unsound { mark, reasons });
+            }
+        }
+        let wish = Wish {
+            of: &self.request.of,
+            processes: &self.request.processes,
+            strikes: &self.request.strikes,
+            unmerged: self.request.unmerged,
+            every: self.request.every,
+            pairs: self.request.pairs.map(|most| (most, self.request.seed)),
+        };
+        let plan = Plan::of(manifest, &first.survey, &wish);
+        if plan.points.is_empty() {
+            let of = Some(self.request.of.clone());
+            return Err(ExploreError::NoPoints { of });
+        }
+        let whole = tables_of_work([&first, &second]);
+        let mut baseline = Baseline::of(&manifest.explore, first.durable, &second.durable, whole);
+        baseline.is_late = [&first.first_quiet, &second.first_quiet]
+            .iter()
+            .any(|early| !baseline.differences(&early.durable, &[]).is_empty());
+        if [&first.survey, &second.survey]
+            .into_iter()
+            .all(|survey| deletes_last(survey))
+        {
+            baseline.rest = Some(REST);
+        }
+        if let Some((name, nearest)) = baseline.unknown(manifest).into_iter().next() {
+            return Err(ExploreError::Ignored { name, nearest });
+        }
+        if baseline.is_blind() && manifest.terminal.is_empty() {
+            return Err(ExploreError::Blind);
+        }
+        Ok((Arc::new(baseline), plan))
+    }
+
+    /// Tells failures with one message where one is enough.
+    pub(super) async fn with_one_message(
+        &self,
+        outcomes: &mut [Outcome],
+        interrupt: &Interrupt,
+    ) -> Result<(), ExploreError> {
+        if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
+            return Ok(());
+        }
+        let alone = Explorer {
+            alone: true,
+            ..*self
+        };
+        // Alone the message may take another course, and there is nothing to compare with.
+        let Ok((baseline, _)) = alone.without_faults().await else {
+            return Ok(());
+        };
+        let failures = outcomes.iter_mut().enumerate();
+        for (index, outcome) in failures.filter(|(_, outcome)| outcome.mark.is_failure()) {
+            if interrupt.is_raised() {
+                return Err(ExploreError::Interrupted);
+            }
+            let again = alone
+                .try_point(index, &outcome.point, &baseline, None)
+                .await;
+            if again.mark == outcome.mark {
+                *outcome = again;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries a point; one at which the fault does not land is tried again. What cannot be
+    /// run is an error of this point alone.
+    pub(super) async fn try_point(
+        &self,
+        index: usize,
+        point: &Point,
+        baseline: &Arc<Baseline>,
+        mut turn: Option<OwnedSemaphorePermit>,
+    ) -> Outcome {
+        let begun = Instant::now();
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let fewer = if self.alone { "alone-" } else { "" };
+            let name = format!("{fewer}{:04}-{tries}", index + 1);
+            let mut order = self.order(&name, OFFSETS[0], Some(point));
+            let parts = point.parts();
+            let begins_anew = parts.iter().all(|part| part.strike.ends_its_process());
+            order.rest = baseline.rest.filter(|_| begins_anew);
+            order.turn = turn.take();
+            if begins_anew && !baseline.is_late {
+                // The dead remember nothing: where all that is durable is as it is without
+                // faults, so is what comes later, and that was watched.
+                let (baseline, manifest) =
+                    (Arc::clone(baseline), Arc::clone(self.venue.manifest()));
+                order.lingers = Box::new(move |durable, ends| {
+                    !baseline
+                        .differences(durable, &allowed(&manifest, ends))
+                        .is_empty()
+                });
+            }
+            let directory = order.directory.clone();
+            let trial = match rehearse(self.venue, order).await {
+                Ok(trial) => trial,
+                Err(error) => {
+                    return Outcome::error(point, &error.to_string(), tries, begun.elapsed());
+                }
+            };
+            let differences = baseline.differences(&trial.durable, &self.excused(&trial));
+            let (mut mark, reasons) = Mark::of(&trial, &differences);
+            if matches!(mark, Mark::Survived | Mark::Unproven) && trial.unreached {
+                mark = Mark::Unreached;
+            }
+            let went_well = matches!(mark, Mark::Survived | Mark::Unreached);
+            if went_well {
+                // Of what went well nobody reads the history; there may be thousands.
+                let _ = fs::remove_dir_all(&directory);
+            }
+            if mark == Mark::Unproven && tries < TRIES {
+                continue;
+            }
+            let expected = Expected::of(baseline, &differences);
+            return Outcome {
+                point: point.clone(),
+                messages: self.request.messages,
+                alone: self.alone.then(|| self.request.of.clone()),
+                mark,
+                reasons,
+                tries,
+                took: begun.elapsed(),
+                history: (!went_well).then_some(trial.history),
+                excerpt: if went_well { Vec::new() } else { trial.excerpt },
+                expected,
+            };
+        }
+    }
+
+    /// Messages with an end that the manifest allows under faults; one that is struck every
+    /// time may also be put aside for a person.
+    fn excused(&self, trial: &Trial) -> Vec<MessageName> {
+        let manifest = self.venue.manifest();
+        let mut excused = allowed(manifest, &trial.ends);
+        let aside = || {
+            let queues = manifest.dead_letter_queues();
+            queues.iter().any(|queue| {
+                trial
+                    .durable
+                    .queues
+                    .get(queue)
+                    .is_some_and(|count| *count > 0)
+            })
+        };
+        if trial.for_ever && !excused.contains(&self.request.of) && aside() {
+            excused.push(self.request.of.clone());
+        }
+        excused
+    }
+}
+
+/// Messages with an end that the manifest allows under faults.
+fn allowed(manifest: &Manifest, ends: &Ends) -> Vec<MessageName> {
+    let allowed = ends
+        .iter()
+        .filter(|(_, end)| manifest.explore.allowed.contains(end));
+    allowed.map(|(message, _)| message.clone()).collect()
+}

@@ -1,0 +1,35 @@
+"""Takes a price from an account, whose row names no order. The broken variant commits the debit
+before the payment. Each start leaves a row that is no part of the work."""
+import contextlib
+import os
+import sys
+
+sys.path.insert(0, "..")
+from kit import Queue, database
+
+BROKEN = os.environ.get("VARIANT") == "broken"
+SCHEMA = """
+create table accounts (balance int);
+insert into accounts values (100);
+create table payments (order_id text primary key);
+create table workers (pid int, done int default 0);
+"""
+
+
+def pay(bank, order):
+    if bank.execute("select 1 from payments where order_id = %s", (order,)).fetchone():
+        return
+    with contextlib.nullcontext() if BROKEN else bank.transaction():
+        bank.execute("update accounts set balance = balance - 10")
+        bank.execute("insert into payments values (%s)", (order,))
+        bank.execute("update workers set done = done + 1 where pid = pg_backend_pid()")
+
+
+if sys.argv[1:] == ["migrate"]:
+    database().execute(SCHEMA)
+else:
+    orders, bank = Queue(os.environ["ORDERS"]), database()
+    bank.execute("insert into workers values (pg_backend_pid())")
+    for receipt, order in orders.receive():
+        pay(bank, order["id"])
+        orders.delete(receipt)
