@@ -13,6 +13,7 @@ pub mod history;
 pub mod ids;
 pub mod init;
 pub mod judge;
+mod kernel;
 pub mod manifest;
 pub mod outage;
 pub mod place;

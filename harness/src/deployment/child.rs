@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+use nix::sys::wait::{WaitPidFlag, WaitStatus};
 use nix::unistd::Pid;
 use tokio::sync::{oneshot, watch};
 
@@ -436,7 +436,7 @@ impl Shared {
 
     /// Publishes every change of the process's state until its end.
     fn watch(&self, mut process: std::process::Child, mark: Option<Mark>) {
-        let wait = |flags| waitid(Id::Pid(self.pid), flags);
+        let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
         let look = WaitPidFlag::WEXITED
             | WaitPidFlag::WSTOPPED
             | WaitPidFlag::WCONTINUED

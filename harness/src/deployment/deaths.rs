@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use rustix::process::{PidfdFlags, pidfd_open};
 
 use super::procfs::{self, Stat};
+use crate::kernel;
 
 /// How long one wait takes at most: somebody may have been born meanwhile.
 const RELOOK: Duration = Duration::from_millis(50);
@@ -44,13 +44,10 @@ pub(super) fn wait(pids: &[Pid]) {
     let begun = Instant::now();
     let mut handles = 0;
     for pid in pids {
-        let Some(known) = rustix::process::Pid::from_raw(pid.as_raw()) else {
-            continue;
-        };
-        let handle = match pidfd_open(known, PidfdFlags::empty()) {
+        let handle = match kernel::open_process(*pid) {
             Ok(handle) => handle,
             // Dead and reaped.
-            Err(rustix::io::Errno::SRCH) => {
+            Err(nix::errno::Errno::ESRCH) => {
                 handles += 1;
                 continue;
             }

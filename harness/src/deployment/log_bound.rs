@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use nix::fcntl::{FallocateFlags, fallocate};
+use crate::kernel;
 
 use super::output::Logs;
 
@@ -98,9 +98,8 @@ fn cut(path: &Path, bound: Bound) -> io::Result<bool> {
     if seen.blocks() * 512 <= bound.most || begin == end {
         return Ok(false);
     }
-    let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     let offset = |at: u64| i64::try_from(at).unwrap_or(i64::MAX);
-    fallocate(&file, flags, offset(begin), offset(end - begin))?;
+    kernel::punch_hole(&file, offset(begin), offset(end - begin))?;
     let told = told(end - begin);
     file.write_all_at(told.as_bytes(), begin)?;
     Ok(true)

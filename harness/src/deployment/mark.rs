@@ -8,7 +8,6 @@
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::Pid;
 
 use crate::ids::RunId;
@@ -48,8 +47,7 @@ impl Mark {
     /// Marks this process and all that it will start. System calls only. Where somebody
     /// set a limit before, only root can raise it: there the mark is left out.
     pub(super) fn put(self) {
-        let soft = getrlimit(Resource::RLIMIT_RSS).map_or(self.0, |(soft, _)| soft.min(self.0));
-        let _ = setrlimit(Resource::RLIMIT_RSS, soft, self.0);
+        let _ = crate::kernel::limit_resident_set(self.0);
     }
 
     /// Whether a process came of the same start.

@@ -32,6 +32,11 @@ pub struct RunOptions {
 /// A run could not begin.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// Exact kills and the promise to leave nothing behind rest on Linux.
+    #[error(
+        "running a system needs Linux: use a container or a virtual machine; `check`, `steps`, `judge`, `show` and `report` work here"
+    )]
+    NotLinux,
     /// Its record cannot be made.
     #[error("run `{run}` cannot begin: its record {} cannot be made: {source}; is the directory writable?", path.display())]
     Record {
@@ -116,6 +121,9 @@ impl RunGuard {
             ambient,
             watchdog,
         } = options;
+        if !cfg!(target_os = "linux") {
+            return Err(RunError::NotLinux);
+        }
         let sensible = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         if !(6..=64).contains(&run.as_str().len()) || !run.as_str().bytes().all(sensible) {
             return Err(RunError::Id { run });

@@ -17,14 +17,13 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use nix::sched::{CloneFlags, unshare};
-use nix::sys::prctl::set_pdeathsig;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{Gid, Pid, Uid, getppid, setpgid, setsid};
 
 use super::environment::Variables;
 use super::mark::Mark;
+use crate::kernel;
 
 /// Whom a process runs as instead of the harness's own user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +85,7 @@ impl Launch {
         let harness = Pid::this();
         let (ties, memory, mark) = (self.ties, self.memory, self.mark);
         if ties == Ties::Namespace {
-            unshare(CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWIPC)?;
+            kernel::unshare_pids()?;
         }
         let prepare = move || {
             forget_the_harness()?;
@@ -100,7 +99,7 @@ impl Launch {
                 Ties::None => return Ok(setsid().map(drop)?),
                 Ties::Group | Ties::Namespace => setpgid(Pid::from_raw(0), Pid::from_raw(0))?,
             }
-            set_pdeathsig(Signal::SIGKILL)?;
+            kernel::die_with_parent()?;
             // The harness may have died before the line above. In a namespace of its own
             // a process cannot tell; there the watchdog sees to it.
             if ties == Ties::Group && getppid() != harness {

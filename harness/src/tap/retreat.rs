@@ -9,19 +9,9 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, SocketAddrV4, TcpListener};
 use std::time::Duration;
 
-use socket2::{SockFilter, SockRef};
 use tokio::net::TcpStream;
 
-/// A packet filter (`socket(7)`, `SO_ATTACH_FILTER`) that drops what begins a handshake:
-/// SYN without ACK, in byte 13 of the TCP header. Its sender sends it again.
-const NOBODY_NEW: [SockFilter; 5] = [
-    // Load the byte; keep SYN and ACK; SYN alone: drop all; else: keep all.
-    SockFilter::new(0x30, 0, 0, 13),
-    SockFilter::new(0x54, 0, 0, 0x12),
-    SockFilter::new(0x15, 0, 1, 0x02),
-    SockFilter::new(0x06, 0, 0, 0),
-    SockFilter::new(0x06, 0, 0, u32::MAX),
-];
+use crate::kernel;
 
 /// How long a handshake may take to come to its end: on one machine it takes none, unless
 /// the client is gone.
@@ -34,7 +24,7 @@ const SYN_RECV: &str = "03";
 pub(super) async fn retreat(listener: TcpListener, mut take: impl FnMut(TcpStream)) {
     let address = listener.local_addr().ok();
     // Where no filter can be set, who comes at this very moment may be reset.
-    if SockRef::from(&listener).attach_filter(&NOBODY_NEW).is_ok()
+    if kernel::drop_new_handshakes(&listener).is_ok()
         && let Some(SocketAddr::V4(address)) = address
     {
         let whole = async {
@@ -60,7 +50,7 @@ pub(super) async fn retreat(listener: TcpListener, mut take: impl FnMut(TcpStrea
             Err(_) => return,
         };
         // It has its listener's filter if it came into being with it.
-        let _ = SockRef::from(&client).detach_filter();
+        let _ = kernel::detach_filter(&client);
         if client.set_nonblocking(true).is_ok()
             && let Ok(client) = TcpStream::from_std(client)
         {

@@ -100,9 +100,15 @@ fn found_broken(folder: &str, mark: &str, place: &str) {
     );
     assert!(seen.contains("(fails again)"), "{seen}");
     assert!(seen.contains("what led there"), "{seen}");
-    let report = seen.lines().find_map(|line| line.strip_prefix("what was merged, and why: "));
-    let report = fs::read_to_string(system.root.path().join("system").join(report.unwrap())).unwrap();
-    assert!(report.contains("because nothing became durable between them"), "{report}");
+    let report = seen
+        .lines()
+        .find_map(|line| line.strip_prefix("what was merged, and why: "));
+    let report =
+        fs::read_to_string(system.root.path().join("system").join(report.unwrap())).unwrap();
+    assert!(
+        report.contains("because nothing became durable between them"),
+        "{report}"
+    );
     assert!(seen.contains("coverage 100 %"), "{seen}");
 }
 
@@ -182,7 +188,11 @@ fn a_counterexample_has_only_the_message_that_it_needs() {
         let rest = line.trim().strip_prefix("repeat:  rehearse ")?;
         rest.strip_suffix(" (fails again)")
     });
-    let feature = system.root.path().join("system").join(feature.expect(&seen));
+    let feature = system
+        .root
+        .path()
+        .join("system")
+        .join(feature.expect(&seen));
     let feature = fs::read_to_string(feature).unwrap();
     assert!(feature.contains("Given the message M2\n"), "{feature}");
 }

@@ -13,7 +13,6 @@ use futures::StreamExt as _;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use testcontainers::bollard::container::LogOutput;
 use testcontainers::bollard::errors::Error as Refusal;
 use testcontainers::bollard::models::{HostConfigLogConfig, ResourcesUlimits};
@@ -38,6 +37,7 @@ use crate::deployment::environment::RUN_ID_VARIABLE;
 use crate::deployment::exit::ExitOutcome;
 use crate::deployment::output::Logs;
 use crate::deployment::procfs::{self, StartTime, Stat};
+use crate::kernel;
 
 /// Where a program of this machine is put.
 const PROGRAMS: &str = "/program";
@@ -213,11 +213,8 @@ impl Body {
     /// the engine may live among other pids.
     fn find(pid: i32, container: &str) -> Option<Self> {
         let pid = Pid::from_raw(pid);
-        let known = rustix::process::Pid::from_raw(pid.as_raw())?;
         // First the handle, then the look: the pid cannot change hands in between.
-        let handle = pidfd_open(known, PidfdFlags::NONBLOCK)
-            .or_else(|_| pidfd_open(known, PidfdFlags::empty()));
-        let handle = Arc::new(handle.ok()?);
+        let handle = Arc::new(kernel::open_process(pid).ok()?);
         is_in(pid, container).then_some(Self { pid, handle })
     }
 }
@@ -280,10 +277,7 @@ impl Inside {
     }
 
     fn to_body(&self, body: &Body, signal: Signal) -> Result<(), Errno> {
-        let Some(number) = rustix::process::Signal::from_named_raw(signal as i32) else {
-            return self.by_engine(signal);
-        };
-        match pidfd_send_signal(&*body.handle, number) {
+        match kernel::signal_process(&body.handle, signal) {
             Ok(()) => {
                 if signal == Signal::SIGKILL {
                     self.killed.store(true, Ordering::SeqCst);
@@ -291,7 +285,7 @@ impl Inside {
                 Ok(())
             }
             // Dead, and its end is about to be told.
-            Err(rustix::io::Errno::SRCH) => Ok(()),
+            Err(Errno::ESRCH) => Ok(()),
             Err(_) => self.by_engine(signal),
         }
     }

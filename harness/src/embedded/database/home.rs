@@ -39,7 +39,9 @@ pub fn usual_bases() -> [PathBuf; 2] {
 /// How many bytes are left in the file system of a directory.
 fn free(directory: &Path) -> Option<u64> {
     let told = statvfs(directory).ok()?;
-    told.blocks_available().checked_mul(told.fragment_size())
+    // The widths of both differ between systems.
+    let free = u128::from(told.blocks_available()) * u128::from(told.fragment_size());
+    u64::try_from(free).ok()
 }
 
 /// Where one server's data stands.

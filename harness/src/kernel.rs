@@ -1,0 +1,114 @@
+//! The system calls that only Linux has. Elsewhere each fails with `ENOSYS`, so that the commands
+//! that only read files can be built; a run is refused there before it needs any of them.
+
+pub(crate) use self::calls::*;
+
+#[cfg(target_os = "linux")]
+mod calls {
+    use std::fs::File;
+    use std::io;
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::OwnedFd;
+
+    use nix::errno::Errno;
+    use nix::fcntl::{FallocateFlags, fallocate};
+    use nix::sched::{CloneFlags, unshare};
+    use nix::sys::resource::{Resource, getrlimit, setrlimit};
+    use nix::sys::signal::Signal;
+    use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+    use nix::unistd::Pid;
+    use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
+    use socket2::{SockFilter, SockRef};
+
+    /// A handle that becomes readable when the process dies, and never means another process.
+    pub(crate) fn open_process(pid: Pid) -> nix::Result<OwnedFd> {
+        let pid = rustix::process::Pid::from_raw(pid.as_raw()).ok_or(Errno::EINVAL)?;
+        let handle = pidfd_open(pid, PidfdFlags::NONBLOCK);
+        handle
+            .or_else(|_| pidfd_open(pid, PidfdFlags::empty()))
+            .map_err(errno)
+    }
+
+    #[cfg_attr(not(feature = "containers"), allow(dead_code))]
+    pub(crate) fn signal_process(handle: &OwnedFd, signal: Signal) -> nix::Result<()> {
+        let signal = rustix::process::Signal::from_named_raw(signal as i32).ok_or(Errno::EINVAL)?;
+        pidfd_send_signal(handle, signal).map_err(errno)
+    }
+
+    fn errno(error: rustix::io::Errno) -> Errno {
+        Errno::from_raw(error.raw_os_error())
+    }
+
+    pub(crate) fn wait_for_child(pid: Pid, flags: WaitPidFlag) -> nix::Result<WaitStatus> {
+        waitid(Id::Pid(pid), flags)
+    }
+
+    /// The next child of this thread is the first process of new PID and IPC namespaces.
+    pub(crate) fn unshare_pids() -> nix::Result<()> {
+        unshare(CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWIPC)
+    }
+
+    pub(crate) fn die_with_parent() -> nix::Result<()> {
+        nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)
+    }
+
+    /// Sets the hard limit, in bytes.
+    pub(crate) fn limit_resident_set(hard: u64) -> nix::Result<()> {
+        let soft = getrlimit(Resource::RLIMIT_RSS).map_or(hard, |(soft, _)| soft.min(hard));
+        setrlimit(Resource::RLIMIT_RSS, soft, hard)
+    }
+
+    /// Frees a range of bytes; the file keeps its length.
+    pub(crate) fn punch_hole(file: &File, offset: i64, length: i64) -> nix::Result<()> {
+        let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+        fallocate(file, flags, offset, length)
+    }
+
+    /// Sets a packet filter (`socket(7)`, `SO_ATTACH_FILTER`) that drops what begins a
+    /// handshake: SYN without ACK, in byte 13 of the TCP header. Its sender sends it again.
+    pub(crate) fn drop_new_handshakes(listener: &TcpListener) -> io::Result<()> {
+        SockRef::from(listener).attach_filter(&[
+            // Load the byte; keep SYN and ACK; SYN alone: drop all; else: keep all.
+            SockFilter::new(0x30, 0, 0, 13),
+            SockFilter::new(0x54, 0, 0, 0x12),
+            SockFilter::new(0x15, 0, 1, 0x02),
+            SockFilter::new(0x06, 0, 0, 0),
+            SockFilter::new(0x06, 0, 0, u32::MAX),
+        ])
+    }
+
+    pub(crate) fn detach_filter(stream: &TcpStream) -> io::Result<()> {
+        SockRef::from(stream).detach_filter()
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod calls {
+    use std::fs::File;
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::OwnedFd;
+
+    use nix::sys::signal::Signal;
+    use nix::sys::wait::{WaitPidFlag, WaitStatus};
+    use nix::unistd::Pid;
+
+    macro_rules! unsupported {
+        ($($name:ident($($argument:ty),*) -> $result:ty;)*) => {
+            $(pub(crate) fn $name($(_: $argument),*) -> nix::Result<$result> {
+                Err(nix::errno::Errno::ENOSYS)
+            })*
+        };
+    }
+
+    unsupported! {
+        open_process(Pid) -> OwnedFd;
+        signal_process(&OwnedFd, Signal) -> ();
+        wait_for_child(Pid, WaitPidFlag) -> WaitStatus;
+        unshare_pids() -> ();
+        die_with_parent() -> ();
+        limit_resident_set(u64) -> ();
+        punch_hole(&File, i64, i64) -> ();
+        drop_new_handshakes(&TcpListener) -> ();
+        detach_filter(&TcpStream) -> ();
+    }
+}
