@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::mark::Mark;
+use crate::history::Event;
 
 /// A place where something else is durable than without faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +54,32 @@ impl Difference {
             missing,
             surplus,
         })
+    }
+
+    /// Whether an event wrote to its place, or gave up a message whose work is missing.
+    pub(super) fn is_shown_by(&self, event: &Event) -> bool {
+        match (&self.place, event) {
+            (
+                Place::Table(table),
+                Event::Called {
+                    shape: Some(shape),
+                    messages,
+                    ..
+                },
+            ) => !messages.is_empty() && shape.writes_to(table),
+            (
+                Place::Service(service),
+                Event::Performed {
+                    dependency,
+                    write: true,
+                    ..
+                },
+            ) => dependency.as_str() == service,
+            (Place::Queue(_), Event::Sent { .. }) => true,
+            // The excerpt ends with the last line that it cites.
+            (_, Event::Deleted { .. } | Event::Landed { .. }) => self.surplus.is_empty(),
+            _ => false,
+        }
     }
 
     /// What it comes to by itself.

@@ -10,6 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::baseline::Baseline;
 use super::counterexample::Expected;
 use super::course::{ExploreError, Request};
+use super::difference::Difference;
 use super::mark::Mark;
 use super::point::{Plan, Point, Wish};
 use super::results::Outcome;
@@ -19,16 +20,13 @@ use crate::gherkin::Interrupt;
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::Manifest;
 use crate::rehearsal::{Title, Venue};
+use crate::timeline;
 
 /// How often a point is tried at which the fault does not land.
 const TRIES: u32 = 3;
 /// Where the ids of databases begin: no small number is taken for one, and what a sequence
 /// hands out differs between the two rehearsals without faults.
 const OFFSETS: [i64; 2] = [700_000, 810_000];
-
-/// Where nobody was seen to work on a message that it had deleted, whoever only receives for
-/// so long does not either.
-const REST: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
 pub(super) struct Explorer<'a> {
@@ -132,17 +130,13 @@ impl Explorer<'_> {
             let of = Some(self.request.of.clone());
             return Err(ExploreError::NoPoints { of });
         }
+        let is_done_at_delete = deletes_last(&first) && deletes_last(&second);
         let whole = tables_of_work([&first, &second]);
         let mut baseline = Baseline::of(&manifest.explore, first.durable, &second.durable, whole);
         baseline.is_late = [&first.first_quiet, &second.first_quiet]
             .iter()
             .any(|early| !baseline.differences(&early.durable, &[]).is_empty());
-        if [&first.survey, &second.survey]
-            .into_iter()
-            .all(|survey| deletes_last(survey))
-        {
-            baseline.rest = Some(REST);
-        }
+        baseline.rest = is_done_at_delete.then_some(Duration::ZERO);
         if let Some((name, nearest)) = baseline.unknown(manifest).into_iter().next() {
             return Err(ExploreError::Ignored { name, nearest });
         }
@@ -202,7 +196,7 @@ impl Explorer<'_> {
             let mut order = self.order(&name, OFFSETS[0], Some(point));
             let parts = point.parts();
             let begins_anew = parts.iter().all(|part| part.strike.ends_its_process());
-            order.rest = baseline.rest.filter(|_| begins_anew);
+            order.rest = baseline.rest;
             order.turn = turn.take();
             if begins_anew && !baseline.is_late {
                 // The dead remember nothing: where all that is durable is as it is without
@@ -244,8 +238,12 @@ impl Explorer<'_> {
                 reasons,
                 tries,
                 took: begun.elapsed(),
+                excerpt: if went_well {
+                    Vec::new()
+                } else {
+                    excerpt(&trial, &differences)
+                },
                 history: (!went_well).then_some(trial.history),
-                excerpt: if went_well { Vec::new() } else { trial.excerpt },
                 expected,
             };
         }
@@ -279,4 +277,23 @@ fn allowed(manifest: &Manifest, ends: &Ends) -> Vec<MessageName> {
         .iter()
         .filter(|(_, end)| manifest.explore.allowed.contains(end));
     allowed.map(|(message, _)| message.clone()).collect()
+}
+
+/// The lines of a history that show what was found.
+fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
+    let violated = trial
+        .judgement
+        .violations
+        .iter()
+        .flat_map(|one| &one.evidence);
+    let doubted = trial.judgement.errors.iter().flat_map(|one| &one.evidence);
+    let entries = trial.entries.iter();
+    let causes =
+        entries.filter(|entry| differences.iter().any(|one| one.is_shown_by(&entry.event)));
+    let cited: Vec<u64> = violated
+        .chain(doubted)
+        .copied()
+        .chain(causes.map(|entry| entry.seq))
+        .collect();
+    timeline::leading_to(&trial.entries, &cited)
 }

@@ -4,23 +4,22 @@ use std::collections::BTreeSet;
 
 use super::baseline::rows;
 use super::trial::Trial;
+use crate::history::Event;
 use crate::ids::Incarnation;
-use crate::rehearsal::Site;
-use crate::shape::Asked;
+use crate::shape::Shape;
 
 /// Tables that are written for messages although no row of them names one: a balance, a
 /// counter, the lines of an order. What a process also writes when it starts or idles is its
 /// own bookkeeping, which every restart changes.
 pub(super) fn tables_of_work(trials: [&Trial; 2]) -> BTreeSet<String> {
     let is_work = |table: &str, trial: &Trial| {
-        let name = table.rsplit([':', '.']).next().unwrap_or(table);
         let mut at_work: BTreeSet<&Incarnation> = BTreeSet::new();
         let mut written = false;
         for (index, site) in trial.survey.iter().enumerate() {
             if site.named {
                 at_work.insert(&site.incarnation);
             }
-            if site.durable && site.shape.writes_to(name) {
+            if site.durable && site.shape.writes_to(table) {
                 let idle = index >= trial.first_quiet.calls && !site.named;
                 if idle || !at_work.contains(&site.incarnation) {
                     return false;
@@ -35,21 +34,29 @@ pub(super) fn tables_of_work(trials: [&Trial; 2]) -> BTreeSet<String> {
     tables.cloned().collect()
 }
 
-/// Whether nobody did anything but receive once it had deleted its message: then whoever is
-/// started anew does not work on in silence either.
-pub(super) fn deletes_last(survey: &[Site]) -> bool {
-    let mut deleted: BTreeSet<&Incarnation> = BTreeSet::new();
-    for site in survey {
-        let action = match &site.shape.asked {
-            Asked::Action { action, .. } => action.as_str(),
-            _ => "",
-        };
-        match action {
-            "DeleteMessage" | "DeleteMessageBatch" => _ = deleted.insert(&site.incarnation),
-            "ReceiveMessage" => {}
-            _ if deleted.contains(&site.incarnation) => return false,
+/// Whether nobody wrote anything between deleting a message and getting the next, timers
+/// aside: then nobody works on in silence under a fault either.
+pub(super) fn deletes_last(trial: &Trial) -> bool {
+    let (mut deletes, mut receives) = (BTreeSet::new(), BTreeSet::new());
+    for entry in &trial.entries {
+        match entry.event {
+            Event::Deleted { call, .. } => _ = deletes.insert(call),
+            Event::Delivered { call, .. } => _ = receives.insert(call),
             _ => {}
         }
     }
-    !deleted.is_empty()
+    let idle = trial.survey.iter().skip(trial.first_quiet.calls);
+    let timers: BTreeSet<&Shape> = idle.map(|site| &site.shape).collect();
+    let mut done: BTreeSet<&Incarnation> = BTreeSet::new();
+    for site in &trial.survey {
+        let is_timer = !site.named && timers.contains(&site.shape);
+        if deletes.contains(&site.call) {
+            done.insert(&site.incarnation);
+        } else if receives.contains(&site.call) {
+            done.remove(&site.incarnation);
+        } else if site.durable && !is_timer && done.contains(&site.incarnation) {
+            return false;
+        }
+    }
+    !deletes.is_empty()
 }

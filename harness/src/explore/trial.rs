@@ -10,13 +10,13 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::fault::{Fault, Times};
+use crate::history::Entry;
 use crate::ids::{MessageName, RoleName};
 use crate::judge::Judgement;
 use crate::rehearsal::{
     Blame, Durable, Passed, Plan, Refusal, Rehearsal, RehearsalError, Site, Submission, Title,
     Unrest, Venue,
 };
-use crate::timeline;
 
 /// How often a client that was not told its job tries again.
 const TRIES: u32 = 20;
@@ -68,8 +68,8 @@ pub(crate) struct Trial {
     /// Empty unless it lingered.
     pub(crate) first_quiet: FirstQuiet,
     pub(crate) ends: Ends,
-    /// The lines of its history that show what was found, or else what disturbed it last.
-    pub(crate) excerpt: Vec<String>,
+    /// Its history, without what its end did to the processes.
+    pub(crate) entries: Vec<Entry>,
     /// Why it did not come to rest.
     pub(crate) unrest: Option<Restless>,
     pub(crate) history: PathBuf,
@@ -182,8 +182,7 @@ async fn rehearse_here(venue: &Arc<Venue>, mut order: Order) -> Result<Trial, Re
         rehearsal.linger().await;
         done = drive(&mut rehearsal, &[]).await;
     }
-    // What the end of the rehearsal does to its processes explains nothing.
-    let last = rehearsal.history().last();
+    let entries = rehearsal.history().entries();
     let concluded = match &done {
         Ok((_, None)) => ("passed", Vec::new()),
         Ok((_, Some(restless))) => ("failed", vec![restless.text.clone()]),
@@ -194,18 +193,10 @@ async fn rehearse_here(venue: &Arc<Venue>, mut order: Order) -> Result<Trial, Re
     rehearsal.end().await;
     let recording = rehearsal.recording();
     let (durable, unrest) = done?;
-    let judgement = rehearsal.judgement();
-    let violated = judgement.violations.iter().flat_map(|one| &one.evidence);
-    let doubted = judgement.errors.iter().flat_map(|one| &one.evidence);
-    let cited: Vec<u64> = violated.chain(doubted).copied().collect();
-    let excerpt = rehearsal.history().read(|entries| {
-        let before_end = entries.partition_point(|entry| entry.seq <= last);
-        timeline::leading_to(&entries[..before_end], &cited)
-    });
     Ok(Trial {
-        judgement,
+        judgement: rehearsal.judgement(),
         first_quiet,
-        excerpt,
+        entries,
         durable,
         survey,
         ends: ends(&rehearsal),

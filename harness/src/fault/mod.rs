@@ -50,7 +50,10 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}", self.effect, self.point)?;
+        match self.point {
+            Point::Call { .. } => write!(f, "{} {}", self.effect, self.point)?,
+            _ => write!(f, "{} at {}", self.effect, self.point)?,
+        }
         if self.point != Point::Submission || self.whose != Whose::Any {
             write!(f, " of {}", self.whose)?;
         }

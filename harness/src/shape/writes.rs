@@ -34,11 +34,12 @@ fn has_call(tokens: &[String]) -> bool {
 
 impl Shape {
     /// Whether a statement of it inserts into, updates or deletes from a table of this name,
-    /// in whichever schema.
+    /// in whichever schema: a `database:` or `schema.` before the name is left aside.
     pub fn writes_to(&self, table: &str) -> bool {
         let (Asked::Statements(text) | Asked::Commit(text)) = &self.asked else {
             return false;
         };
+        let table = table.rsplit([':', '.']).next().unwrap_or(table);
         let tokens = tokens(text);
         let words: Vec<&str> = tokens
             .iter()

@@ -1,11 +1,12 @@
 use super::calls::Call;
 use super::*;
-use crate::ids::Incarnation;
+use crate::ids::{CallId, Incarnation};
 use crate::shape::{Asked, Shape};
 
 fn site(shape: &str, messages: &[&str], durable: bool) -> Site {
     let messages: Vec<MessageName> = messages.iter().copied().map(Into::into).collect();
     Site {
+        call: CallId(1),
         incarnation: Incarnation {
             role: "worker".into(),
             instance: 1,

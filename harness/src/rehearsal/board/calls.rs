@@ -15,6 +15,8 @@ use crate::tap::{Call, Reply, Request, Side};
 /// A call that a process made.
 #[derive(Clone, Debug)]
 pub struct Site {
+    /// Its number in the history.
+    pub call: CallId,
     /// Who made it.
     pub incarnation: Incarnation,
     /// Its shape.
@@ -83,6 +85,7 @@ impl Board {
         };
         kept.into_iter()
             .map(|kept| Site {
+                call: kept.call,
                 named: std::iter::once(&kept.before)
                     .chain(&kept.after)
                     .flat_map(|concerned| &concerned.subjects)
