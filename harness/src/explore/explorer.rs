@@ -125,7 +125,7 @@ impl Explorer<'_> {
             every: self.request.every,
             pairs: self.request.pairs.map(|most| (most, self.request.seed)),
         };
-        let plan = Plan::of(manifest, &first.survey, &wish);
+        let plan = Plan::of(manifest, &first, &wish);
         if plan.points.is_empty() {
             let of = Some(self.request.of.clone());
             return Err(ExploreError::NoPoints { of });

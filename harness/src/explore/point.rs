@@ -14,11 +14,12 @@ use serde::{Deserialize, Serialize};
 use self::calls::{calls_of, each, each_alive, in_hand, merged};
 use super::effect::Strike;
 use super::pairs;
+use super::survey::QueueCalls;
+use super::trial::Trial;
 use crate::fault::{Fault, Point as FaultPoint, Times, Whose};
 use crate::gherkin::Shard;
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::{DependencyProtocol, Manifest};
-use crate::rehearsal::Site;
 use crate::shape::Wanted;
 use crate::tap::Side;
 
@@ -191,18 +192,25 @@ pub(super) struct Wish<'a> {
 
 impl Plan {
     /// Finds the points in what a rehearsal without faults showed.
-    pub(super) fn of(manifest: &Manifest, survey: &[Site], wish: &Wish<'_>) -> Self {
+    pub(super) fn of(manifest: &Manifest, trial: &Trial, wish: &Wish<'_>) -> Self {
         let mut plan = Self::default();
-        for role in manifest.processes.keys() {
+        let queue_calls = QueueCalls::of(trial);
+        for (role, process) in &manifest.processes {
             if !wish.processes.is_empty() && !wish.processes.contains(role) {
                 continue;
             }
-            let calls = calls_of(role, survey, wish.of);
+            let calls = calls_of(role, &trial.survey, wish.of);
+            let can_lose = process.consumes.iter().all(|(dependency, queue)| {
+                manifest.dependencies[dependency]
+                    .protocol
+                    .has_visibility(queue)
+            });
             plan.order
                 .extend(each(&calls).into_iter().map(|class| class.boundary));
             for strike in wish.strikes {
                 let classes = match (strike.ends_its_process(), wish.unmerged) {
-                    _ if strike.gives_away() => in_hand(&calls),
+                    _ if strike.gives_away() && !can_lose => Vec::new(),
+                    _ if strike.gives_away() => in_hand(&calls, &queue_calls),
                     (true, false) => merged(&calls),
                     (true, true) => each(&calls),
                     (false, _) => each_alive(&calls),

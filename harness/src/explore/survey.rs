@@ -5,8 +5,38 @@ use std::collections::BTreeSet;
 use super::baseline::rows;
 use super::trial::Trial;
 use crate::history::Event;
-use crate::ids::Incarnation;
+use crate::ids::{CallId, Incarnation};
 use crate::shape::Shape;
+
+/// Calls by what they did to a queue, whatever its protocol.
+#[derive(Default)]
+pub(super) struct QueueCalls {
+    pub(super) receives: BTreeSet<CallId>,
+    pub(super) deletes: BTreeSet<CallId>,
+    releases: BTreeSet<CallId>,
+}
+
+impl QueueCalls {
+    pub(super) fn of(trial: &Trial) -> Self {
+        let mut calls = Self::default();
+        for entry in &trial.entries {
+            match entry.event {
+                Event::Delivered { call, .. } => _ = calls.receives.insert(call),
+                Event::Deleted { call, .. } => _ = calls.deletes.insert(call),
+                Event::VisibilityChanged {
+                    call, seconds: 0, ..
+                } => _ = calls.releases.insert(call),
+                _ => {}
+            }
+        }
+        calls
+    }
+
+    /// Whether a call ended a delivery.
+    pub(super) fn settles(&self, call: CallId) -> bool {
+        self.deletes.contains(&call) || self.releases.contains(&call)
+    }
+}
 
 /// Tables that are written for messages although no row of them names one: a balance, a
 /// counter, the lines of an order. What a process also writes when it starts or idles is its
@@ -37,14 +67,9 @@ pub(super) fn tables_of_work(trials: [&Trial; 2]) -> BTreeSet<String> {
 /// Whether nobody wrote anything between deleting a message and getting the next, timers
 /// aside: then nobody works on in silence under a fault either.
 pub(super) fn deletes_last(trial: &Trial) -> bool {
-    let (mut deletes, mut receives) = (BTreeSet::new(), BTreeSet::new());
-    for entry in &trial.entries {
-        match entry.event {
-            Event::Deleted { call, .. } => _ = deletes.insert(call),
-            Event::Delivered { call, .. } => _ = receives.insert(call),
-            _ => {}
-        }
-    }
+    let QueueCalls {
+        receives, deletes, ..
+    } = QueueCalls::of(trial);
     let idle = trial.survey.iter().skip(trial.first_quiet.calls);
     let timers: BTreeSet<&Shape> = idle.map(|site| &site.shape).collect();
     let mut done: BTreeSet<&Incarnation> = BTreeSet::new();

@@ -100,6 +100,19 @@ impl Protocol {
             Self::Http { .. } => false,
         }
     }
+
+    /// Whether the harness can take a message of this queue from a living owner. The queue is
+    /// named as in the manifest, or as at its server.
+    pub fn has_visibility(&self, queue: &str) -> bool {
+        match self {
+            Self::Sqs { .. } | Self::Amqp { .. } => true,
+            Self::Redis { queues } => queues
+                .iter()
+                .any(|(name, own)| (name == queue || own.name() == queue) && own.has_visibility()),
+            Self::Postgres { queues } => queues.get(queue).is_some_and(|own| own.expire.is_some()),
+            Self::Http { .. } => false,
+        }
+    }
 }
 
 /// Where a dependency comes from.

@@ -292,18 +292,10 @@ impl Manifest {
 
     /// The queues that take what was given up, as `dependency/queue`.
     pub fn dead_letter_queues(&self) -> Vec<String> {
-        let mut queues = Vec::new();
-        for (name, dependency) in &self.dependencies {
-            if let Protocol::Sqs { queues: own } = &dependency.protocol {
-                let dead = own.values().filter_map(|queue| queue.dead_letter.as_ref());
-                queues.extend(dead.map(|dead| format!("{name}/{}", dead.queue)));
-            }
-            if let Protocol::Amqp { queues: own, .. } = &dependency.protocol {
-                let dead = own.values().filter_map(|queue| queue.dead_letter.as_ref());
-                queues.extend(dead.map(|dead| format!("{name}/{dead}")));
-            }
-        }
-        queues
+        self.queues()
+            .filter(|(name, queue)| self.dependencies[*name].protocol.is_dead_letter(queue))
+            .map(|(name, queue)| format!("{name}/{queue}"))
+            .collect()
     }
 
     /// All queues, each with its dependency.

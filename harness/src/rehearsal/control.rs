@@ -8,15 +8,32 @@ use crate::deployment::Logs;
 use crate::history::Event;
 use crate::ids::{Incarnation, MessageName, RoleName, StageName};
 
-/// What became of the end of one copy's visibility.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyEnd {
-    /// It is visible.
-    Ended,
+/// Why a visibility did not end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unended {
     /// Nobody has it in hand.
     NotInHand,
     /// There is no such copy; there are so many.
     NoCopy(usize),
+    /// This queue has no visibility that the harness could end.
+    NoVisibility(String),
+    /// The queue was asked, and left it with its owner.
+    Kept,
+}
+
+impl Unended {
+    /// As a sentence about a message, or a copy of one.
+    pub fn of(&self, what: &impl std::fmt::Display) -> String {
+        match self {
+            Self::NotInHand => format!("nobody has {what} in hand"),
+            Self::NoCopy(count) => format!("there is no {what}: queues took {count} of it"),
+            Self::NoVisibility(queue) => format!(
+                "{what} came from `{queue}`, which has no visibility that the harness can end: \
+                 pause its owner until the system takes it back, or give a table an `expire`"
+            ),
+            Self::Kept => format!("{what} stayed with its owner when its visibility was to end"),
+        }
+    }
 }
 
 /// So many lines of output tell why a process refused.
@@ -33,29 +50,25 @@ impl Rehearsal {
         self.board.let_go(role);
     }
 
-    /// Ends the visibility of what receivers of a message have in hand. False: nobody had
-    /// anything.
-    pub async fn end_visibility(&self, message: &MessageName) -> bool {
-        let deliveries = self.board.in_flight(message);
-        let any = !deliveries.is_empty();
-        self.board.expire_now(deliveries).await;
-        any
+    /// Ends the visibility of what receivers of a message have in hand.
+    pub async fn end_visibility(&self, message: &MessageName) -> Result<(), Unended> {
+        self.board.expire_now(self.board.in_flight(message)).await
     }
 
     /// The same for one copy of a message, counted from 1 in the order in which queues took
     /// them.
-    pub async fn end_visibility_of_copy(&self, message: &MessageName, copy: usize) -> CopyEnd {
+    pub async fn end_visibility_of_copy(
+        &self,
+        message: &MessageName,
+        copy: usize,
+    ) -> Result<(), Unended> {
         let copies = self.copies_in_order(message);
         let Some(wanted) = copy.checked_sub(1).and_then(|place| copies.get(place)) else {
-            return CopyEnd::NoCopy(copies.len());
+            return Err(Unended::NoCopy(copies.len()));
         };
         let mut deliveries = self.board.in_flight(message);
         deliveries.retain(|delivery| delivery.message_id == *wanted);
-        if deliveries.is_empty() {
-            return CopyEnd::NotInHand;
-        }
-        self.board.expire_now(deliveries).await;
-        CopyEnd::Ended
+        self.board.expire_now(deliveries).await
     }
 
     /// The copies of a message in the order in which queues took them.

@@ -59,7 +59,7 @@ use std::time::Duration;
 pub use backlog::BacklogError;
 pub use board::{Passed, Site};
 pub use client::{ClientAnswer, Posting, Submission};
-pub use control::CopyEnd;
+pub use control::Unended;
 pub use dependencies::DependencyError;
 pub use durable::{Durable, Row, Write};
 pub use expected_death::ExpectedDeath;

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Boundary, Class};
-use crate::ids::{Incarnation, MessageName, RoleName};
+use crate::explore::survey::QueueCalls;
+use crate::ids::{CallId, Incarnation, MessageName, RoleName};
 use crate::rehearsal::Site;
-use crate::shape::{Asked, Shape, Wanted};
+use crate::shape::{Shape, Wanted};
 use crate::tap::Side;
 
 /// A call of a process, with its two boundaries.
 pub(super) struct Call {
+    id: CallId,
     by: Incarnation,
     before: Option<Boundary>,
     after: Option<Boundary>,
@@ -18,8 +20,6 @@ pub(super) struct Call {
     handles: bool,
     /// Whether it was made again: a poll, and no part of a start.
     again: bool,
-    /// What it asks of a queue, if it does.
-    action: Option<String>,
 }
 
 /// The calls of a process in their order: those of the message's handling, and of the
@@ -52,16 +52,13 @@ pub(super) fn calls_of(role: &RoleName, survey: &[Site], of: &MessageName) -> Ve
             > 1;
         let boundary = |side: Side| boundary(role, side, &name, index, &sites, of, &of_message);
         calls.push(Call {
+            id: site.call,
             by: site.incarnation.clone(),
             before: boundary(Side::Before),
             after: site.after.as_ref().and_then(|_| boundary(Side::After)),
             durable: site.durable,
             handles,
             again,
-            action: match &site.shape.asked {
-                Asked::Action { action, .. } => Some(action.clone()),
-                _ => None,
-            },
         });
     }
     calls
@@ -189,21 +186,16 @@ pub(super) fn each_alive(calls: &[Call]) -> Vec<Class> {
 
 /// Calls of somebody who has the message of a queue in hand: behind its receive, up to its
 /// deletion.
-pub(super) fn in_hand(calls: &[Call]) -> Vec<Class> {
+pub(super) fn in_hand(calls: &[Call], queue: &QueueCalls) -> Vec<Class> {
     let mut classes = Vec::new();
     let mut has = false;
     for call in calls.iter().filter(|call| call.handles) {
-        let action = call.action.as_deref().unwrap_or_default();
         // What leaves no trace may name nobody, and two instances make it at once.
         if has && call.durable {
             let known = call.before.iter().filter(|one| one.message.is_some());
             classes.extend(known.cloned().map(class));
         }
-        match action {
-            "ReceiveMessage" => has = true,
-            "DeleteMessage" | "DeleteMessageBatch" => has = false,
-            _ => {}
-        }
+        has = (has || queue.receives.contains(&call.id)) && !queue.settles(call.id);
     }
     classes
 }

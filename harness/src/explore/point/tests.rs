@@ -1,6 +1,7 @@
 use super::calls::Call;
 use super::*;
 use crate::ids::{CallId, Incarnation};
+use crate::rehearsal::Site;
 use crate::shape::{Asked, Shape};
 
 fn site(shape: &str, messages: &[&str], durable: bool) -> Site {
@@ -23,7 +24,7 @@ fn site(shape: &str, messages: &[&str], durable: bool) -> Site {
     }
 }
 
-fn places(sites: &[Site], classes: fn(&[Call]) -> Vec<Class>) -> Vec<(String, usize)> {
+fn places(sites: &[Site], classes: impl Fn(&[Call]) -> Vec<Class>) -> Vec<(String, usize)> {
     let calls = calls_of(&"worker".into(), sites, &"M1".into());
     classes(&calls)
         .into_iter()
@@ -113,15 +114,19 @@ fn whoever_has_a_message_in_hand_is_struck_before_each_call_that_leaves_a_trace(
         };
         site
     };
-    let sites = [
+    let mut sites = [
         asked("ReceiveMessage"),
         site("select a from t", &["M1"], false),
         site("insert into t (a) values (?)", &["M1"], true),
         asked("DeleteMessage"),
         site("insert into log (a) values (?)", &["M1"], true),
     ];
+    (sites[0].call, sites[3].call) = (CallId(2), CallId(3));
+    let mut queue = QueueCalls::default();
+    queue.receives.insert(CallId(2));
+    queue.deletes.insert(CallId(3));
     assert_eq!(
-        places(&sites, in_hand),
+        places(&sites, |calls| in_hand(calls, &queue)),
         [
             ("before \"insert into t\" of M1".to_owned(), 0),
             ("before \"DeleteMessage\" of M1".to_owned(), 0),

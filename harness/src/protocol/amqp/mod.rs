@@ -44,7 +44,7 @@ pub use self::call::{AmqpReply, AmqpRequest, Operation};
 pub(crate) use self::client::Access;
 pub use self::client::BrokerError;
 pub(crate) use self::management::Management;
-pub(crate) use self::method::{ACK, DELIVER, GET, PUBLISH, is_receive, known, settles};
+pub(crate) use self::method::{ACK, DELIVER, GET, PUBLISH, is_receive, known};
 pub(crate) use self::refusal::is_error;
 pub(crate) use self::server::RabbitServer;
 pub(crate) use self::service::Broker;

@@ -60,6 +60,14 @@ impl RedisQueue {
         }
     }
 
+    /// Whether the server itself knows for how long an element is somebody's.
+    pub fn has_visibility(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::Stream { .. } | Kind::Sorted { claim: Some(_), .. }
+        )
+    }
+
     /// Whether a command asks this queue for elements, and for how many at most.
     pub fn is_asked_by(&self, command: &Command) -> Option<u32> {
         let named = command.reaches(self.key());

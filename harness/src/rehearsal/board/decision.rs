@@ -229,15 +229,14 @@ impl Board {
         let Some(message) = message else {
             return self.miss(fault, "it cannot be told whose stage it was".to_owned());
         };
-        if in_flight.is_empty() {
-            return self.miss(fault, format!("nobody had {message} in hand"));
-        }
         let count = in_flight.len();
-        self.expire_now(in_flight).await;
-        self.land(
-            fault,
-            format!("{count} deliveries of {message} became visible"),
-        );
+        match self.expire_now(in_flight).await {
+            Ok(()) => self.land(
+                fault,
+                format!("{count} deliveries of {message} became visible"),
+            ),
+            Err(why) => self.miss(fault, why.of(&message)),
+        }
     }
 
     /// What a fault makes of the call itself. Only one thing can become of it: the fault that

@@ -16,6 +16,7 @@ use super::unclear::{About, Whom};
 use crate::fault::Point;
 use crate::ids::{Author, FaultId, MessageName, RoleName, StageName};
 use crate::protocol::sqs::is_the_queues_fault;
+use crate::rehearsal::Unended;
 use crate::shape::Shape;
 use crate::stage::{self, Passage, Subject};
 use crate::tap::{Call, Reply, Request, Side, SqsReply};
@@ -224,14 +225,32 @@ impl Board {
     }
 
     /// Makes deliveries visible and returns once they are.
-    pub(in crate::rehearsal) async fn expire_now(&self, deliveries: Vec<Delivery>) {
+    pub(in crate::rehearsal) async fn expire_now(
+        &self,
+        deliveries: Vec<Delivery>,
+    ) -> Result<(), Unended> {
+        if deliveries.is_empty() {
+            return Err(Unended::NotInHand);
+        }
+        for Delivery {
+            dependency, queue, ..
+        } in &deliveries
+        {
+            if !self.0.manifest.dependencies[dependency]
+                .protocol
+                .has_visibility(queue)
+            {
+                return Err(Unended::NoVisibility(format!("{dependency}/{queue}")));
+            }
+        }
         let receipts: Vec<String> = deliveries
             .iter()
             .map(|delivery| delivery.receipt.clone())
             .collect();
-        if let Some(actor) = self.actor() {
-            let _ = tokio::spawn(actor.expire(deliveries)).await;
-        }
+        let visible = match self.actor() {
+            Some(actor) => tokio::spawn(actor.reveal(deliveries)).await.unwrap_or(0),
+            None => 0,
+        };
         // Its receiver may still be at work; the queue counts on it no longer.
         let mut state = self.state();
         for receipt in &receipts {
@@ -239,6 +258,11 @@ impl Board {
         }
         drop(state);
         self.0.history.nudge();
+        if visible == 0 {
+            Err(Unended::Kept)
+        } else {
+            Ok(())
+        }
     }
 
     /// What a lost reply would have handed over: nobody has it.

@@ -72,6 +72,9 @@ pub(super) trait Actor: Send + Sync {
     /// Makes deliveries that nobody has visible at once.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
+    /// Takes deliveries from their owners, in real time too; how many became visible.
+    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
+
     /// Makes a request to a dependency once more, so much later, past the taps.
     fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()>;
 }

@@ -113,4 +113,9 @@ impl Actor for Processes {
         let processes = self.clone();
         Box::pin(async move { processes.expire_all(orphans).await })
     }
+
+    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
+        let processes = self.clone();
+        Box::pin(async move { processes.reveal_all(deliveries).await })
+    }
 }

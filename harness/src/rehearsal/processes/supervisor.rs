@@ -351,10 +351,15 @@ impl Processes {
     /// What nobody has becomes visible at once, as the end of its visibility would make
     /// it; in real time it is left to that.
     pub(super) async fn expire_all(&self, orphans: Vec<Delivery>) {
-        if self.0.real_time {
-            return;
+        if !self.0.real_time {
+            self.reveal_all(orphans).await;
         }
-        for orphan in orphans {
+    }
+
+    /// Ends the visibility of deliveries; how many of them became visible.
+    pub(super) async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
+        let mut visible = 0;
+        for orphan in deliveries {
             self.0.board.outages().usable(&orphan.dependency).await;
             let Delivery {
                 dependency,
@@ -388,6 +393,7 @@ impl Processes {
                     });
                 }
                 Ok(Expiry::Visible) => {
+                    visible += 1;
                     self.0.board.history().append(Event::Expired {
                         receipt,
                         message_id,
@@ -405,6 +411,7 @@ impl Processes {
                 }
             }
         }
+        visible
     }
 }
 

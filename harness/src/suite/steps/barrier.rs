@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::objections;
 use crate::gherkin::{Row, Step, StepError, StepKind};
 use crate::ids::{MessageName, StageName};
-use crate::rehearsal::CopyEnd;
+use crate::rehearsal::Unended;
 use crate::suite::Scene;
 
 const GROUP: &str = "order of events";
@@ -170,9 +170,8 @@ pub(super) fn pack() -> Vec<Step<Scene>> {
                 Box::pin(async move {
                     scene.check_declared(arguments.messages(0))?;
                     for message in arguments.messages(0) {
-                        if !scene.running().await?.end_visibility(message).await {
-                            return Err(StepError::failed(format!("nobody has {message} in hand")));
-                        }
+                        let ended = scene.running().await?.end_visibility(message).await;
+                        ended.map_err(|why| unended(&why, message))?;
                     }
                     Ok(())
                 })
@@ -193,18 +192,18 @@ pub(super) fn pack() -> Vec<Step<Scene>> {
                     let message = arguments.message(1);
                     scene.check_declared(arguments.messages(1))?;
                     let ended = scene.running().await?.end_visibility_of_copy(&message, copy);
-                    match ended.await {
-                        CopyEnd::Ended => Ok(()),
-                        CopyEnd::NotInHand => Err(StepError::failed(format!(
-                            "nobody has copy {copy} of {message} in hand"
-                        ))),
-                        CopyEnd::NoCopy(count) => Err(StepError::failed(format!(
-                            "{message} has no copy {copy}: queues took {count} of it"
-                        ))),
-                    }
+                    let what = format!("copy {copy} of {message}");
+                    ended.await.map_err(|why| unended(&why, &what))
                 })
             }),
     ]
+}
+
+fn unended(why: &Unended, what: &impl std::fmt::Display) -> StepError {
+    match why {
+        Unended::NotInHand | Unended::NoCopy(_) => StepError::failed(why.of(what)),
+        Unended::NoVisibility(_) | Unended::Kept => StepError::unproven(why.of(what)),
+    }
 }
 
 async fn wait(

@@ -358,6 +358,10 @@ impl Actor for Holding {
         Box::pin(async { None })
     }
 
+    fn reveal(&self, _: Vec<Delivery>) -> BoxFuture<'static, usize> {
+        Box::pin(async { 0 })
+    }
+
     fn expire(&self, _: Vec<Delivery>) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }

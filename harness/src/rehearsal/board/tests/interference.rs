@@ -370,7 +370,7 @@ async fn a_message_reappears_only_if_somebody_has_it() {
 
     let bench = armed(Effect::Reappear, "shipped");
     let _ = bench.before(&bench.insert("shipments", "job-M1")).await;
-    assert_eq!(missed(&bench), ["nobody had M1 in hand"]);
+    assert_eq!(missed(&bench), ["nobody has M1 in hand"]);
 }
 
 #[tokio::test]

@@ -95,6 +95,11 @@ impl Actor for Hands {
         Box::pin(async { None })
     }
 
+    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
+        let count = deliveries.len();
+        self.expire(deliveries).map(move |()| count).boxed()
+    }
+
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()> {
         let receipts = orphans.into_iter().map(|orphan| orphan.receipt);
         self.expired.lock().unwrap().extend(receipts);

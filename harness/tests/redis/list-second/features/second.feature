@@ -40,3 +40,9 @@ Feature: A list with a second one for what is worked on
     Then the totals are
       | completed     | 3 |
       | left in queue | 0 |
+
+  Scenario: a list has no visibility that could end
+    Given the messages M1 to M3
+    And the worker outlasts the visibility before "POST /charges" of M2 once
+    When all messages are submitted
+    Then everything is quiet
