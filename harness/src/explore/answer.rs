@@ -35,8 +35,8 @@ impl Answer<'_> {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
         let worst = exits.max().unwrap_or(Exit::Passed);
         // Of pairs a sample is enough, which is told.
-        let share = self.plan.share(shard);
-        let due = share.iter().filter(|(_, point)| point.then.is_none());
+        let points = self.plan.share(shard);
+        let due = points.iter().filter(|(_, point)| point.then.is_none());
         let tried = self.outcomes.iter().filter(|one| one.point.then.is_none());
         if self.plan.points.is_empty() || tried.count() < due.count() {
             return worst.max(Exit::Unproven);

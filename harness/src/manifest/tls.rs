@@ -86,7 +86,7 @@ enum Wish {
     EndToEnd,
 }
 
-/// Knows the spellings of libpq, sqlx, JDBC, Npgsql, redis-py and RabbitMQ.
+/// Knows the spellings of libpq, sqlx, JDBC, Npgsql, redis-py and `RabbitMQ`.
 fn wish(name: &str, value: &str) -> Option<Wish> {
     let name = name.to_ascii_lowercase().replace(['-', '_'], "");
     match (name.as_str(), value.to_ascii_lowercase().as_str()) {

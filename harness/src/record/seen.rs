@@ -172,7 +172,7 @@ impl Seen {
                 sightings.extend(parts.flat_map(|part| self.in_value(part)));
             }
             Request::Amqp(request) => {
-                sightings.extend(request.values().flat_map(|part| self.in_value(part)))
+                sightings.extend(request.values().flat_map(|part| self.in_value(part)));
             }
         }
         sightings

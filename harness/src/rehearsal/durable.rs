@@ -89,9 +89,9 @@ impl Rehearsal {
                 };
                 durable.tables.insert(table.clone());
                 let rows = rows.into_iter().map(|row| names.row(&table, row));
-                let (unnamed, named): (Vec<Row>, Vec<Row>) =
+                let (unnamed, of_messages): (Vec<Row>, Vec<Row>) =
                     rows.partition(|row| row.messages.is_empty());
-                durable.rows.extend(named);
+                durable.rows.extend(of_messages);
                 durable.unnamed.extend(unnamed);
             }
         }

@@ -104,7 +104,7 @@ impl Stream {
             match self.socket.try_write(unsent) {
                 Ok(count) => unsent.advance(count),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.socket.writable().await?
+                    self.socket.writable().await?;
                 }
                 Err(error) => return Err(error),
             }

@@ -136,7 +136,7 @@ impl Connection {
             (Method::Tune { heartbeat, .. }, _) => self.beats = *heartbeat > 0,
             (Method::Close { .. }, _) => self.release(command.channel),
             _ if command.id == id::CHANNEL_OPEN => {
-                _ = self.channels.entry(command.channel).or_default()
+                self.channels.entry(command.channel).or_default();
             }
             _ => {}
         }
@@ -250,8 +250,8 @@ impl Connection {
             if !moved.effects.is_empty() {
                 self.director().queue_effects(call, &moved.effects);
             }
-            let moves = !moved.effects.is_empty() || !moved.unconfirmed.is_empty();
-            current.moving = moves.then_some(moving);
+            let is_moving = !moved.effects.is_empty() || !moved.unconfirmed.is_empty();
+            current.moving = is_moving.then_some(moving);
         }
         current.awaited = Some(moved);
         self.current = Some(current);

@@ -30,12 +30,20 @@ pub(super) struct Session {
     pub(super) prepared: Prepared,
     /// The database it is in, where that is not the declared one.
     pub(super) elsewhere: Option<String>,
-    /// Whether the values of rows are of interest.
-    pub(super) reads_rows: bool,
-    /// Whether statements keep the rows that they returned.
-    pub(super) keeps_rows: bool,
+    pub(super) rows: Rows,
     /// `standard_conforming_strings` is off.
     backslashes: bool,
+}
+
+/// What becomes of the rows of replies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Rows {
+    #[default]
+    Passed,
+    /// Their values are read.
+    Read,
+    /// Each statement also keeps its own.
+    Kept,
 }
 
 impl Session {
@@ -291,7 +299,7 @@ impl RoundTrip {
     }
 
     fn note(&mut self, tag: u8, body: &[u8], session: &mut Session) -> Result<Progress, Malformed> {
-        if session.reads_rows {
+        if session.rows != Rows::Passed {
             self.read_rows(tag, body, session)?;
         }
         match (tag, self.steps.front_mut()) {
@@ -396,7 +404,7 @@ impl RoundTrip {
                 };
                 if let Some(columns) = self.columns.as_ref().or(described) {
                     let row = columns.values(body)?;
-                    if session.keeps_rows {
+                    if session.rows == Rows::Kept {
                         self.kept.push(row.clone());
                     }
                     for (column, value) in row {

@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes};
 use super::connection::{Connection, Ending};
 use super::ending::refuse;
 use super::frame::{self, Body, Malformed, lossy};
+use super::round_trip::Rows;
 use super::scram::offers_binding;
 use super::shared::Shared;
 use crate::sql::of_search_path;
@@ -115,8 +116,11 @@ pub(super) async fn serve(
     let mut connection =
         Connection::new(context, client, Side::new(upstream), shared.watch.clone());
     let tap = &connection.context.tap;
-    connection.session.keeps_rows = tap.director.reads_replies(&tap.dependency);
-    connection.session.reads_rows = shared.watch.is_needed() || connection.session.keeps_rows;
+    if tap.director.reads_replies(&tap.dependency) {
+        connection.session.rows = Rows::Kept;
+    } else if shared.watch.is_needed() {
+        connection.session.rows = Rows::Read;
+    }
     connection.session.elsewhere = shared.elsewhere(database(&startup[8..]));
     connection
         .session
