@@ -206,6 +206,10 @@ impl ScenarioOutcome {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {
                 evidence.verdict = Exit::Broken;
+                if !std::mem::take(&mut evidence.rows).is_empty() {
+                    "not judged: its figures lack what could not be told"
+                        .clone_into(&mut evidence.message);
+                }
             }
         }
         let gravest = self.evidence.iter().map(|evidence| evidence.verdict).max();

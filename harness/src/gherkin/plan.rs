@@ -28,6 +28,8 @@ pub(super) struct Planned<W> {
 /// One step, ready to run.
 pub(super) struct PlannedStep<W> {
     pub(super) text: StepText,
+    /// The expression of the phrase that it matched.
+    pub(super) phrase: String,
     pub(super) arguments: Arguments,
     pub(super) run: Handler<W>,
 }
@@ -36,6 +38,7 @@ impl<W> PlannedStep<W> {
     fn again(&self) -> Self {
         Self {
             text: self.text.clone(),
+            phrase: self.phrase.clone(),
             arguments: self.arguments.clone(),
             run: Arc::clone(&self.run),
         }
@@ -72,6 +75,7 @@ impl<W> Plan<W> {
                         }));
                         phrases.push(definition.expression.as_str());
                         steps.push(PlannedStep {
+                            phrase: definition.expression.clone(),
                             text: step.clone(),
                             arguments,
                             run: Arc::clone(&definition.run),

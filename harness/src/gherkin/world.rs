@@ -10,6 +10,7 @@ use super::error::StepError;
 use super::event::{Message, RunEvent, ScenarioId};
 use super::interrupt::Interrupt;
 use super::outcome::{Closing, Evidence, ScenarioOutcome};
+use super::{Arguments, Table};
 use crate::ids::RunId;
 
 /// What the steps of a scenario act on.
@@ -28,6 +29,11 @@ pub trait World: Sized + 'static {
         context: &Context<Self::Shared>,
         scenario: &ScenarioInfo,
     ) -> impl Future<Output = Result<Self, StepError>>;
+
+    /// Is shown each step, by the expression of its phrase, before the first one runs.
+    fn foresee(&mut self, phrase: &str, arguments: &Arguments, table: Option<&Table>) {
+        let _ = (phrase, arguments, table);
+    }
 
     /// Finds out what its steps left open. What is returned can make the outcome worse,
     /// never better.

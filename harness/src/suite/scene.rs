@@ -10,16 +10,17 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::findings::{convicting, evidence_of, warnings_of};
-use super::steps::Figure;
+use super::steps::{Figure, counted_at};
 use crate::fault::Fault;
 use crate::gherkin::{
-    Closing, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome, StepError, World,
+    Arguments, Closing, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome, StepError,
+    Table, World,
 };
 use crate::history::{self, Event};
-use crate::ids::MessageName;
+use crate::ids::{DependencyName, MessageName};
 use crate::judge;
 use crate::manifest::Manifest;
-use crate::outage::Outage;
+use crate::outage::{Outage, Way};
 use crate::rehearsal::{
     Blame, ClientAnswer, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot, Title, Unrest,
     Venue,
@@ -37,6 +38,8 @@ pub struct Scene {
     last_snapshot: Option<Snapshot>,
     last_answer: Option<OperatorAnswer>,
     client_answers: Vec<ClientAnswer>,
+    /// Dependencies at which some step counts the calls that were tried.
+    counted: BTreeSet<DependencyName>,
 }
 
 impl Scene {
@@ -141,7 +144,11 @@ impl Scene {
     }
 
     /// Arms an outage, before or while the system runs.
-    pub(super) async fn strike(&mut self, outage: Outage) -> Result<(), StepError> {
+    pub(super) async fn strike(&mut self, mut outage: Outage) -> Result<(), StepError> {
+        // No tap sees what the kernel refuses: a storm of retries would count as none.
+        if outage.way == Way::Refuses && self.counted.contains(&outage.dependency) {
+            outage.way = Way::Resets;
+        }
         let messages: Vec<MessageName> = outage.part.messages.iter().cloned().collect();
         self.check_declared(&messages)?;
         let Some(rehearsal) = &mut self.rehearsal else {
@@ -390,7 +397,13 @@ impl World for Scene {
             last_snapshot: None,
             last_answer: None,
             client_answers: Vec::new(),
+            counted: BTreeSet::new(),
         })
+    }
+
+    fn foresee(&mut self, phrase: &str, arguments: &Arguments, table: Option<&Table>) {
+        let counted = counted_at(self.manifest(), phrase, arguments, table);
+        self.counted.extend(counted);
     }
 
     async fn settle(&mut self, outcome: &ScenarioOutcome) -> Vec<Evidence> {

@@ -137,6 +137,9 @@ impl<W: World> Act<'_, W> {
     }
 
     async fn steps(&mut self, world: &mut W, context: &Context<W::Shared>) {
+        for step in &self.scenario.steps {
+            world.foresee(&step.phrase, &step.arguments, step.text.table.as_ref());
+        }
         for (position, step) in self.scenario.steps.iter().enumerate() {
             let begun = Instant::now();
             let limit = self.limits.step.min(self.left());

@@ -4,19 +4,23 @@ use std::sync::Arc;
 
 use super::call::check_spoken;
 use super::figure::Figure;
-use super::objections;
-use crate::gherkin::{Arguments, Row, Step, StepError};
-use crate::manifest::{ACTIONS, Manifest};
+use super::{objections, total};
+use crate::gherkin::{Arguments, Row, Step, StepError, Table};
+use crate::ids::{DependencyName, StageName};
+use crate::manifest::{ACTIONS, Binding, Manifest};
 use crate::shape::Wanted;
 use crate::suite::Scene;
+use crate::tap::Side;
 
 const GROUP: &str = "calls";
+const COUNT: &str = "the {process} made {figure} call(s) of {call}";
+const RATE: &str = "the {process} made at most {int} call(s) of {call} in any second";
 const SECOND_US: u64 = 1_000_000;
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
     let (for_count, for_rate) = (Arc::clone(manifest), Arc::clone(manifest));
     vec![
-        Step::then("the {process} made {figure} call(s) of {call}")
+        Step::then(COUNT)
             .doc("Counts calls of this shape, whatever became of them: an action of SQS, of any queue or of one (`SendMessage of jobs`), a method with its path, or a piece of a statement. One call of many that were never made leaves the scenario unproven.")
             .example("Then the worker made 2 to 40 calls of ReceiveMessage")
             .group(GROUP)
@@ -35,7 +39,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                     figure.judge(format!("calls of {shape}"), seen)
                 })
             }),
-        Step::then("the {process} made at most {int} call(s) of {call} in any second")
+        Step::then(RATE)
             .doc("The most calls of this shape that the process began within one second. If it made none, the scenario is unproven.")
             .example("Then the worker made at most 10 calls of \"POST /charges\" in any second")
             .group(GROUP)
@@ -57,6 +61,56 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                 })
             }),
     ]
+}
+
+/// The dependencies at which a step counts calls that were only tried.
+pub(in crate::suite) fn counted_at(
+    manifest: &Manifest,
+    phrase: &str,
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> Vec<DependencyName> {
+    let of_total = |name: &str| {
+        let witness = manifest
+            .totals
+            .get(name)
+            .and_then(|total| total.witness.as_ref());
+        witness.map_or_else(Vec::new, |witness| witness.add.clone())
+    };
+    let argument = |parameter: &str| {
+        let (before, _) = phrase.split_once(parameter)?;
+        Some(arguments.text(before.matches('{').count()))
+    };
+    let stages = match phrase {
+        COUNT | RATE => {
+            let spoken = wanted(manifest, arguments.text(2))
+                .ok()
+                .map(|call| call.protocol());
+            let all = manifest.dependencies.keys();
+            return all
+                .filter(|name| Some(manifest.protocol_of(name)) == spoken)
+                .cloned()
+                .collect();
+        }
+        total::TOTALS => total::named_in(manifest, table)
+            .iter()
+            .flat_map(|name| of_total(name))
+            .collect(),
+        _ if phrase.contains("{figure}") => match argument("{stage}") {
+            Some(stage) => vec![StageName::new(stage)],
+            None => argument("{total}").map(of_total).unwrap_or_default(),
+        },
+        _ => Vec::new(),
+    };
+    let tried = |stage: &StageName| match &manifest.stages.get(stage)?.binding {
+        Binding::Boundary {
+            side: Side::Before,
+            dependency,
+            ..
+        } => Some(dependency.clone()),
+        _ => None,
+    };
+    stages.iter().filter_map(tried).collect()
 }
 
 /// The calls that a step means.

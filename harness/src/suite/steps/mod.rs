@@ -24,6 +24,7 @@ mod total;
 
 use std::sync::Arc;
 
+pub(super) use calls::counted_at;
 pub(super) use figure::Figure;
 pub(super) use foreign::PUTS;
 pub(super) use message::DECLARES;

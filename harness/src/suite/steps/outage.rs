@@ -22,7 +22,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
         (
             "refuses connections",
             "refuses connections",
-            "Connections are refused by the operating system; those that are there carry one more call at most.",
+            "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.",
             |_| Way::Refuses,
         ),
         (

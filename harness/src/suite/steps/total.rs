@@ -15,6 +15,7 @@ use crate::manifest::{Manifest, nearest};
 use crate::suite::Scene;
 
 const GROUP: &str = "totals";
+pub(super) const TOTALS: &str = "the totals are";
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
     let (for_table, for_message) = (Arc::clone(manifest), Arc::clone(manifest));
@@ -26,7 +27,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
             .example("When everything is quiet")
             .group(GROUP)
             .run(|scene: &mut Scene, _, _, _| Box::pin(async move { scene.snapshot().await.map(drop) })),
-        Step::then("the totals are")
+        Step::then(TOTALS)
             .known_as("there are empty count counts left none no messages jobs number")
             .doc("Compares totals; a label stands in parentheses: `quarantined (attempt limit)`. Totals may be added: `completed + quarantined`; a figure may be a range: `10 to 20`, `at most 20`, `at least 10`.")
             .example("Then the totals are")
@@ -132,6 +133,13 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                 })
             }),
     ]
+}
+
+/// The totals that a table names.
+pub(super) fn named_in(manifest: &Manifest, table: Option<&Table>) -> Vec<String> {
+    let rows = expected_totals(manifest, table).unwrap_or_default();
+    let terms = rows.into_iter().flat_map(|row| row.terms);
+    terms.map(|(total, _)| total).collect()
 }
 
 /// A figure of single messages is counted by the harness.

@@ -20,12 +20,12 @@ Feature: A consumer is patient with a queue that is ill
       | broken  |
       | mended  |
 
-  Scenario Outline: and while it resets connections (<variant>)
+  Scenario Outline: and while it refuses connections (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     When M1 to M3 are submitted
     And M1 to M3 have passed deleted
-    And the queue resets connections
+    And the queue refuses connections
       | of    | worker |
       | until | 3s     |
     Then the totals are
