@@ -149,6 +149,13 @@ mod tests {
 
     #[test]
     fn an_element_of_an_unknown_type_leaves_the_array_opaque() {
-        assert_eq!(text(&wire(&[(1, 1)], 16_500, &[Some(b"a")])), None);
+        assert_eq!(text(&wire(&[(1, 1)], 600, &[Some(b"a")])), None);
+        assert_eq!(text(&wire(&[(1, 1)], 16_500, &[Some(b"\0\x01")])), None);
+    }
+
+    #[test]
+    fn labels_of_an_enum_are_read() {
+        let labels = text(&wire(&[(1, 1)], 16_500, &[Some(b"a")]));
+        assert_eq!(labels.as_deref(), Some("{a}"));
     }
 }
