@@ -39,6 +39,8 @@ pub(super) struct Deliveries {
     of_copy: HashMap<String, String>,
     /// What a receiver may still say of a delivery that is over.
     over: HashMap<String, Known>,
+    /// Receipts by their copy, while nobody knows whose it is.
+    unnamed: HashMap<String, Vec<String>>,
 }
 
 /// What is known of a delivery for good.
@@ -61,6 +63,10 @@ impl Deliveries {
         let of_owner = self.of_owner.entry(delivery.owner.clone()).or_default();
         of_owner.insert(receipt.clone());
         self.over.remove(&receipt);
+        if delivery.message.is_none() {
+            let of_copy = self.unnamed.entry(delivery.message_id.clone()).or_default();
+            of_copy.push(receipt.clone());
+        }
         self.open.insert(receipt, delivery);
     }
 
@@ -77,14 +83,11 @@ impl Deliveries {
 
     /// Whose copy it is became known.
     pub(super) fn name(&mut self, message_id: &str, message: &MessageName) {
-        for delivery in self.open.values_mut() {
-            if delivery.message_id == message_id {
-                delivery.message.get_or_insert_with(|| message.clone());
-            }
-        }
-        for known in self.over.values_mut() {
-            if known.message_id == message_id {
-                known.message.get_or_insert_with(|| message.clone());
+        for receipt in self.unnamed.remove(message_id).unwrap_or_default() {
+            let open = self.open.get_mut(&receipt).map(|open| &mut open.message);
+            let over = self.over.get_mut(&receipt).map(|over| &mut over.message);
+            if let Some(whose) = open.or(over) {
+                whose.get_or_insert_with(|| message.clone());
             }
         }
     }

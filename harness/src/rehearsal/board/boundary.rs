@@ -152,6 +152,10 @@ impl Director for Board {
     }
 
     fn forwarded(&self, call: &Call, extent: Extent) {
+        // An announcement has no reply that would end it.
+        if call.dependency.as_str() == checkpoint::DEPENDENCY {
+            self.state().open.remove(&call.id);
+        }
         if extent != Extent::Whole {
             self.0.history.append(Event::NotForwarded {
                 call: call.id,
