@@ -50,12 +50,14 @@ fn read_queue<'n>(
     let mut queue = AmqpQueue {
         name: name.to_owned(),
         dead_letter: None,
+        unconsumed: false,
         declare: false,
     };
     if matches!(node.value, Value::Null) {
         return Some(queue);
     }
     let table = Table::read(cx, node, keys::AMQP_QUEUE, format!("queue `{name}`"))?;
+    queue.unconsumed = !table.flag(cx, "consumed", true)?;
     queue.declare = table.flag(cx, "declare", false)?;
     if let Some((at_broker, _)) = table.text(cx, "name")? {
         at_broker.clone_into(&mut queue.name);

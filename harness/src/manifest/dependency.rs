@@ -101,6 +101,17 @@ impl Protocol {
         }
     }
 
+    /// Whether the manifest says that no process takes messages from this queue.
+    pub fn is_unconsumed(&self, queue: &str) -> bool {
+        match self {
+            Self::Sqs { queues } => queues.get(queue).is_some_and(|own| own.unconsumed),
+            Self::Redis { queues } => queues.get(queue).is_some_and(|own| own.unconsumed),
+            Self::Postgres { queues } => queues.get(queue).is_some_and(|own| own.unconsumed),
+            Self::Amqp { queues, .. } => queues.get(queue).is_some_and(|own| own.unconsumed),
+            Self::Http { .. } => false,
+        }
+    }
+
     /// Whether the harness can take a message of this queue from a living owner. The queue is
     /// named as in the manifest, or as at its server.
     pub fn has_visibility(&self, queue: &str) -> bool {

@@ -39,10 +39,10 @@ tables! {
         "environment" "allow_external" "tls" "ca" "region" "queues" "routes";
     QUEUE: "queue" = "attributes" "dead_letter" "consumed";
     REDIS_QUEUE: "queue of Redis" = "list" "stream" "sorted_set" "group" "processing" "claim"
-        "dead_letter";
-    AMQP_QUEUE: "queue of RabbitMQ" = "name" "dead_letter" "declare";
+        "dead_letter" "consumed";
+    AMQP_QUEUE: "queue of RabbitMQ" = "name" "dead_letter" "consumed" "declare";
     TABLE_QUEUE: "queue of PostgreSQL" = "uses" "table" "id" "where" "waiting" "in_hand" "due" "claim"
-        "calls" "put" "expire" "dead_letter";
+        "calls" "put" "expire" "dead_letter" "consumed";
     DEAD_LETTER: "dead_letter" = "queue" "max_receives" "attempts" "setbacks";
     ROUTE: "route" = "on" "write" "store" "job" "group" "idempotency" "reply" "replies";
     IDEMPOTENCY: "idempotency" = "header";

@@ -77,6 +77,7 @@ fn read_queue<'n>(
         kind,
         processing,
         dead_letter,
+        unconsumed: !table.flag(cx, "consumed", true)?,
     })
 }
 

@@ -203,7 +203,8 @@ fn shape(table: &str, key: &str) -> &'static str {
         (
             _,
             "allow_external" | "write" | "store" | "listens" | "fleet" | "distinct" | "base64"
-            | "declare" | "requires_write" | "prepares" | "real_time" | "verbose" | "quiet" | "tls",
+            | "declare" | "consumed" | "requires_write" | "prepares" | "real_time" | "verbose"
+            | "quiet" | "tls",
         ) => "flag",
         _ => "text",
     }

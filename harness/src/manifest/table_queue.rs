@@ -125,6 +125,7 @@ fn read_queue<'n>(
         put,
         expire: own(cx, "expire")?.or(profile.expire),
         dead_letter,
+        unconsumed: !table.flag(cx, "consumed", true)?,
     })
 }
 

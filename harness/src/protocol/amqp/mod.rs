@@ -67,6 +67,8 @@ pub struct AmqpQueue {
     pub name: String,
     /// The queue of the manifest that takes its dead letters.
     pub dead_letter: Option<String>,
+    /// Whether the manifest says that no process takes messages from it.
+    pub unconsumed: bool,
     /// Whether the harness declares it, and not the system.
     pub declare: bool,
 }

@@ -17,6 +17,8 @@ pub struct RedisQueue {
     pub processing: Vec<KeyPattern>,
     /// The queue of the manifest that takes what was given up.
     pub dead_letter: Option<String>,
+    /// Whether the manifest says that no process takes messages from it.
+    pub unconsumed: bool,
 }
 
 /// What kind of key a queue is.

@@ -59,6 +59,8 @@ pub struct TableQueue {
     pub expire: Option<String>,
     /// The queue of the manifest that takes what was given up.
     pub dead_letter: Option<String>,
+    /// Whether the manifest says that no process takes messages from it.
+    pub unconsumed: bool,
 }
 
 impl TableQueue {

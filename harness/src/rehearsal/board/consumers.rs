@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Board;
 use super::state::State;
 use crate::ids::{DependencyName, RoleName};
-use crate::manifest::{Binding, Pattern, Protocol, Queue};
+use crate::manifest::{Binding, Pattern, Protocol};
 
 /// A queue of the manifest.
 pub(super) type QueueOf = (DependencyName, String);
@@ -70,26 +70,15 @@ impl Board {
                     .map(|(_, of, queue)| (of.clone(), queue.clone())),
             )
             .collect();
-        let mut without = Vec::new();
-        for (name, dependency) in &manifest.dependencies {
-            let Protocol::Sqs { queues } = &dependency.protocol else {
-                continue;
-            };
-            for (queue, declared) in queues {
-                let takes_dead = |other: &Queue| {
-                    let policy = other.dead_letter.as_ref();
-                    policy.is_some_and(|policy| policy.queue == *queue)
-                };
-                let at = (name.clone(), queue.clone());
-                if !declared.unconsumed
-                    && !queues.values().any(takes_dead)
-                    && !consumed.contains(&at)
-                {
-                    without.push(at);
-                }
-            }
-        }
-        without
+        manifest
+            .queues()
+            .filter(|(name, queue)| {
+                let protocol = &manifest.dependencies[*name].protocol;
+                !protocol.is_unconsumed(queue) && !protocol.is_dead_letter(queue)
+            })
+            .map(|(name, queue)| (name.clone(), queue.clone()))
+            .filter(|queue| !consumed.contains(queue))
+            .collect()
     }
 
     /// What was taken from what was witnessed because the manifest does not say it, in
@@ -152,11 +141,7 @@ impl Board {
         let state = self.state();
         let takers = state.takers.iter().filter(|(role, dependency, queue)| {
             let of = self.0.manifest.dependencies.get(dependency);
-            let declared = of.and_then(|of| match &of.protocol {
-                Protocol::Sqs { queues } => queues.get(queue),
-                _ => None,
-            });
-            declared.is_some_and(|declared| declared.unconsumed)
+            of.is_some_and(|of| of.protocol.is_unconsumed(queue))
                 && !self.is_asked_by_a_timer(role, dependency)
         });
         takers

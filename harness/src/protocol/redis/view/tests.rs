@@ -19,6 +19,7 @@ pub(super) fn queue(kind: Kind, processing: &[&str]) -> RedisQueue {
             .map(|key| KeyPattern::parse(key).unwrap())
             .collect(),
         dead_letter: None,
+        unconsumed: false,
     }
 }
 
