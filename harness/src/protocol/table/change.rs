@@ -39,6 +39,7 @@ fn is_claimed_again(queue: &TableQueue, copy: &Copy, now: &Row, by: &By<'_>) -> 
         return now.turn.is_some() && copy.seen.turn != now.turn;
     }
     copy.seen.version != now.version
+        && !by.evidence.only_reads()
         && by.evidence.brought(queue, &copy.row)
         && !by.evidence.names(queue, &copy.row)
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use super::TableQueue;
+use crate::shape::calls_function;
 use crate::stage::values_in;
 use crate::tap::Statement;
 
@@ -83,6 +84,15 @@ impl Evidence {
         } else {
             HashSet::new()
         }
+    }
+
+    /// Whether all its statements are plain questions.
+    pub(super) fn only_reads(&self) -> bool {
+        self.statements.iter().all(|statement| {
+            let word = statement.sql.split_whitespace().next().unwrap_or_default();
+            let word = word.trim_end_matches(';').to_lowercase();
+            matches!(word.as_str(), "select" | "begin" | "commit") && !calls_function(statement)
+        })
     }
 
     /// Whether all that works on the queue puts rows there.
