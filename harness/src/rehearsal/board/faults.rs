@@ -156,6 +156,7 @@ impl Board {
                 }
                 match whose(&armed.fault.whose, message, &in_hand) {
                     Match::No => continue,
+                    Match::Doubt if armed.is_spent() => continue,
                     Match::Doubt => {
                         let doubt = format!(
                             "{place} passed at {} and it cannot be told whose it was, which \

@@ -41,7 +41,14 @@ impl Board {
             return self.trigger(call, place, side, message.as_ref(), None);
         };
         let message = message.or_else(|| self.cleared(open));
-        let is_presumed = message.is_none();
+        // An API that dies in a request never tells the id that it made for it.
+        let author = call.author.incarnation().map(|author| &author.role);
+        let serves = author.is_some() && author == self.0.manifest.messages.submit.role();
+        let is_served = serves
+            && presumed
+                .as_ref()
+                .is_some_and(|one| self.state().submitting.contains(one));
+        let is_presumed = message.is_none() && !is_served;
         if let Some(message) = message.or(presumed) {
             let triggered = self.trigger(call, place, side, Some(&message), None);
             let strikes = self.aimed(&triggered).into_iter().map(|fault| Strike {

@@ -17,6 +17,7 @@ use super::super::unnamed::Unnamed;
 use super::unclear::UnclearOnes;
 use crate::deployment::sockets::Ends;
 use crate::fault::Fault;
+use crate::fault::Times;
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
@@ -185,6 +186,18 @@ impl Armed {
     /// from being quiet: if the stage is never passed, the scenario is unproven.
     pub(super) fn is_pending(&self) -> bool {
         !self.disarmed && self.is_at_work()
+    }
+
+    /// Whether it has struck each of its messages as often as it was to.
+    pub(super) fn is_spent(&self) -> bool {
+        let last = match &self.fault.times {
+            Times::Every => None,
+            Times::First(last) | Times::Nth(last) => Some(last),
+            Times::Among(passages) => passages.last(),
+        };
+        let named = self.fault.whose.named();
+        let is_past = |message: &MessageName| self.passages.get(&Some(message.clone())) >= last;
+        last.is_some() && !named.is_empty() && named.iter().all(is_past)
     }
 }
 
