@@ -24,9 +24,9 @@ impl Level {
 
 pub(super) fn read_findings<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Findings> {
     let table = Table::read(cx, node, keys::FINDINGS, "`findings`")?;
-    let mut level = |key: &'static str| {
+    let mut level = |key: &'static str, usual: Level| {
         let Some(node) = table.get(key) else {
-            return Some(Level::default());
+            return Some(usual);
         };
         let what = table.what(key);
         let written = text(cx, node, &what)?;
@@ -36,10 +36,13 @@ pub(super) fn read_findings<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
             _ => Level::Warn,
         })
     };
-    let two_owners = level("two_owners");
-    let redelivery = level("redelivery");
-    let finished_dead_letter = level("finished_dead_letter");
+    let usual = Findings::default();
+    let early_delete = level("early_delete", usual.early_delete);
+    let two_owners = level("two_owners", usual.two_owners);
+    let redelivery = level("redelivery", usual.redelivery);
+    let finished_dead_letter = level("finished_dead_letter", usual.finished_dead_letter);
     Some(Findings {
+        early_delete: early_delete?,
         two_owners: two_owners?,
         redelivery: redelivery?,
         finished_dead_letter: finished_dead_letter?,

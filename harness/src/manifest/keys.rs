@@ -79,7 +79,7 @@ tables! {
         "request" "json";
     PROFILE: "profile" = "tags" "name" "shard" "order" "jobs" "fail_fast" "repeat" "report" "keep"
         "reports" "real_time" "driver" "seed" "verbose" "quiet" "color";
-    FINDINGS: "findings" = "two_owners" "redelivery" "finished_dead_letter";
+    FINDINGS: "findings" = "two_owners" "redelivery" "finished_dead_letter" "early_delete";
     EXPLORE: "explore" = "allowed" "ignore";
     DEFECTS: "defects" = "build" "environment" "file" "named";
     DEFECT: "defect" = "what" "rules" "environment" "build" "prepares" "scenarios";

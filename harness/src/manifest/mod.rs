@@ -761,7 +761,7 @@ pub struct Consumption {
 }
 
 /// What a system may do and be right all the same, each with what it makes of a scenario.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct Findings {
     /// Two living processes worked on one job at once.
     pub two_owners: Level,
@@ -769,6 +769,19 @@ pub struct Findings {
     pub redelivery: Level,
     /// A copy of a job that has its end lies in a dead-letter queue.
     pub finished_dead_letter: Level,
+    /// A message was deleted before its end was durable.
+    pub early_delete: Level,
+}
+
+impl Default for Findings {
+    fn default() -> Self {
+        Self {
+            two_owners: Level::Warn,
+            redelivery: Level::Warn,
+            finished_dead_letter: Level::Warn,
+            early_delete: Level::Fail,
+        }
+    }
 }
 
 /// What exploring takes as it is.

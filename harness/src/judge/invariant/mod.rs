@@ -86,8 +86,10 @@ pub type Rule = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
 
 /// Everything in this history that breaks a rule.
 pub fn violations(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    let rules = ALL.iter().map(|(_, check)| check);
-    rules
+    let is_strict = evidence.manifest.findings.early_delete == Level::Fail;
+    ALL.iter()
+        .filter(|(name, _)| is_strict || *name != delete_after_end::NAME)
+        .map(|(_, check)| check)
         .chain(found_as(evidence, Level::Fail))
         .flat_map(|check| check(evidence, ledger))
         .collect()
@@ -95,7 +97,10 @@ pub fn violations(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 
 /// Everything in this history that is worth a word, and breaks no rule.
 pub fn warnings(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let is_told = evidence.manifest.findings.early_delete == Level::Warn;
     found_as(evidence, Level::Warn)
+        .copied()
+        .chain(is_told.then_some(delete_after_end::check as Rule))
         .flat_map(|check| check(evidence, ledger))
         .collect()
 }
