@@ -31,7 +31,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .sum();
     let of_finished = i64::try_from(of_finished).unwrap_or(i64::MAX);
     let (_, copies) = ledger.copies_left();
-    let certain = dead - (copies - of_finished);
+    let certain = (dead - (copies - of_finished)).min(of_finished);
     if certain <= 0 {
         return Vec::new();
     }

@@ -174,6 +174,8 @@ impl Board {
             Kind::Written { route } => self.route_place(&telling.dependency, route),
             _ => match messages.recognise.get(&telling.dependency) {
                 Some(Recognise::Places(places)) => places.iter().map(Place::to_string).collect(),
+                Some(Recognise::AnyValue) => vec!["any-value".to_owned()],
+                Some(Recognise::AnyBind) => vec!["any-bind".to_owned()],
                 _ => Vec::new(),
             },
         };

@@ -285,6 +285,11 @@ impl Processes {
                          its `calls`, LISTEN, or the same statement twice"
                             .to_owned()
                     }
+                    Some(Protocol::Redis { .. } | Protocol::Amqp { .. })
+                        if process.ready.is_first_receive(dependency) =>
+                    {
+                        "that it asks its queue for work".to_owned()
+                    }
                     _ => format!("its first call of {}", pattern.describe()),
                 };
                 Condition::new(
