@@ -234,7 +234,7 @@ impl Answer<'_> {
         };
         format!(
             "not tried, and not found: what these messages do not do without a fault; {faults}; \
-             what crosses no wire; half a call; what is durable nowhere but in Redis. \
+             what crosses no wire; half a call; what an outside write carries; what is durable nowhere but in Redis. \
              Merging takes it that reads change nothing (`--unmerged`). See docs/exploring.md\n"
         )
     }

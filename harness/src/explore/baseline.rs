@@ -1,27 +1,35 @@
 //! What is durable without faults, and which of it is the same each time.
 //!
-//! Two rehearsals without faults are compared. A column that differs between them (times,
-//! random ids, numbers that a sequence hands out) tells nothing and is left out; so is a
-//! table, a service or a queue that does not even hold as much both times.
+//! Two rehearsals without faults are compared. Of a column that differs between them it only
+//! counts that it is set; a table, a service or a queue that does not even hold as much both
+//! times is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::difference::{Difference, Place};
+use super::mask::Mask;
+use super::survey::Written;
 use crate::ids::MessageName;
 use crate::manifest::{Explore, Manifest, nearest};
-use crate::rehearsal::{Durable, Row, Write};
+use crate::rehearsal::{Durable, Row, Site, Write};
 
 /// What is durable without faults.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Baseline {
     durable: Durable,
     /// The columns of each table that are compared.
-    columns: BTreeMap<String, BTreeSet<String>>,
+    columns: BTreeMap<String, Mask>,
     left_out: BTreeSet<Place>,
     ignored: BTreeSet<String>,
     /// Tables of which the rows that name no message are compared too.
     whole: BTreeSet<String>,
+    /// What was written, and how often.
+    pub(super) written: Written,
+    /// Tables that are written for messages and are a process's bookkeeping too.
+    pub(super) mixed: BTreeSet<String>,
     /// Whether something became durable after everything seemed quiet.
     pub(super) is_late: bool,
     /// When who deleted a message and only receives is at rest; none: after the usual time.
@@ -42,6 +50,8 @@ impl Baseline {
             left_out: BTreeSet::new(),
             ignored: explore.ignore.iter().cloned().collect(),
             whole,
+            written: Written::default(),
+            mixed: BTreeSet::new(),
             is_late: false,
             rest: None,
         };
@@ -52,17 +62,10 @@ impl Baseline {
                 baseline.left_out.insert(Place::Table(table.clone()));
                 continue;
             }
-            let names: BTreeSet<&String> = one
-                .iter()
-                .chain(&other)
-                .flat_map(|row| row.columns.keys())
-                .collect();
-            let steady = names
-                .into_iter()
-                .filter(|column| values(&one, column) == values(&other, column))
-                .filter(|column| !baseline.ignored.contains(&format!("{table}.{column}")))
-                .cloned()
-                .collect();
+            // Rows that name nobody may come to be compared under a fault.
+            let of = |durable| values(&rows(durable, table, whole || one.is_empty()));
+            let wanted = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
+            let steady = Mask::agreed(&of(&first), &of(second), &wanted);
             baseline.columns.insert(table.clone(), steady);
         }
         let services: BTreeSet<String> = first
@@ -87,6 +90,33 @@ impl Baseline {
 
     pub(super) fn is_whole(&self, table: &str) -> bool {
         self.whole.contains(table)
+    }
+
+    /// The same for one rehearsal with faults: with the tables that only it wrote for messages.
+    pub(super) fn beside(&self, durable: &Durable, survey: &[Site]) -> Self {
+        let written = Written::of(survey.iter().filter(|site| site.named));
+        let further = durable.tables.iter().filter(|table| {
+            written.reaches(table)
+                && !self.written.reaches(table)
+                && rows(durable, table, false).is_empty()
+        });
+        let mut baseline = self.clone();
+        baseline.whole.extend(further.cloned());
+        baseline
+    }
+
+    /// What no end excuses: work that was done more often than without faults.
+    pub(super) fn repetitions(&self, seen: &Durable, survey: &[Site]) -> Vec<Difference> {
+        let written = Written::of(survey.iter());
+        let mut differences = self.differences(seen, &[]);
+        differences.retain(|difference| match &difference.place {
+            Place::Table(table) if self.is_whole(table) => written.repeats(&self.written, table),
+            place => self
+                .expected(place)
+                .iter()
+                .any(|line| difference.surplus.contains(line)),
+        });
+        differences
     }
 
     /// Whether nothing that is compared shows that a message was handled at all.
@@ -137,6 +167,9 @@ impl Baseline {
             .map(|place| {
                 format!("{place} is not compared: two rehearsals without faults differ in it")
             })
+            .chain(self.mixed.difference(&self.ignored).map(|table| {
+                format!("table {table} is not compared: its rows name no message, and a process also writes it when it starts or idles")
+            }))
             .collect()
     }
 
@@ -206,23 +239,10 @@ impl Baseline {
         let known = !rows(&self.durable, table, whole).is_empty();
         let compared = self.columns.get(table).filter(|_| known);
         // Nobody can tell an excused message's share in a row that names none.
-        rows(durable, table, whole && excused.is_empty())
-            .into_iter()
-            .filter(|row| !excused.iter().any(|message| row.messages.contains(message)))
-            .map(|row| line(row, compared))
-            .collect()
+        let mut rows = rows(durable, table, whole && excused.is_empty());
+        rows.retain(|row| !excused.iter().any(|message| row.messages.contains(message)));
+        compared.unwrap_or(&Mask::Exact).lines(&values(&rows))
     }
-}
-
-/// A row as JSON of the columns that are compared.
-pub(crate) fn line(row: &Row, compared: Option<&BTreeSet<String>>) -> String {
-    let columns: Vec<String> = row
-        .columns
-        .iter()
-        .filter(|(column, _)| compared.is_none_or(|compared| compared.contains(*column)))
-        .map(|(column, value)| format!("{}:{value}", serde_json::Value::from(column.as_str())))
-        .collect();
-    format!("{{{}}}", columns.join(","))
 }
 
 pub(crate) fn rows<'d>(durable: &'d Durable, table: &str, whole: bool) -> Vec<&'d Row> {
@@ -231,11 +251,17 @@ pub(crate) fn rows<'d>(durable: &'d Durable, table: &str, whole: bool) -> Vec<&'
     rows.filter(|row| row.table == table).collect()
 }
 
-/// The values of one column, in an order of their own.
-fn values<'r>(rows: &[&'r Row], column: &str) -> Vec<Option<&'r String>> {
-    let mut values: Vec<_> = rows.iter().map(|row| row.columns.get(column)).collect();
-    values.sort_unstable();
-    values
+/// Rows as JSON objects.
+pub(super) fn values(rows: &[&Row]) -> Vec<Value> {
+    let member = |(name, text): (&String, &String)| {
+        (
+            name.clone(),
+            serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.as_str().into()),
+        )
+    };
+    rows.iter()
+        .map(|row| row.columns.iter().map(member).collect())
+        .collect()
 }
 
 /// The writes of a service as lines.
@@ -313,9 +339,21 @@ mod tests {
         assert_eq!(
             told,
             [
-                "table jobs: missing {\"id\":1,\"tries\":1} unexpected {\"id\":1,\"tries\":2}",
+                r#"table jobs: missing {"at":"<any>","id":1,"tries":1} unexpected {"at":"<any>","id":1,"tries":2}"#,
                 "writes of partner: unexpected POST /labels of M1",
             ]
+        );
+    }
+
+    #[test]
+    fn an_end_that_is_allowed_excuses_what_is_missing_and_no_repetition() {
+        let row: (&str, &[(&str, &str)]) = ("jobs", &[("id", "1"), ("at", "9"), ("tries", "1")]);
+        assert!(baseline(&[]).repetitions(&durable(&[], 0), &[]).is_empty());
+        assert_eq!(
+            baseline(&[])
+                .repetitions(&durable(&[row, row], 1), &[])
+                .len(),
+            1
         );
     }
 

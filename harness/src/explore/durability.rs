@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::baseline::{line, rows, writes};
+use super::baseline::{rows, values, writes};
+use super::mask::Mask;
+use crate::manifest::Manifest;
 use crate::rehearsal::Durable;
 
 /// All that should be durable at one place.
@@ -49,6 +51,40 @@ impl Durability {
         };
         durability.add(line)?;
         Ok(durability)
+    }
+
+    /// Whether the manifest has its service or queue. Tables are known once a database is there.
+    ///
+    /// # Errors
+    /// When it has not.
+    pub fn check(&self, manifest: &Manifest) -> Result<(), String> {
+        let (what, name, known): (_, _, Vec<String>) = match &self.place {
+            Place::Table(..) | Place::WholeTable(..) => return Ok(()),
+            Place::Service(name) => {
+                let services = manifest
+                    .dependencies
+                    .iter()
+                    .filter(|(_, it)| !it.routes().is_empty());
+                (
+                    "service with routes",
+                    name,
+                    services.map(|(name, _)| name.to_string()).collect(),
+                )
+            }
+            Place::Queue(name) => (
+                "queue",
+                name,
+                manifest
+                    .queues()
+                    .map(|(of, queue)| format!("{of}/{queue}"))
+                    .collect(),
+            ),
+        };
+        if known.contains(name) {
+            Ok(())
+        } else {
+            Err(unknown(what, name, known.iter()))
+        }
     }
 
     /// Whether it is about this place.
@@ -108,27 +144,38 @@ impl Durability {
         match &self.place {
             Place::Table(name, columns) | Place::WholeTable(name, columns) => {
                 if !durable.tables.contains(name) {
-                    let known: Vec<&str> = durable.tables.iter().map(String::as_str).collect();
-                    return Err(format!(
-                        "there is no table `{name}`; known: {}",
-                        known.join(", ")
-                    ));
+                    return Err(unknown("table", name, durable.tables.iter()));
                 }
-                let compared = (!columns.is_empty()).then_some(columns);
+                let any = rows(durable, name, true).into_iter().next();
+                if let Some(known) = any.map(|row| &row.columns)
+                    && let Some(column) = columns.iter().find(|column| !known.contains_key(*column))
+                {
+                    return Err(unknown("column", column, known.keys()));
+                }
                 let rows = rows(durable, name, matches!(self.place, Place::WholeTable(..)));
-                Ok(told(
-                    rows.into_iter().map(|row| line(row, compared)).collect(),
-                ))
+                let written = self
+                    .lines
+                    .iter()
+                    .filter_map(|line| serde_json::from_str(line).ok());
+                let mask = if columns.is_empty() {
+                    Mask::Exact
+                } else {
+                    Mask::written(&written.collect::<Vec<_>>())
+                };
+                Ok(told(mask.lines(&values(&rows))))
             }
             Place::Service(name) => Ok(told(writes(durable, name, &[]))),
             Place::Queue(name) => match durable.queues.get(name) {
                 Some(count) => Ok(count.to_string()),
-                None => Err(format!(
-                    "there is no queue `{name}`; write `DEPENDENCY/QUEUE`"
-                )),
+                None => Err(unknown("queue", name, durable.queues.keys())),
             },
         }
     }
+}
+
+fn unknown<'k>(what: &str, name: &str, known: impl Iterator<Item = &'k String>) -> String {
+    let known: Vec<&str> = known.map(String::as_str).collect();
+    format!("there is no {what} `{name}`; known: {}", known.join(", "))
 }
 
 /// Lines in an order of their own.
@@ -197,6 +244,15 @@ mod tests {
         assert!(Durability::new("parcels", None).is_err());
         assert!(Durability::new("table parcels", Some("sent")).is_err());
         assert!(Durability::new("queue queue/jobs", Some("many")).is_err());
+        let misspelt = Durability::new("service partnr", None).unwrap();
+        assert!(misspelt.check(&crate::judge::story::MANIFEST).is_err());
+        let misspelt = Durability::new("table parcels", Some(r#"{"stat":null}"#)).unwrap();
+        assert!(
+            misspelt
+                .seen(&durable())
+                .unwrap_err()
+                .contains("no column `stat`")
+        );
         let nowhere = Durability::new("table nowhere", None).unwrap();
         assert!(
             nowhere

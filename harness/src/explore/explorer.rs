@@ -14,7 +14,7 @@ use super::difference::Difference;
 use super::mark::Mark;
 use super::point::{Plan, Point, Wish};
 use super::results::Outcome;
-use super::survey::{deletes_last, tables_of_work};
+use super::survey::{Written, deletes_last, tables_of_work};
 use super::trial::{Ends, Order, Trial, rehearse};
 use crate::gherkin::Interrupt;
 use crate::ids::{MessageName, RoleName};
@@ -131,8 +131,10 @@ impl Explorer<'_> {
             return Err(ExploreError::NoPoints { of });
         }
         let is_done_at_delete = deletes_last(&first) && deletes_last(&second);
-        let whole = tables_of_work([&first, &second]);
+        let (whole, mixed) = tables_of_work([&first, &second]);
         let mut baseline = Baseline::of(&manifest.explore, first.durable, &second.durable, whole);
+        baseline.written = Written::of(first.survey.iter());
+        baseline.mixed = mixed;
         baseline.is_late = [&first.first_quiet, &second.first_quiet]
             .iter()
             .any(|early| !baseline.differences(&early.durable, &[]).is_empty());
@@ -216,7 +218,11 @@ impl Explorer<'_> {
                     return Outcome::error(point, &error.to_string(), tries, begun.elapsed());
                 }
             };
-            let differences = baseline.differences(&trial.durable, &self.excused(&trial));
+            let baseline = &baseline.beside(&trial.durable, &trial.survey);
+            let mut differences = baseline.differences(&trial.durable, &self.excused(&trial));
+            if differences.is_empty() {
+                differences = baseline.repetitions(&trial.durable, &trial.survey);
+            }
             let (mut mark, reasons) = Mark::of(&trial, &differences);
             if matches!(mark, Mark::Survived | Mark::Unproven) && trial.unreached {
                 mark = Mark::Unreached;

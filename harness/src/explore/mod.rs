@@ -19,6 +19,7 @@ mod durability;
 mod effect;
 mod explorer;
 mod mark;
+mod mask;
 mod pairs;
 mod point;
 mod results;

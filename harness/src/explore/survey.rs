@@ -1,11 +1,13 @@
 //! What the rehearsals without faults tell about the habits of a system.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::baseline::rows;
+use super::baseline::{rows, values};
+use super::mask::Mask;
 use super::trial::Trial;
 use crate::history::Event;
 use crate::ids::{CallId, Incarnation};
+use crate::rehearsal::Site;
 use crate::shape::Shape;
 
 /// Calls by what they did to a queue, whatever its protocol.
@@ -38,30 +40,77 @@ impl QueueCalls {
     }
 }
 
-/// Tables that are written for messages although no row of them names one: a balance, a
-/// counter, the lines of an order. What a process also writes when it starts or idles is its
-/// own bookkeeping, which every restart changes.
-pub(super) fn tables_of_work(trials: [&Trial; 2]) -> BTreeSet<String> {
-    let is_work = |table: &str, trial: &Trial| {
-        let mut at_work: BTreeSet<&Incarnation> = BTreeSet::new();
-        let mut written = false;
-        for (index, site) in trial.survey.iter().enumerate() {
-            if site.named {
-                at_work.insert(&site.incarnation);
-            }
-            if site.durable && site.shape.writes_to(table) {
-                let idle = index >= trial.first_quiet.calls && !site.named;
-                if idle || !at_work.contains(&site.incarnation) {
-                    return false;
-                }
-                written = true;
-            }
+/// How often each call changed something for good.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Written(BTreeMap<Shape, usize>);
+
+impl Written {
+    pub(super) fn of<'s>(sites: impl Iterator<Item = &'s Site>) -> Self {
+        let mut written = Self::default();
+        for site in sites.filter(|site| site.durable) {
+            *written.0.entry(site.shape.clone()).or_default() += 1;
         }
-        written && rows(&trial.durable, table, false).is_empty()
-    };
-    let tables = trials[0].durable.tables.iter();
-    let tables = tables.filter(|table| trials.iter().all(|trial| is_work(table, trial)));
-    tables.cloned().collect()
+        written
+    }
+
+    pub(super) fn reaches(&self, table: &str) -> bool {
+        self.0.keys().any(|shape| shape.writes_to(table))
+    }
+
+    /// Whether one of the `usual` writes to a table was made more often.
+    pub(super) fn repeats(&self, usual: &Self, table: &str) -> bool {
+        let mut usual = usual.0.iter();
+        usual.any(|(shape, times)| shape.writes_to(table) && self.0.get(shape) > Some(times))
+    }
+}
+
+/// When a process writes.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Starting,
+    Working,
+    Idle,
+}
+
+fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
+    let mut at_work: BTreeSet<&Incarnation> = BTreeSet::new();
+    let mut phases = BTreeSet::new();
+    for (index, site) in trial.survey.iter().enumerate() {
+        if site.named {
+            at_work.insert(&site.incarnation);
+        }
+        if site.durable && site.shape.writes_to(table) {
+            phases.insert(if index >= trial.first_quiet.calls && !site.named {
+                Phase::Idle
+            } else if at_work.contains(&site.incarnation) {
+                Phase::Working
+            } else {
+                Phase::Starting
+            });
+        }
+    }
+    phases
+}
+
+/// Tables that are written for messages although no row of them names one (a balance, a counter,
+/// the lines of an order): those that can be compared, and those that are bookkeeping too, which
+/// every restart changes. A start that leaves the very same rows each time only seeds them.
+pub(super) fn tables_of_work(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
+    let tables = trials[0].durable.tables.iter().filter(|table| {
+        trials.iter().all(|trial| {
+            phases(table, trial).contains(&Phase::Working)
+                && rows(&trial.durable, table, false).is_empty()
+        })
+    });
+    tables.cloned().partition(|table| {
+        let when: BTreeSet<Phase> = trials
+            .iter()
+            .flat_map(|trial| phases(table, trial))
+            .collect();
+        let [one, other] =
+            trials.map(|trial| Mask::Exact.lines(&values(&rows(&trial.durable, table, true))));
+        !when.contains(&Phase::Idle) && (!when.contains(&Phase::Starting) || one == other)
+    })
 }
 
 /// Whether nobody wrote anything between deleting a message and getting the next, timers

@@ -1,16 +1,20 @@
 //! What is durable at the end, as exploring compares it: counterexamples are written in
 //! these phrases.
 
+use std::sync::Arc;
+
 use super::objections;
 use crate::explore::{Durability, NOTHING};
 use crate::gherkin::{Objection, Row, Step, StepError, Table};
+use crate::manifest::Manifest;
 use crate::suite::Scene;
 
 const GROUP: &str = "durability";
 /// Where sequences begin: as in rehearsals of an exploration.
 const LARGE: i64 = 700_000;
 
-pub(super) fn pack() -> Vec<Step<Scene>> {
+pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
+    let manifest = Arc::clone(manifest);
     vec![
         Step::given("databases hand out large numbers")
             .doc("Sequences of every database begin at 700,000, so that no small number in a row is taken for an id.")
@@ -23,14 +27,14 @@ pub(super) fn pack() -> Vec<Step<Scene>> {
                 })
             }),
         Step::then("this is durable")
-            .doc("Compares what is durable once everything is quiet and `limits.linger` is over: all rows of a table that name a message (`| table parcels | {\"id\":\"<M1>\"} |`, the columns that stand there) or simply all of them (`| whole table accounts | {\"balance\":90} |`), all writes of a service (`| service partner | POST /labels of M1 |`), and how many messages a queue holds (`| queue queue/jobs | 0 |`). Where there should be none, write `nothing`.")
+            .doc("Compares what is durable once everything is quiet and `limits.linger` is over: all rows of a table that name a message (`| table parcels | {\"id\":\"<M1>\"} |`, the columns that stand there; `\"<any>\"` is anything but null) or simply all of them (`| whole table accounts | {\"balance\":90} |`), all writes of a service (`| service partner | POST /labels of M1 |`), and how many messages a queue holds (`| queue queue/jobs | 0 |`). Where there should be none, write `nothing`.")
             .example("Then this is durable")
             .group(GROUP)
-            .checked(|_, table| read(table).err().unwrap_or_default())
+            .checked(move |_, table| read(&manifest, table).err().unwrap_or_default())
             .table()
             .run(|scene: &mut Scene, _, table, _| {
                 Box::pin(async move {
-                    let expected = read(table.as_ref())
+                    let expected = read(scene.manifest(), table.as_ref())
                         .map_err(|mut objections| StepError::from(objections.remove(0)))?;
                     scene.snapshot().await?;
                     scene.running().await?.linger().await;
@@ -58,7 +62,7 @@ pub(super) fn pack() -> Vec<Step<Scene>> {
 }
 
 /// The places of a table, each with all that should be there.
-fn read(table: Option<&Table>) -> Result<Vec<Durability>, Vec<Objection>> {
+fn read(manifest: &Manifest, table: Option<&Table>) -> Result<Vec<Durability>, Vec<Objection>> {
     let pairs = table.and_then(Table::pairs);
     let Some(pairs) = pairs.filter(|pairs| !pairs.is_empty()) else {
         let missing = StepError::invalid("a table of two columns belongs below this step")
@@ -79,7 +83,7 @@ fn read(table: Option<&Table>) -> Result<Vec<Durability>, Vec<Objection>> {
             }
             continue;
         }
-        match Durability::new(place, line) {
+        match Durability::new(place, line).and_then(|new| new.check(manifest).map(|()| new)) {
             Ok(durability) => places.push(durability),
             Err(error) => wrong.extend(
                 objections::<()>(Err(StepError::invalid(error)))

@@ -54,7 +54,7 @@ pub(super) fn all(manifest: &Arc<Manifest>) -> Vec<Vec<Step<Scene>>> {
         total::pack(manifest),
         calls::pack(manifest),
         operator::pack(),
-        durable::pack(),
+        durable::pack(manifest),
     ]
 }
 
