@@ -1,5 +1,7 @@
 //! `rehearse explore`: every point of a system is found and tried.
 
+mod scope;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
@@ -9,18 +11,18 @@ use std::time::Instant;
 
 use clap::Args;
 
+use self::scope::{Scope, request};
 use super::{Application, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::explore::{
-    Accepted, Answer, Course, ExploreError, Outcome, Progress, Proven, Request, Strike,
-    explore as run, keep_report, proofs, read_outcomes, write_counterexamples,
+    Accepted, Answer, Course, ExploreError, Outcome, Progress, Proven, Request, explore as run,
+    keep_report, proofs, write_counterexamples,
 };
 use crate::gherkin::{
     self, Exit, Interrupt, Place, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection,
     Shard, new_run_id,
 };
-use crate::ids::{MessageName, RoleName};
-use crate::manifest::{Manifest, nearest};
+use crate::manifest::Manifest;
 use crate::suite::Suite;
 
 /// Where accepted points are listed.
@@ -32,47 +34,15 @@ const USUAL: &str = "<beside the manifest>";
 pub(super) struct ExploreArguments {
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// What is done at each point: kill, terminate, lost-request, lost-reply, refused, twice,
-    /// delivered-twice, delayed, paused; several, or `all`
-    #[arg(
-        long,
-        value_name = "EFFECT",
-        default_value = "kill",
-        value_delimiter = ','
-    )]
-    effect: Vec<String>,
-    /// Only points of this process; several
-    #[arg(long, value_name = "PROCESS")]
-    process: Vec<String>,
-    /// How many messages each rehearsal submits
-    #[arg(long, value_name = "N", default_value = "1")]
-    messages: NonZeroUsize,
-    /// The message whose calls are struck
-    #[arg(long, value_name = "MESSAGE", default_value = "M1")]
-    of: String,
-    /// How many faults strike one rehearsal: 1, or 2 for pairs of them too
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
-    depth: u8,
-    /// How many pairs of faults are tried at most, chosen by the seed; all, where `--for` says
-    /// how long
-    #[arg(long, value_name = "N", default_value_t = 400)]
-    pairs: usize,
-    /// Begin no further point after this time: 10m
-    #[arg(long = "for", value_name = "TIME")]
-    until: Option<String>,
-    /// How often a fault strikes its message: once, or `every` time it passes there (poison)
-    #[arg(long, value_name = "TIMES", default_value = "once")]
-    times: Often,
-    /// Try also boundaries that are one to a process that dies there
-    #[arg(long)]
-    unmerged: bool,
+    #[command(flatten)]
+    scope: Scope,
     /// How many rehearsals run side by side [default: two for each core]
     #[arg(long, short, value_name = "N", value_parser = super::figure::from_one)]
     jobs: Option<NonZeroUsize>,
     /// Only the K-th of N shares of the points; `rehearse merge` puts them together
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
-    /// Go on where this run was interrupted: its directory
+    /// Go on where this run was interrupted, with its options: its directory
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
     /// Fail where anything is worse than this list of accepted points says [default:
@@ -94,17 +64,6 @@ pub(super) struct ExploreArguments {
     /// How processes are run: processes or containers [default: as the manifest says]
     #[arg(long, value_name = "DRIVER")]
     driver: Option<DriverKind>,
-    /// Every random choice comes from it
-    #[arg(long, value_name = "N",
-        value_parser = super::figure::whole, default_value_t = 1)]
-    seed: u64,
-}
-
-/// How often a fault strikes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Often {
-    Once,
-    Every,
 }
 
 pub(super) fn explore<A: Application>(
@@ -119,18 +78,31 @@ pub(super) fn explore<A: Application>(
     let check = arguments.check.as_deref().map(list);
     let accepted = check.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+    let scope = match &arguments.resume {
+        Some(run) => arguments
+            .scope
+            .resumed(&run_directory(run, &reports_of(arguments)))?,
+        None => arguments.scope.clone(),
+    };
     let id = new_run_id();
     let directory = reports_of(arguments).join(id.as_str());
-    let request = request(arguments, suite.manifest(), id.as_str(), directory.clone())?;
+    let request = request(
+        arguments,
+        &scope,
+        suite.manifest(),
+        id.as_str(),
+        directory.clone(),
+    )?;
     let info = RunInfo {
         system: String::new(),
         whole: false,
         id,
-        seed: arguments.seed,
+        seed: request.seed,
         directory,
         real_time: false,
         driver: arguments.driver,
     };
+    scope.keep(&request.directory)?;
     surroundings.say(&defaults(&request, suite.manifest()));
     let suite = Arc::new(suite);
     let course = on_venue(&suite, &info, &request, surroundings)?;
@@ -160,8 +132,12 @@ pub(super) fn explore<A: Application>(
     if course.interrupted {
         let _ = writeln!(
             text,
-            "interrupted; go on with `rehearse explore --resume {}`",
-            request.directory.display()
+            "interrupted; go on with `rehearse explore --resume {}{}`",
+            request.directory.display(),
+            request.shard.map_or_else(String::new, |shard| format!(
+                " --shard {}/{}",
+                shard.number, shard.of
+            )),
         );
     }
     surroundings.say(&text);
@@ -224,89 +200,6 @@ fn conclude(
         surroundings.say(&format!("accepted: {}\n", file.display()));
     }
     Ok(exit)
-}
-
-/// What is asked for, checked.
-fn request(
-    arguments: &ExploreArguments,
-    manifest: &Manifest,
-    run: &str,
-    directory: PathBuf,
-) -> Result<Request, Halt> {
-    let mut strikes = Vec::new();
-    for effect in &arguments.effect {
-        if effect == "all" {
-            strikes.extend(Strike::ALL);
-            continue;
-        }
-        let strike: Strike = effect
-            .parse()
-            .map_err(|error| Halt::invalid(miette::miette!("--effect: {error}")))?;
-        strikes.push(strike);
-    }
-    strikes.sort_unstable();
-    strikes.dedup();
-    let mut processes = Vec::new();
-    for process in &arguments.process {
-        let role = RoleName::new(process.as_str());
-        if !manifest.processes.contains_key(&role) {
-            let known = manifest.processes.keys().map(RoleName::as_str);
-            let help = match nearest(process, known.clone()) {
-                Some(nearest) => format!("did you mean `{nearest}`?"),
-                None => format!("known: {}", known.collect::<Vec<_>>().join(", ")),
-            };
-            return Err(Halt::invalid(miette::miette!(
-                help = help,
-                "--process: the manifest has no process `{process}`"
-            )));
-        }
-        processes.push(role);
-    }
-    let until = arguments.until.as_deref().map(|written| {
-        crate::manifest::parse_duration(written).map_err(|fault| {
-            Halt::invalid(miette::miette!(
-                help = "write 30s, 10m, 1h",
-                "--for: `{written}`: {fault}"
-            ))
-        })
-    });
-    let until = until.transpose()?;
-    let messages = u32::try_from(arguments.messages.get()).unwrap_or(u32::MAX);
-    let number = arguments
-        .of
-        .strip_prefix('M')
-        .and_then(|of| of.parse::<u32>().ok());
-    if number.is_none_or(|number| number == 0 || number > messages) {
-        return Err(Halt::invalid(miette::miette!(
-            help = format!("the messages are M1 to M{messages}; `--messages` says how many"),
-            "--of: `{}` is none of the messages",
-            arguments.of
-        )));
-    }
-    let done = match &arguments.resume {
-        None => BTreeMap::new(),
-        Some(run) => read_outcomes(&run_directory(run, &reports_of(arguments)))
-            .map_err(|error| Halt::invalid(miette::miette!("--resume: {error}")))?,
-    };
-    Ok(Request {
-        run: run.to_owned(),
-        messages,
-        of: MessageName::new(arguments.of.as_str()),
-        processes,
-        strikes,
-        unmerged: arguments.unmerged,
-        every: arguments.times == Often::Every,
-        pairs: (arguments.depth > 1).then_some(match until {
-            Some(_) => usize::MAX,
-            None => arguments.pairs,
-        }),
-        until,
-        jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
-        shard: arguments.shard,
-        seed: arguments.seed,
-        directory,
-        done,
-    })
 }
 
 /// A run's directory, or its name alone.
@@ -426,7 +319,10 @@ fn told(progress: &Progress<'_>) -> String {
                 let _ = write!(text, ", {here} of them here");
             }
             if *done > 0 {
-                let _ = write!(text, ", {done} known from an earlier run");
+                let _ = write!(
+                    text,
+                    ", {done} known from an earlier run, whatever has changed since"
+                );
             }
             text + "\n"
         }

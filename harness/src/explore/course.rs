@@ -167,12 +167,11 @@ pub async fn explore(
     let mut outcomes: BTreeMap<usize, Outcome> = BTreeMap::new();
     let mut open = Vec::new();
     for (index, point) in mine {
-        // What the harness failed at is tried again, and so is what was found with more or
-        // fewer messages.
-        let known = request.done.get(&point.key()).filter(|outcome| {
-            let same = outcome.messages == request.messages || outcome.messages == 0;
-            same && outcome.mark != Mark::Error
-        });
+        // What the harness failed at is tried again.
+        let known = request
+            .done
+            .get(&point.key())
+            .filter(|outcome| outcome.mark != Mark::Error);
         match known {
             Some(outcome) => {
                 results.keep(outcome)?;

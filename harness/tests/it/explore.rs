@@ -203,7 +203,15 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
         return;
     };
     for shard in ["1/2", "2/2"] {
-        let done = system.rehearse(&["explore", "--shard", shard, "--reports", shard]);
+        let done = system.rehearse(&[
+            "explore",
+            "--seed",
+            "7",
+            "--shard",
+            shard,
+            "--reports",
+            shard,
+        ]);
         assert_eq!(done.status.code(), Some(0), "{}", said(&done));
     }
     let run = |shard: &str| {
@@ -222,7 +230,10 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
         "{}",
         said(&merged)
     );
+    let other = system.rehearse(&["explore", "--resume", &first, "--effect", "refused"]);
+    assert_eq!(other.status.code(), Some(2), "{}", said(&other));
     let resumed = system.rehearse(&["explore", "--resume", &first]);
+    assert!(said(&resumed).contains("seed 7"), "{}", said(&resumed));
     assert_eq!(resumed.status.code(), Some(0), "{}", said(&resumed));
     assert!(
         said(&resumed).contains("known from an earlier run"),

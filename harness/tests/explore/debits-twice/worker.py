@@ -1,5 +1,5 @@
 """Takes a price from an account, whose row names no order. The broken variant commits the debit
-before the payment. Each start leaves a row that is no part of the work."""
+before the payment. Each start seeds the account, and leaves a row that is no part of the work."""
 import contextlib
 import os
 import sys
@@ -9,8 +9,7 @@ from kit import Queue, database
 
 BROKEN = os.environ.get("VARIANT") == "broken"
 SCHEMA = """
-create table accounts (balance int);
-insert into accounts values (100);
+create table accounts (name text primary key, balance int);
 create table payments (order_id text primary key);
 create table workers (pid int, done int default 0);
 """
@@ -30,6 +29,7 @@ if sys.argv[1:] == ["migrate"]:
 else:
     orders, bank = Queue(os.environ["ORDERS"]), database()
     bank.execute("insert into workers values (pg_backend_pid())")
+    bank.execute("insert into accounts values ('shop', 100) on conflict (name) do update set name = 'shop'")
     for receipt, order in orders.receive():
         pay(bank, order["id"])
         orders.delete(receipt)
