@@ -120,6 +120,16 @@ impl Scene {
         self.check_declared(messages)
     }
 
+    /// Where no queue has a tap, a figure of queues is nought whatever happened.
+    pub(super) fn check_queues_are_seen(&self) -> Result<(), StepError> {
+        if self.manifest().queues().next().is_some() {
+            return Ok(());
+        }
+        Err(StepError::unproven(
+            "the manifest has no queue with a tap, so nothing is known of what a queue did",
+        ))
+    }
+
     /// Arms a fault, before or while the system runs.
     pub(super) fn arm(&mut self, fault: Fault) -> Result<(), StepError> {
         self.check_declared(fault.whose.named())?;

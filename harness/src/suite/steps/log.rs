@@ -135,6 +135,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                     let expected = Figure::read_checked(arguments.text(1))?;
                     scene.check_countable(arguments.messages(0), expected).await?;
                     scene.snapshot().await?;
+                    scene.check_queues_are_seen()?;
                     for wanted in arguments.messages(0) {
                         let sent = scene.running().await?.ledger(|ledger: &Ledger| {
                             let account = ledger.accounts.get(wanted);

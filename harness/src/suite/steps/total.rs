@@ -43,6 +43,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                     for Expected { name, terms, figure } in expected {
                         let mut seen = 0;
                         for (total, label) in &terms {
+                            check_seen(scene, total)?;
                             seen += snapshot.total(total, label.as_deref());
                         }
                         let row = figure.row(&name, seen);
@@ -133,6 +134,18 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<Scene>> {
                 })
             }),
     ]
+}
+
+/// A system with a settle time has a broker that nobody sees; one without a queue has nothing left there.
+fn check_seen(scene: &Scene, total: &str) -> Result<(), StepError> {
+    let of_queues = [
+        built_in_totals::LEFT_IN_QUEUE,
+        built_in_totals::DEAD_LETTERS,
+    ];
+    if of_queues.contains(&total) && scene.manifest().settle.is_some() {
+        scene.check_queues_are_seen()?;
+    }
+    Ok(())
 }
 
 /// The totals that a table names.
@@ -341,6 +354,7 @@ fn last_of(scene: &Scene, message: &MessageName) -> Vec<u64> {
 /// How often each of these messages was delivered. A copy that was named late counts from
 /// its first delivery on.
 async fn received(scene: &mut Scene, messages: &[MessageName]) -> Result<Vec<i64>, StepError> {
+    scene.check_queues_are_seen()?;
     let rehearsal = scene.running().await?;
     let counts = rehearsal.ledger(|ledger: &Ledger| {
         let count = |message: &MessageName| {

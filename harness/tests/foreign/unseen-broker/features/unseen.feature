@@ -12,3 +12,8 @@ Feature: A broker that no tap stands before
       | variant |
       | broken  |
       | mended  |
+
+  Scenario: receives are not counted there
+    Given the messages M1 to M3
+    When all messages are submitted
+    Then M1 was received 0 times
