@@ -7,12 +7,11 @@ use super::node::Node;
 use super::table::{Table, choice, text};
 
 /// What a finding makes of a scenario.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     /// It is not looked for.
     Off,
     /// It is told, and the scenario passes.
-    #[default]
     Warn,
     /// The scenario fails.
     Fail,

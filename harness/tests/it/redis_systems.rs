@@ -1,7 +1,7 @@
 //! Small systems whose queue is Redis (`tests/redis/`): each is judged as its folder's
 //! `expected.json` says.
 
-use crate::foreign::{every_folder_is_tested, judged_as_expected};
+use crate::foreign::{every_folder_is_tested, judged_as_expected, run};
 use crate::python::Programs;
 
 pub(crate) const REDIS: Programs = Programs {
@@ -36,6 +36,15 @@ fn an_entry_is_acknowledged_after_its_work() {
 #[test]
 fn a_member_of_a_set_of_delays_moves_in_one_step() {
     judged_as_expected(&REDIS, CASES[2]);
+}
+
+#[test]
+fn a_set_of_delays_is_waited_for_though_nobody_is_said_to_consume_it() {
+    let unsaid = [("[redis/jobs, redis/later]", "redis/jobs")];
+    for scenario in run(&REDIS, CASES[2], &unsaid).unwrap_or_default() {
+        let is_broken = scenario["name"].as_str().unwrap().contains("broken");
+        assert_eq!(scenario["verdict"] == "passed", !is_broken, "{scenario}");
+    }
 }
 
 #[test]

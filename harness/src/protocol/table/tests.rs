@@ -134,6 +134,22 @@ fn what_is_another_with_each_claim_tells_a_claim() {
 }
 
 #[test]
+fn who_reads_a_row_that_its_owner_wrote_meanwhile_does_not_get_it() {
+    let read = said(
+        "select id from jobs where state in ('doing')",
+        &[("id", "17")],
+    );
+    let states = [
+        (Some(row(true, "1")), Evidence::default()),
+        (Some(row(true, "2")), read),
+    ];
+    assert_eq!(
+        course(&queue(), &states),
+        ["sent jobs/17", "delivered jobs/17~1"]
+    );
+}
+
+#[test]
 fn what_is_deleted_at_once_was_received_by_whom_it_was_returned_to() {
     let popped = said(
         "delete from jobs where id = 17 returning id",
