@@ -64,7 +64,14 @@ impl Rehearsal {
                 return Ok(Err(Unrest::Stopped(stop)));
             }
             let before = self.board.history().last();
-            let mut reasons = self.reasons(&mut progress).await?;
+            let mut reasons = match self.reasons(&mut progress).await {
+                Ok(reasons) => reasons,
+                // An outage may kill a server while the harness asks it.
+                Err(error) => match self.board.outages().passing().pop() {
+                    Some(outage) => vec![Reason::Outage { outage }],
+                    None => return Err(error),
+                },
+            };
             reasons.extend(settling.remains(self.board.last_effect(), Instant::now()));
             self.board.history().read(|entries| progress.read(entries));
             let start = progress.start_under_way(&self.manifest);
