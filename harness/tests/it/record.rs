@@ -171,10 +171,7 @@ fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
         (done.status.code(), said(&done))
     };
     let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
-    write(
-        "rabbit.yaml",
-        "services: { broker: { image: 'rabbitmq:4' } }",
-    );
+    write("kafka.yaml", "services: { broker: { image: 'kafka:4' } }");
     write(
         "unset.yaml",
         "services: { app: { image: '${IMAGE:?which}' } }",
@@ -204,7 +201,7 @@ fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
             "how does a message come in?",
         ),
         (&["init", "--from", "nowhere.yaml"], "nowhere.yaml"),
-        (&["init", "--from", "rabbit.yaml"], "is RabbitMQ"),
+        (&["init", "--from", "kafka.yaml"], "is Kafka"),
         (
             &["init", "--from", "unset.yaml"],
             "$IMAGE must be set: which",

@@ -105,7 +105,7 @@ impl std::fmt::Display for NotReady {
             self.seen.as_deref().unwrap_or("nothing")
         )?;
         if let Cause::TooLate { within, waited } = self.cause
-            && waited > within
+            && waited.as_secs() > within.as_secs()
         {
             write!(
                 f,

@@ -30,6 +30,8 @@ async fn a_send_right_after_an_abort_is_never_swallowed() {
         let stream = poll(server.address(), &url);
         let pause = Duration::from_micros(random.random_range(0..1_500));
         tokio::time::sleep(pause).await;
+        // Closing alone leaves it open in whatever another test has just forked.
+        stream.shutdown(Shutdown::Both).unwrap();
         drop(stream);
         let send = json!({ "QueueUrl": url, "MessageBody": round.to_string() });
         let (status, _) = call(server.address(), "SendMessage", &send).await;
