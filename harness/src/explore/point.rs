@@ -199,6 +199,16 @@ impl Plan {
             if !wish.processes.is_empty() && !wish.processes.contains(role) {
                 continue;
             }
+            // An API that dies of a request every time has accepted nothing, and owes nothing.
+            let only_accepts =
+                manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
+            if wish.every
+                && only_accepts
+                && wish.processes.is_empty()
+                && manifest.processes.len() > 1
+            {
+                continue;
+            }
             let calls = calls_of(role, &trial.survey, wish.of);
             let can_lose = process.consumes.iter().all(|(dependency, queue)| {
                 manifest.dependencies[dependency]

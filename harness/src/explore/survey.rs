@@ -40,27 +40,43 @@ impl QueueCalls {
     }
 }
 
-/// How often each call changed something for good.
+/// How often each call took effect, and how often for good.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Written(BTreeMap<Shape, usize>);
+pub(super) struct Written {
+    made: BTreeMap<Shape, usize>,
+    durable: Vec<Shape>,
+}
 
 impl Written {
     pub(super) fn of<'s>(sites: impl Iterator<Item = &'s Site>) -> Self {
         let mut written = Self::default();
-        for site in sites.filter(|site| site.durable) {
-            *written.0.entry(site.shape.clone()).or_default() += 1;
+        for site in sites.filter(|site| site.after.is_some()) {
+            *written.made.entry(site.shape.clone()).or_default() += 1;
+            written
+                .durable
+                .extend(site.durable.then(|| site.shape.clone()));
         }
         written
     }
 
-    pub(super) fn reaches(&self, table: &str) -> bool {
-        self.0.keys().any(|shape| shape.writes_to(table))
+    fn commits(&self, table: &str) -> usize {
+        self.durable
+            .iter()
+            .filter(|shape| shape.writes_to(table))
+            .count()
     }
 
-    /// Whether one of the `usual` writes to a table was made more often.
+    pub(super) fn reaches(&self, table: &str) -> bool {
+        self.commits(table) > 0
+    }
+
+    /// Whether one of the `usual` writes to a table was made again, and not just rolled back or
+    /// compensated by another statement.
     pub(super) fn repeats(&self, usual: &Self, table: &str) -> bool {
-        let mut usual = usual.0.iter();
-        usual.any(|(shape, times)| shape.writes_to(table) && self.0.get(shape) > Some(times))
+        let again = |(shape, times): (&Shape, _)| {
+            shape.writes_to(table) && self.made.get(shape) > Some(times)
+        };
+        self.commits(table) > usual.commits(table) && usual.made.iter().any(again)
     }
 }
 

@@ -169,6 +169,17 @@ fn a_second_debit_of_a_row_that_names_no_message_is_found() {
 }
 
 #[test]
+fn a_dead_letter_excuses_no_second_debit() {
+    for (variant, code) in [("broken", 1), ("mended", 0)] {
+        let Some(system) = System::new("debits-twice", variant) else {
+            return;
+        };
+        let done = system.rehearse(&["explore", "--times", "every"]);
+        assert_eq!(done.status.code(), Some(code), "{}", said(&done));
+    }
+}
+
+#[test]
 fn a_crash_between_two_functions_is_found() {
     found_broken("marks-by-a-function", "lost", "after select is_new (?)");
 }

@@ -3,7 +3,7 @@ version: 1
 name: payments
 dependencies:
   database: { protocol: postgres, provide: embedded }
-  queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
+  queue: { protocol: sqs, provide: embedded, queues: { orders: { dead_letter: { queue: dead, max_receives: 3 } }, dead: {} } }
 prepare:
   - { command: [python3, worker.py, migrate], environment: { DATABASE_URL: "${database.url}" } }
 processes:
