@@ -8,7 +8,6 @@ dependencies:
     queues:
       jobs: { list: "rq:queue:default", processing: ["rq:queue:default:intermediate", "rq:wip:default"] }
   outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
-
 processes:
   api:
     command: [python3, app.py]
@@ -19,12 +18,12 @@ processes:
     command: [rq, worker, --url, "${redis.url}"]
     environment: { OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
     consumes: redis/jobs
-
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
   recognise: { redis: any-value, outside: [{ body: $.job }] }
-
-stages: { finished: { process: worker, after: { dependency: redis, command: XADD, key: "rq:results:{job}" } } }
-terminal: { completed: { stage: finished } }
+stages:
+  finished: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:finished:default" } }
+  failed: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:failed:default" } }
+terminal: { completed: { stage: finished }, failed: { stage: failed } }
 totals: { completed: { witness: { add: [finished], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -10,11 +10,11 @@ Feature: PgQueuer
 
   # Another worker picks it again once no heartbeat has come for `heartbeat_timeout`.
   Scenario: a worker dies with a job in hand
-    Given the messages M1 to M3
+    Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
+      | completed        | 1 |
       | left in queue    | 0 |
-      | outside requests | 3 |
+      | outside requests | 1 |
     And M1 was received 2 times

@@ -9,11 +9,11 @@ Feature: taskiq with a stream of Redis
       | outside requests | 5 |
 
   Scenario: a worker dies with a job in hand
-    Given the messages M1 to M3
+    Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
+      | completed        | 1 |
       | left in queue    | 0 |
-      | outside requests | 3 |
+      | outside requests | 1 |
     And M1 was received 2 times

@@ -1,0 +1,23 @@
+# yaml-language-server: $schema=../../docs/manifest.schema.json
+version: 1
+name: huey
+dependencies:
+  redis: { protocol: redis, provide: embedded, queues: { jobs: { list: huey.redis.jobs } } }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+processes:
+  api:
+    command: [python3, app.py]
+    environment: { REDIS_URL: "${redis.url}", PORT: "${port}" }
+    listens: true
+  worker:
+    command: huey_consumer app.huey
+    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}" }
+    consumes: redis/jobs
+messages:
+  submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
+  recognise: { redis: any-value, outside: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+terminal: { completed: { stage: charged } }
+totals: { completed: { witness: { add: [charged], distinct: true } } }
+findings: { early_delete: off }
+limits: { step: 90s, scenario: 3m }
