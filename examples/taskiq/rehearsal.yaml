@@ -21,7 +21,9 @@ processes:
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
   recognise: { redis: any-value, outside: [{ body: $.job }] }
-stages: { finished: { process: worker, after: { dependency: redis, command: SET, key: "{job}" } } }
+stages:
+  charging: { process: worker, before: { dependency: outside, request: POST /charges } }
+  finished: { process: worker, after: { dependency: redis, command: SET, key: "{job}" } }
 terminal: { completed: { stage: finished } }
 totals: { completed: { witness: { add: [finished], distinct: true } } }
 

@@ -8,12 +8,15 @@ Feature: taskiq with a stream of Redis
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  Scenario: a worker dies with a job in hand
-    Given the message M1
-    And the worker is killed before "POST /charges" of M1 once
-    When all messages are submitted
+  Scenario: a worker dies with a job in hand, and another job comes
+    Given the messages M1 to M2
+    And the worker is held at charging of M1 once
+    When M1 is submitted
+    And M1 has passed charging
+    And the worker is killed
+    And M2 is submitted
     Then the totals are
-      | completed        | 1 |
+      | completed        | 2 |
       | left in queue    | 0 |
-      | outside requests | 1 |
+      | outside requests | 2 |
     And M1 was received 2 times
