@@ -1,13 +1,14 @@
 //! Where every message was at the end: derived from what the wires showed, by the names
 //! that the manifest gives.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::history::{DeathCause, Entry, Event};
 use crate::ids::{DependencyName, Incarnation, MessageName};
 use crate::judge::{Account, Evidence, Ledger};
+use crate::manifest::built_in_totals::DEAD_LETTERS;
 use crate::manifest::{Manifest, Protocol};
 
 /// A part of the system in which messages can be.
@@ -49,13 +50,15 @@ pub struct Place {
 #[derive(Clone, Debug)]
 struct Copy<'e> {
     queue: &'e str,
+    receives: u32,
     hand: Option<(&'e str, &'e Incarnation)>,
 }
 
 /// Where every message was when the rehearsal's deployment was ended.
 pub(super) fn ended(evidence: Evidence<'_>) -> Vec<Place> {
     let ledger = Ledger::of(evidence);
-    let copies = copies(evidence.entries);
+    let mut copies = copies(evidence.entries);
+    move_dead_letters(evidence, &mut copies);
     let mut places: BTreeMap<(Part, String), BTreeMap<MessageName, u32>> = BTreeMap::new();
     // What is empty is part of the picture, too.
     for name in evidence.manifest.terminal.keys() {
@@ -129,7 +132,14 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
             Event::Sent {
                 queue, message_id, ..
             } => {
-                copies.insert(message_id, Copy { queue, hand: None });
+                copies.insert(
+                    message_id,
+                    Copy {
+                        queue,
+                        receives: 0,
+                        hand: None,
+                    },
+                );
             }
             Event::Delivered {
                 queue,
@@ -141,7 +151,17 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
                 let hand = author
                     .incarnation()
                     .map(|holder| (receipt.as_str(), holder));
-                copies.insert(message_id, Copy { queue, hand });
+                let receives = 1 + copies
+                    .get(message_id.as_str())
+                    .map_or(0, |copy| copy.receives);
+                copies.insert(
+                    message_id,
+                    Copy {
+                        queue,
+                        receives,
+                        hand,
+                    },
+                );
             }
             Event::Deleted {
                 message_id: Some(copy),
@@ -191,36 +211,72 @@ fn performed(entries: &[Entry]) -> impl Iterator<Item = (&DependencyName, &Messa
 
 /// The queues of the manifest, and what kind each is.
 fn queues(manifest: &Manifest) -> Vec<(Part, String)> {
-    let of_dependency =
-        manifest
-            .dependencies
-            .values()
-            .filter_map(|dependency| match &dependency.protocol {
-                Protocol::Sqs { queues, .. } => Some(queues),
-                _ => None,
-            });
-    let (mut names, mut dead) = (Vec::new(), BTreeSet::new());
-    for queues in of_dependency {
-        for (name, queue) in queues {
-            names.push(name.clone());
-            dead.extend(queue.dead_letter.iter().map(|target| target.queue.clone()));
-        }
-    }
-    names
-        .into_iter()
-        .map(|name| {
-            let part = if dead.contains(&name) {
+    let placed = |(dependency, name): (&DependencyName, &String)| {
+        let is_dead = manifest.dependencies[dependency]
+            .protocol
+            .is_dead_letter(name);
+        (
+            if is_dead {
                 Part::DeadLetters
             } else {
                 Part::Queue
-            };
-            (part, name)
-        })
-        .collect()
+            },
+            name.clone(),
+        )
+    };
+    manifest.queues().map(placed).collect()
+}
+
+/// SQS moves dead letters without a call. As many as were counted there and not seen to get
+/// there are the copies that were received most often.
+fn move_dead_letters<'e>(evidence: Evidence<'e>, copies: &mut BTreeMap<&'e str, Copy<'e>>) {
+    let manifest = evidence.manifest;
+    let counted = evidence
+        .entries
+        .iter()
+        .rev()
+        .find_map(|entry| match &entry.event {
+            Event::Counted { total, value, .. } if total == DEAD_LETTERS => {
+                usize::try_from(*value).ok()
+            }
+            _ => None,
+        });
+    let seen = copies
+        .values()
+        .filter(|copy| queue_of(manifest, copy.queue).0 == Part::DeadLetters);
+    let unseen = counted.unwrap_or(0).saturating_sub(seen.count());
+    let target = |copy: &Copy<'_>| {
+        let (_, name) = queue_of(manifest, copy.queue);
+        manifest
+            .dependencies
+            .values()
+            .find_map(|dependency| match &dependency.protocol {
+                Protocol::Sqs { queues } => queues.get(&name)?.dead_letter.as_ref(),
+                _ => None,
+            })
+    };
+    let mut movable: Vec<_> = copies
+        .values_mut()
+        .filter_map(|copy| Some((target(copy)?, copy)))
+        .collect();
+    movable.sort_by_key(|(_, copy)| std::cmp::Reverse(copy.receives));
+    for (policy, copy) in movable.into_iter().take(unseen) {
+        (copy.queue, copy.hand) = (&policy.queue, None);
+    }
 }
 
 /// A queue by its name at the server, which begins with the rehearsal's own prefix.
 pub(super) fn queue_of(manifest: &Manifest, at_server: &str) -> (Part, String) {
+    let by_key = manifest
+        .dependencies
+        .values()
+        .find_map(|dependency| match &dependency.protocol {
+            Protocol::Redis { queues } => {
+                queues.iter().find(|(_, queue)| queue.name() == at_server)
+            }
+            _ => None,
+        });
+    let at_server = by_key.map_or(at_server, |(name, _)| name);
     let mut known = queues(manifest);
     known.retain(|(_, name)| {
         let rest = at_server.strip_suffix(".fifo").unwrap_or(at_server);
