@@ -291,3 +291,36 @@ pub(super) fn queue_of(manifest: &Manifest, at_server: &str) -> (Part, String) {
         .max_by_key(|(_, name)| name.len())
         .unwrap_or_else(|| (Part::Queue, at_server.to_owned()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::story::Story;
+
+    #[test]
+    fn what_the_queue_moved_by_itself_is_a_dead_letter() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/explore/debits-twice/rehearsal.yaml"
+        );
+        let manifest = Manifest::load(std::path::Path::new(path)).unwrap();
+        let story = Story::new()
+            .sent("M1", "a")
+            .sent("M2", "b")
+            .delivered("M2", "b");
+        let entries = story.counted(DEAD_LETTERS, None, "claim", 1).entries();
+        let places = ended(Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        });
+        let places: Vec<_> = places
+            .into_iter()
+            .map(|place| (place.part, place.messages))
+            .collect();
+        let only = |message: &str| vec![(MessageName::new(message), 1)];
+        assert_eq!(
+            places,
+            [(Part::Queue, only("M1")), (Part::DeadLetters, only("M2"))]
+        );
+    }
+}
