@@ -40,21 +40,29 @@ impl QueueCalls {
     }
 }
 
-/// How often each call took effect, and how often for good.
+/// How often each call for a message took effect, and how often for good.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Written {
     made: BTreeMap<Shape, usize>,
     durable: Vec<Shape>,
+    /// Durable calls, also those for no message.
+    by_anybody: BTreeSet<Shape>,
 }
 
 impl Written {
     pub(super) fn of<'s>(sites: impl Iterator<Item = &'s Site>) -> Self {
         let mut written = Self::default();
         for site in sites.filter(|site| site.after.is_some()) {
-            *written.made.entry(site.shape.clone()).or_default() += 1;
-            written
-                .durable
-                .extend(site.durable.then(|| site.shape.clone()));
+            if site.durable {
+                written.by_anybody.insert(site.shape.clone());
+            }
+            // What a start seeds is written again by every restart.
+            if !site.messages().is_empty() {
+                *written.made.entry(site.shape.clone()).or_default() += 1;
+                written
+                    .durable
+                    .extend(site.durable.then(|| site.shape.clone()));
+            }
         }
         written
     }
@@ -67,7 +75,7 @@ impl Written {
     }
 
     pub(super) fn reaches(&self, table: &str) -> bool {
-        self.commits(table) > 0
+        self.by_anybody.iter().any(|shape| shape.writes_to(table))
     }
 
     /// Whether one of the `usual` writes to a table was made again, and not just rolled back or
