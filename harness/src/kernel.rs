@@ -29,7 +29,6 @@ mod calls {
             .map_err(errno)
     }
 
-    #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(crate) fn signal_process(handle: &OwnedFd, signal: Signal) -> nix::Result<()> {
         let signal = rustix::process::Signal::from_named_raw(signal as i32).ok_or(Errno::EINVAL)?;
         pidfd_send_signal(handle, signal).map_err(errno)

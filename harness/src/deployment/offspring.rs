@@ -5,12 +5,13 @@ use std::os::fd::{AsFd as _, OwnedFd};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::child::Child;
 use super::procfs;
 use super::sockets::{self, Ends};
+use crate::kernel;
 
 /// How long it may take to die of SIGKILL, in milliseconds.
 const DEATH: u16 = 10_000;
@@ -41,7 +42,7 @@ pub enum OffspringError {
     Unseen,
     /// The kernel refused.
     #[error("the child with pid {0} cannot be killed: {1}")]
-    Refused(Pid, rustix::io::Errno),
+    Refused(Pid, Errno),
     /// It is stuck in the kernel.
     #[error("the child with pid {0} got SIGKILL and was not seen to die")]
     Alive(Pid),
@@ -69,9 +70,8 @@ impl Offspring {
             [(only, _)] => *only,
             several => return Err(OffspringError::Shared(several.len())),
         };
-        let known = rustix::process::Pid::from_raw(pid.as_raw()).ok_or(OffspringError::Unseen)?;
-        let handle = pidfd_open(known, PidfdFlags::empty())
-            .map_err(|error| OffspringError::Refused(pid, error))?;
+        let handle =
+            kernel::open_process(pid).map_err(|error| OffspringError::Refused(pid, error))?;
         // A second look, with the handle open: the pid may have changed hands before.
         let mut own = sockets::held_by(pid);
         if !own.contains(inode) {
@@ -91,7 +91,7 @@ impl Offspring {
     /// # Errors
     /// When it was not seen to die.
     pub fn kill(&self) -> Result<(), OffspringError> {
-        pidfd_send_signal(&self.handle, Signal::KILL)
+        kernel::signal_process(&self.handle, Signal::SIGKILL)
             .map_err(|error| OffspringError::Refused(self.pid, error))?;
         loop {
             let dead = PollFd::new(self.handle.as_fd(), PollFlags::POLLIN);
