@@ -135,6 +135,8 @@ Feature: What is an outage and what is none
   Scenario: an outage takes back nothing that was there before it, and nothing else
     Given the messages M1 to M5
     And M5 is malformed
+    # Or M2 could fail a second time before M4 is in the queue.
+    And M2 waits at started until M3 and M4 have passed accepted
     And the worker is refused with 503 at outside-asked of M1 once
     And the outside answers 503
       | only  | POST /notifications |
