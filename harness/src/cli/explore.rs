@@ -23,6 +23,7 @@ use crate::gherkin::{
     Shard, new_run_id,
 };
 use crate::manifest::Manifest;
+use crate::report::command_line;
 use crate::suite::Suite;
 
 /// Where accepted points are listed.
@@ -107,7 +108,7 @@ pub(super) fn explore<A: Application>(
     let suite = Arc::new(suite);
     let course = on_venue(&suite, &info, &request, surroundings)?;
     let proving = Instant::now();
-    let proven = prove(&suite, &info, &request, &course, surroundings)?;
+    let proven = prove(arguments, &suite, &info, &request, &course, surroundings)?;
     let proving = proving.elapsed();
     let answer = Answer {
         plan: &course.plan,
@@ -130,15 +131,19 @@ pub(super) fn explore<A: Application>(
     let _ = writeln!(text, "what was merged, and why: {}", report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
     if course.interrupted {
-        let _ = writeln!(
-            text,
-            "interrupted; go on with `rehearse explore --resume {}{}`",
-            request.directory.display(),
-            request.shard.map_or_else(String::new, |shard| format!(
-                " --shard {}/{}",
-                shard.number, shard.of
-            )),
-        );
+        let mut words = vec![
+            "--resume".to_owned(),
+            request.directory.display().to_string(),
+        ];
+        if let Some(shard) = request.shard {
+            words.extend([
+                "--shard".to_owned(),
+                format!("{}/{}", shard.number, shard.of),
+            ]);
+        }
+        words.extend(same_deployment(arguments));
+        let command = command_line("explore", &words);
+        let _ = writeln!(text, "interrupted; go on with `{command}`");
     }
     surroundings.say(&text);
     if course.interrupted {
@@ -151,6 +156,15 @@ pub(super) fn explore<A: Application>(
         &answer,
         surroundings,
     )
+}
+
+/// The arguments with which another command starts the same system in the same way.
+fn same_deployment(arguments: &ExploreArguments) -> Vec<String> {
+    let mut words = arguments.manifest.words();
+    if let Some(driver) = arguments.driver {
+        words.extend(["--driver".to_owned(), driver.to_string()]);
+    }
+    words
 }
 
 fn reports_of(arguments: &ExploreArguments) -> PathBuf {
@@ -357,6 +371,7 @@ fn place(outcome: &Outcome) -> String {
 
 /// Writes a counterexample for each failure and runs all of them once more.
 fn prove(
+    arguments: &ExploreArguments,
     suite: &Arc<Suite>,
     info: &RunInfo,
     request: &Request,
@@ -380,7 +395,7 @@ fn prove(
         if files.len() == 1 { "" } else { "s" }
     ));
     let result = rerun(suite, info, &directory, &surroundings.interrupt.clone())?;
-    let proven = proofs(&files, &result);
+    let proven = proofs(&files, &same_deployment(arguments), &result);
     let keys = failed.iter().map(|outcome| outcome.point.key());
     Ok(keys.zip(proven).collect())
 }

@@ -207,6 +207,16 @@ impl ManifestArgument {
         self.manifest.is_some() || nearest_manifest().is_some()
     }
 
+    /// What another command needs to find the same manifest.
+    fn words(&self) -> Vec<String> {
+        match &self.manifest {
+            Some(path) if path != Path::new(MANIFEST) => {
+                vec!["--manifest".to_owned(), path.display().to_string()]
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// A place beside the manifest.
     fn beside(&self, name: &str) -> PathBuf {
         self.path().with_file_name(name)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::{Args, CommandFactory as _};
 use regex::Regex;
 
-use super::{Application, FEATURES, Halt, MANIFEST, ManifestArgument, REPORTS, Surroundings, list};
+use super::{Application, FEATURES, Halt, ManifestArgument, REPORTS, Surroundings, list};
 use crate::deployment::DriverKind;
 use crate::gherkin::{
     Exit, Order, Place, Plan, Project, RunInfo, RunOptions, Scenario, Selection, SelectionError,
@@ -507,12 +507,7 @@ fn reports(
 
 /// The arguments that matter when one scenario is repeated.
 fn repeat(arguments: &RunArguments) -> Vec<String> {
-    let mut words = Vec::new();
-    if let Some(manifest) = &arguments.manifest.manifest
-        && manifest != Path::new(MANIFEST)
-    {
-        words.extend(["--manifest".to_owned(), manifest.display().to_string()]);
-    }
+    let mut words = arguments.manifest.words();
     if let Some(reports) = &arguments.reports
         && *reports != arguments.manifest.beside(REPORTS)
     {

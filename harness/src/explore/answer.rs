@@ -14,6 +14,7 @@ use super::point::{Plan, Point};
 use super::results::Outcome;
 use crate::gherkin::{Exit, Shard};
 use crate::ids::RoleName;
+use crate::report::command_line;
 use crate::timeline::LEGEND;
 
 /// A place as wide as a table bears it.
@@ -172,8 +173,8 @@ impl Answer<'_> {
                 };
                 let _ = writeln!(
                     text,
-                    "    repeat:  rehearse {} ({told})",
-                    proven.feature.display()
+                    "    repeat:  {} ({told})",
+                    command_line(&proven.feature.to_string_lossy(), &proven.arguments)
                 );
                 if let (Proof::Unsteady, Some(history)) = (proven.proof, &proven.history) {
                     let _ = writeln!(text, "    the other history: {}", history.display());

@@ -55,6 +55,9 @@ pub enum Proof {
 pub struct Proven {
     /// Its feature.
     pub feature: PathBuf,
+    /// What `rehearse` needs besides to run it on the same deployment.
+    #[serde(default)]
+    pub arguments: Vec<String>,
     /// What came of it.
     pub proof: Proof,
     /// The history of that run.
@@ -186,7 +189,7 @@ fn escaped(text: &str) -> String {
 }
 
 /// What a run of the features proved, in the order of the files.
-pub fn proofs(files: &[PathBuf], result: &RunResult) -> Vec<Proven> {
+pub fn proofs(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Vec<Proven> {
     files
         .iter()
         .map(|file| {
@@ -201,6 +204,7 @@ pub fn proofs(files: &[PathBuf], result: &RunResult) -> Vec<Proven> {
             };
             Proven {
                 feature: file.clone(),
+                arguments: arguments.to_vec(),
                 proof,
                 history: found.and_then(|(_, outcome)| outcome.history.clone()),
             }

@@ -44,6 +44,7 @@ pub use markdown::Markdown;
 pub use messages::Messages;
 pub use recorded::{Recorded, UnreadableRun};
 pub use repeat::Repeat;
+pub(crate) use repeat::command_line;
 pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
 pub use set::{Wanted, add, files};

@@ -28,11 +28,7 @@ impl Repeat {
     /// The command for one scenario.
     pub fn of(&self, scenario: &ScenarioInfo) -> String {
         match self {
-            Self::Rehearse { arguments } => {
-                let mut words = vec!["rehearse".to_owned(), quote(&scenario.selector())];
-                words.extend(arguments.iter().map(|argument| quote(argument)));
-                words.join(" ")
-            }
+            Self::Rehearse { arguments } => command_line(&scenario.selector(), arguments),
             Self::Recorded(commands) => {
                 let command = commands.get(scenario.id.0);
                 command.cloned().unwrap_or_default()
@@ -43,6 +39,13 @@ impl Repeat {
             }
         }
     }
+}
+
+/// `rehearse` with a place or a command, and its arguments, as a shell reads them back.
+pub(crate) fn command_line(first: &str, arguments: &[String]) -> String {
+    let mut words = vec!["rehearse".to_owned(), quote(first)];
+    words.extend(arguments.iter().map(|argument| quote(argument)));
+    words.join(" ")
 }
 
 /// A word as a shell reads it back.
