@@ -70,6 +70,20 @@ fn a_system_in_python_passes_through_its_manifest_alone() {
 }
 
 #[test]
+fn exploring_without_stages_names_where_an_order_is_set_aside() {
+    let Some(desk) = Desk::new() else { return };
+    let manifest = "without-stages.yaml";
+    let done = desk.rehearse(&["explore", "--manifest", manifest, "--process", "packer"]);
+    let seen = said(&done);
+    assert_eq!(done.status.code(), Some(1), "{seen}");
+    assert!(seen.contains(" survived, 2 lost\ncoverage 100 %"), "{seen}");
+    for call in ["insert-into-parcels", "post-parcels"] {
+        let repeat = format!("after-{call}-of-m1.feature --manifest {manifest} (fails again)");
+        assert!(seen.contains(&repeat), "no `{repeat}` in\n{seen}");
+    }
+}
+
+#[test]
 fn a_packer_that_counts_after_its_work_is_seen() {
     let Some(desk) = Desk::new() else { return };
     let begin = "                self.begin(this, number)\n";
