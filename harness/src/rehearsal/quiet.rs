@@ -16,8 +16,8 @@ use super::unrest::{NotQuiet, Pace, Reason, Unrest, lasting};
 use super::{Rehearsal, RehearsalError};
 use crate::history::Event;
 use crate::ids::Incarnation;
-use crate::judge::OWNERLESS;
-use crate::manifest::Backlog;
+use crate::judge::{Ledger, OWNERLESS};
+use crate::manifest::{Backlog, Protocol};
 
 /// Between two looks at queue attributes of a service that tells of no changes.
 const TICK: Duration = Duration::from_millis(20);
@@ -78,13 +78,14 @@ impl Rehearsal {
             if start.is_some() || self.board.outages().is_restarting() {
                 deadline = deadline.max((Instant::now() + within).min(last_start));
             }
+            let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
             let late = Instant::now() >= deadline;
             // Who asks without a pause never leaves the record as it was.
             let still = self.board.history().last() == before
                 || (late && self.board.last_effect() == now && self.unchanged_since(before));
             if reasons.is_empty() && still {
                 // Whoever answers before it sends may be about to send.
-                if late || !self.any_on_its_way() {
+                if late || !(ahead || self.any_on_its_way()) {
                     self.note_quiet().await?;
                     return Ok(Ok(()));
                 }
@@ -175,6 +176,20 @@ impl Rehearsal {
                 account.is_unsettled() && (!account.is_sent() || deleted())
             })
         })
+    }
+
+    /// Whether a row has left its queue and the history does not say so yet: a table shows a
+    /// commit before the tap has its reply. What cannot be counted is for the snapshot to tell.
+    async fn is_a_table_ahead(&self) -> bool {
+        let has_tables = self.manifest.dependencies.values().any(|dependency| {
+            matches!(&dependency.protocol, Protocol::Postgres { queues, .. } if !queues.is_empty())
+        });
+        if !has_tables {
+            return false;
+        }
+        let (witnessed, _) = self.ledger(Ledger::copies_left);
+        let fewer = |(left, dead): (i64, i64)| left + dead < witnessed;
+        witnessed > 0 && self.held_by_queues().await.is_ok_and(fewer)
     }
 
     /// What waits for timers whose process is alive, unless the scenario keeps it from

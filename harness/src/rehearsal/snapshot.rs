@@ -157,9 +157,8 @@ impl Rehearsal {
         });
     }
 
-    /// What source queues and dead-letter queues hold; together with what the history
-    /// says must be there.
-    async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
+    /// What source queues and dead-letter queues hold.
+    pub(super) async fn held_by_queues(&self) -> Result<(i64, i64), RehearsalError> {
         let (mut left, mut dead) = (0, 0);
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.protocol.queues() {
@@ -171,6 +170,12 @@ impl Rehearsal {
                 }
             }
         }
+        Ok((left, dead))
+    }
+
+    /// The same, recorded together with what the history says must be there.
+    async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
+        let (left, dead) = self.held_by_queues().await?;
         // Where nobody can tell whether a deletion took place, the queues say.
         let (least, most) = self.ledger(Ledger::copies_left);
         let held = left + dead;

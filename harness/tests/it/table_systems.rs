@@ -9,7 +9,7 @@ const TABLES: Programs = Programs {
     imports: "import psycopg, asyncpg",
 };
 
-const CASES: [&str; 4] = ["leased", "held", "state", "values"];
+const CASES: [&str; 5] = ["leased", "held", "state", "values", "answered-late"];
 
 #[test]
 fn a_claim_that_is_a_time_ends_by_itself() {
@@ -29,6 +29,11 @@ fn what_functions_of_the_database_do_is_seen() {
 #[test]
 fn stages_are_chosen_by_value_and_a_periodic_job_passes_none() {
     judged_as_expected(&TABLES, CASES[3]);
+}
+
+#[test]
+fn an_empty_table_is_no_quiet_before_its_tap_has_seen_why() {
+    judged_as_expected(&TABLES, CASES[4]);
 }
 
 #[test]

@@ -3,6 +3,8 @@
 //! No statement says by itself that it asks for work. One that claimed rows once does; and who
 //! makes the same call again, without an effect in between, has gone round its loop.
 
+use std::time::Instant;
+
 use super::Board;
 use super::state::{Receive, State};
 use crate::ids::Author;
@@ -71,6 +73,8 @@ impl Board {
             && let Some(text) = text_of(request)
         {
             state.claiming.insert((call.dependency.clone(), text));
+            // A claim may be all of the work: who made it is not at rest.
+            state.last_calls.insert(call.author.clone(), Instant::now());
         }
     }
 }
