@@ -5,13 +5,13 @@ Feature: A process waits for its database
 
   Scenario Outline: the <process> starts while the database hangs
     Given the message M1
-    And the database timeout is 200ms
+    And the database timeout is 500ms
     And the system is running
     When the <process> is stopped
     And M1 is submitted
     And the database hangs
       | of    | <process> |
-      | until | 800ms     |
+      | until | 2 calls   |
     And the <process> is started
     Then the totals are
       | attempts started | 1 |
@@ -27,7 +27,7 @@ Feature: A process waits for its database
 
   Scenario: the database ends the transaction of a publisher that stands still
     Given the message M1
-    And the database timeout is 250ms
+    And the database timeout is 500ms
     And the publisher gets SIGSTOP at accepted of M1 once
     When M1 is submitted
     And M1 has passed accepted
@@ -75,3 +75,23 @@ Feature: A process waits for its database
       | completed        | 2 |
       | outside requests | 2 |
     And charging was passed 0 times
+
+  Scenario Outline: the <process> gives up connections that have gone silent
+    Given the message M1
+    And the database timeout is 500ms
+    And the database swallows everything
+      | of    | <process>   |
+      | only  | <statement> |
+      | until | 2 calls     |
+    When M1 is submitted
+    Then the totals are
+      | attempts started | 1 |
+      | completed        | 1 |
+      | left in queue    | 0 |
+      | outside requests | 1 |
+    And the <process> was started 1 time
+
+    Examples:
+      | process   | statement           |
+      | publisher | skip locked         |
+      | worker    | insert into results |

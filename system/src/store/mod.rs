@@ -3,6 +3,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod commit;
+mod deadline;
 pub(crate) mod decision;
 pub(crate) mod dependencies;
 pub(crate) mod fleet;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use sqlx::Connection as _;
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions, PgSslMode};
 
+use self::deadline::Deadline;
 use crate::config;
 
 /// The first wait between two tries of a statement while the database is ill.
@@ -58,7 +60,7 @@ impl<T> Purpose<T> for Result<T, sqlx::Error> {
 pub(crate) struct Store {
     pool: PgPool,
     options: PgConnectOptions,
-    timeout: Duration,
+    deadline: Deadline,
     /// The longest wait between two tries.
     retry: Duration,
 }
@@ -99,6 +101,8 @@ impl Store {
                     (timeout * 2).as_millis().to_string(),
                 ),
             ]);
+        let deadline = Deadline::new(timeout * 2);
+        let on_release = deadline.clone();
         let pool = PgPoolOptions::new()
             .max_connections(connections)
             .acquire_timeout(timeout)
@@ -112,13 +116,17 @@ impl Store {
                     Ok(true)
                 })
             })
+            .after_release(move |connection, used| {
+                let deadline = on_release.clone();
+                Box::pin(async move { deadline.test(connection, used.age).await.map(|()| true) })
+            })
             .connect_with(options.clone())
             .await
             .to("connect to the database")?;
         Ok(Self {
             pool,
             options,
-            timeout,
+            deadline,
             retry: settings.retry,
         })
     }
@@ -205,7 +213,7 @@ impl Store {
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
-        limit(self.timeout, work).await
+        self.deadline.limit(work).await
     }
 }
 
@@ -223,18 +231,6 @@ where
             }
             settled => return settled,
         }
-    }
-}
-
-/// Bounds a piece of work: the server may be frozen, and then its own statement time-out
-/// does not fire.
-async fn limit<T>(
-    timeout: Duration,
-    work: impl Future<Output = Result<T, sqlx::Error>>,
-) -> Result<T, sqlx::Error> {
-    match tokio::time::timeout(timeout * 2, work).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())),
     }
 }
 

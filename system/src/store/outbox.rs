@@ -6,7 +6,7 @@ use sqlx::postgres::PgArguments;
 use sqlx::{Postgres, Transaction};
 use uuid::Uuid;
 
-use super::{Purpose, Store, StoreError, limit};
+use super::{Deadline, Purpose, Store, StoreError};
 
 /// Refusals after which a row counts as one that can never be sent.
 pub(crate) const REFUSALS: i32 = 3;
@@ -35,7 +35,7 @@ pub(crate) struct Backlog {
 /// Rows that this publisher alone holds. They are freed when it ends, however it ends.
 pub(crate) struct Claim {
     transaction: Transaction<'static, Postgres>,
-    timeout: Duration,
+    deadline: Deadline,
 }
 
 impl Store {
@@ -64,7 +64,7 @@ impl Store {
             }
             let claim = Claim {
                 transaction,
-                timeout: self.timeout,
+                deadline: self.deadline.clone(),
             };
             Ok(Some((claim, entries)))
         })
@@ -184,7 +184,8 @@ impl Claim {
         &mut self,
         query: sqlx::query::Query<'_, Postgres, PgArguments>,
     ) -> Result<(), StoreError> {
-        limit(self.timeout, query.execute(&mut *self.transaction))
+        self.deadline
+            .limit(query.execute(&mut *self.transaction))
             .await
             .map(|_| ())
             .to("mark an outbox row")
@@ -192,7 +193,8 @@ impl Claim {
 
     /// Makes what was recorded durable and frees the rows.
     pub(crate) async fn settle(self) -> Result<(), StoreError> {
-        limit(self.timeout, self.transaction.commit())
+        self.deadline
+            .limit(self.transaction.commit())
             .await
             .to("settle outbox rows")
     }
