@@ -509,4 +509,5 @@ defects:
   environment: { DEFECT: "${defect}" }
   file: system/defects.yaml
 
-limits: { step: 60s, scenario: 2m, quiet: 50s, build: 15m }
+# Four scenarios of 200 messages side by side take over a minute on two busy cores.
+limits: { step: 3m, scenario: 5m, quiet: 150s, build: 15m }

@@ -207,7 +207,7 @@ Feature: A failed attempt is not a failed job
 
   Scenario: an attempt that takes too long is timed out, and the next may succeed
     Given the message M1
-    And the job deadline is 1s
+    And the job deadline is 2s
     And the worker is held at processing of M1 once
     When M1 is submitted
     Then the totals are

@@ -62,8 +62,8 @@ Feature: What a database transaction cannot take back
 
   Scenario: an answer that comes after the deadline is an answer
     Given the message M1
-    And the job deadline is 1s
-    And the worker is delayed by 1500ms at outside-sent of M1 once
+    And the job deadline is 2s
+    And the worker is delayed by 2500ms at outside-sent of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started | 1 |
@@ -71,7 +71,7 @@ Feature: What a database transaction cannot take back
       | completed        | 1 |
       | quarantined      | 0 |
       | outside requests | 1 |
-    And M1 passed committed not before 1400ms after outside-intended
+    And M1 passed committed not before 2400ms after outside-intended
 
   Scenario: a write that was answered is not repeated by the next attempt
     Given the message M1

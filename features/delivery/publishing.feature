@@ -238,8 +238,8 @@ Feature: The gap between the outbox and the queue
 
   Scenario: a row that becomes durable after a later one is sent as well
     Given the messages M1 and M2
-    And the client gives up after 300 ms
-    And the api is delayed by 600 ms at recording of M1 once
+    And the client gives up after 1s
+    And the api is delayed by 2s at recording of M1 once
     When the client submits M1 and gets no answer
     And M2 is submitted
     And the client submits M1 until it is told its job

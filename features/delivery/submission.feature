@@ -81,8 +81,8 @@ Feature: The gap before the queue
 
   Scenario: a client that gave up finds its job by asking again
     Given the message M1
-    And the client gives up after 300 ms
-    And the api is delayed by 800 ms at submitted of M1 once
+    And the client gives up after 1s
+    And the api is delayed by 2s at submitted of M1 once
     When the client submits M1 and gets no answer
     And the client submits M1 until it is told its job
     Then M1 is that job

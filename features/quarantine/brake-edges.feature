@@ -30,7 +30,7 @@ Feature: Where the brake begins
     Given the messages M1 to M12
     And M10 and M11 are malformed
     And the attempt limit is 1
-    And the job deadline is 500ms
+    And the job deadline is 2s
     And the quarantine share is 20
     And the worker is held at processing of M9 and M12 every time
     And consumption is expected to stop

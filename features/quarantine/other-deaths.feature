@@ -30,7 +30,7 @@ Feature: Deaths that nobody ordered with a signal to kill
 
   Scenario: a job never returns
     Given the messages M1 to M5
-    And the job deadline is 1s
+    And the job deadline is 2s
     And the worker is held at processing of M3 every time
     When all messages are submitted
     Then the totals are

@@ -159,7 +159,7 @@ Feature: What is an outage and what is none
 
   Scenario: what is never answered may be an outage
     Given the messages M1 to M5
-    And the outside timeout is 300ms
+    And the outside timeout is 1s
     And the outside swallows everything
       | until | paused |
     When all messages are submitted

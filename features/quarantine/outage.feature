@@ -51,7 +51,7 @@ Feature: A shared outage is nobody's failure
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
-    And the outside timeout is 500ms
+    And the outside timeout is 2s
     And the outside swallows everything
       | from  | 20 completed |
       | until | paused       |

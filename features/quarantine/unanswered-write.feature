@@ -4,7 +4,7 @@ Feature: The write happened and the reply did not
 
   Scenario Outline: the outside service <does what>
     Given the message M1
-    And the outside timeout is 500ms
+    And the outside timeout is 1s
     And the outside <does what>
       | only  | POST /notifications |
       | until | quarantined of M1   |
