@@ -391,6 +391,7 @@ impl Shared {
     }
 
     /// Publishes what the process is doing, if that is new.
+    #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(super) fn publish(&self, state: State) {
         self.state.send_if_modified(|known| {
             let new = !matches!(known, State::Exited(_)) && *known != state;
@@ -402,6 +403,7 @@ impl Shared {
     }
 
     /// Publishes the end: no signal is delivered any more.
+    #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(super) fn end(&self, outcome: ExitOutcome) {
         *self.reaped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.publish(State::Exited(outcome));

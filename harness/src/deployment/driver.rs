@@ -130,10 +130,12 @@ impl Seat {
         Self(Place::Host)
     }
 
+    #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(super) fn of(holder: Holder) -> Self {
         Self(Place::Holder(Arc::new(holder)))
     }
 
+    #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(super) fn holder(&self) -> Option<&Holder> {
         match &self.0 {
             Place::Host => None,

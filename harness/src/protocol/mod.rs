@@ -1,5 +1,5 @@
 //! What is known of one protocol, each in a folder of its own; what all of them tell of a
-//! call stands in [`Asks`], [`Answers`] and [`concern::Concerns`].
+//! call stands in `Asks`, `Answers` and `concern::Concerns`.
 
 pub mod amqp;
 pub(crate) mod concern;

@@ -172,7 +172,7 @@ fn number(text: &[u8]) -> Option<i64> {
 }
 
 impl Value {
-    /// Reads a frame whose end a [`Scanner`] has found.
+    /// Reads a frame whose end a `Scanner` has found.
     ///
     /// # Errors
     /// When it is none after all.
