@@ -501,7 +501,7 @@ observations:
 # answer leaves a message that only a person can judge.
 explore:
   allowed: [quarantined]
-  ignore: [attempts, outside_writes.number, results.number, outbox.failures]
+  ignore: [attempts, outside_writes.number, results.number, outbox.failures, dependencies.last_success_at]
 
 # What is built in on purpose, to see whether the features notice.
 defects:
