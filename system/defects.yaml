@@ -660,6 +660,11 @@ start-needs-a-well-database:
   what: "A worker that starts while the database hangs gives up."
   scenarios: ["waiting-for-the-database: the worker starts"]
 
+silent-connection-is-kept:
+  rules: [24]
+  what: "A connection that never answers again keeps its place in the pool."
+  scenarios: ["waiting-for-the-database: the publisher gives up", "waiting-for-the-database: the worker gives up"]
+
 ended-transaction-is-final:
   rules: [24]
   what: "A process gives up when the database ended its transaction."

@@ -84,7 +84,8 @@ Feature: A process waits for its database
       | only  | <statement> |
       | until | 2 calls     |
     When M1 is submitted
-    Then the totals are
+    Then M1 passes committed within 30s
+    And the totals are
       | attempts started | 1 |
       | completed        | 1 |
       | left in queue    | 0 |
