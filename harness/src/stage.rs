@@ -41,7 +41,7 @@ pub(crate) fn is_telling(value: &str) -> bool {
 
 /// One passage of a stage, not yet attributed to messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Passage {
+pub struct StageHit {
     /// The stage.
     pub stage: StageName,
     /// What stands in the part of the call that matched, one element for each message
@@ -90,7 +90,7 @@ impl Subject {
 }
 
 /// The stages that this call passes before it reaches its dependency.
-pub fn passed_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -> Vec<Passage> {
+pub fn passed_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -> Vec<StageHit> {
     before(
         manifest,
         call,
@@ -101,7 +101,7 @@ pub fn passed_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -
 
 /// The stages that this call will pass, wherever they are bound: it has not reached its
 /// dependency yet.
-pub fn reached_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -> Vec<Passage> {
+pub fn reached_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -> Vec<StageHit> {
     before(manifest, call, bound(manifest, call, None), queues)
 }
 
@@ -110,11 +110,11 @@ fn before<'m>(
     call: &'m Call,
     bound: impl Iterator<Item = Bound<'m>>,
     queues: QueueNames<'_>,
-) -> Vec<Passage> {
+) -> Vec<StageHit> {
     let (wire, concerns) = (call.wire(manifest, queues), call.request.concerns());
     bound
         .filter_map(|(name, stage, pattern)| {
-            Some(Passage {
+            Some(StageHit {
                 stage: name.clone(),
                 subjects: chosen(stage, concerns.passes_before(wire, stage, pattern)?)?,
             })
@@ -128,7 +128,7 @@ pub fn passed_after(
     call: &Call,
     reply: &Reply,
     queues: QueueNames<'_>,
-) -> Vec<Passage> {
+) -> Vec<StageHit> {
     after(
         manifest,
         call,
@@ -145,7 +145,7 @@ pub fn reached_after(
     call: &Call,
     reply: &Reply,
     queues: QueueNames<'_>,
-) -> Vec<Passage> {
+) -> Vec<StageHit> {
     after(manifest, call, reply, bound(manifest, call, None), queues)
 }
 
@@ -155,7 +155,7 @@ fn after<'m>(
     reply: &Reply,
     bound: impl Iterator<Item = Bound<'m>>,
     queues: QueueNames<'_>,
-) -> Vec<Passage> {
+) -> Vec<StageHit> {
     if !reply.took_place() {
         return Vec::new();
     }
@@ -164,7 +164,7 @@ fn after<'m>(
         .filter_map(|(name, stage, pattern)| {
             let subjects = chosen(stage, concerns.passes_after(wire, stage, pattern, reply)?)?;
             let nothing_received = pattern.is_receive() && subjects.is_empty();
-            (!nothing_received).then(|| Passage {
+            (!nothing_received).then(|| StageHit {
                 stage: name.clone(),
                 subjects,
             })

@@ -28,7 +28,7 @@ impl Rehearsal {
     pub async fn end_deduplication(&self, message: &MessageName) -> Result<(), RehearsalError> {
         let mut forgotten = 0;
         for stub in self.dependencies.stubs.values() {
-            forgotten += stub.forget_keys(|job| self.board.means(job, message));
+            forgotten += stub.forget_keys(|job| self.coordinator.means(job, message));
         }
         if forgotten > 0 {
             return Ok(());
@@ -40,7 +40,7 @@ impl Rehearsal {
     async fn at_copies(&self, message: &MessageName, what: &str) -> Result<(), RehearsalError> {
         let mut asked = 0;
         loop {
-            let copies = self.board.until(|| {
+            let copies = self.coordinator.until(|| {
                 let copies = self.copies(message);
                 (copies.len() > asked).then_some(copies)
             });
@@ -58,7 +58,7 @@ impl Rehearsal {
 
     /// The copies of a message that queues took, each with its queue at the service.
     fn copies(&self, message: &MessageName) -> BTreeMap<String, String> {
-        let all = self.board.history().read(|entries| {
+        let all = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Sent {
                     message_id, queue, ..
@@ -67,7 +67,7 @@ impl Rehearsal {
             });
             sent.collect::<BTreeMap<_, _>>()
         });
-        let is_its = |copy: &String, _: &mut String| self.board.means(copy, message);
+        let is_its = |copy: &String, _: &mut String| self.coordinator.means(copy, message);
         let mut all = all;
         all.retain(is_its);
         all

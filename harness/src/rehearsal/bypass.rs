@@ -20,7 +20,7 @@ impl Rehearsal {
         for name in self.manifest.dependencies.keys() {
             let reason = match self.callers(name).await {
                 Ok(Some(callers)) => {
-                    let known = self.board.tap_ports(name);
+                    let known = self.coordinator.tap_ports(name);
                     let past: Vec<String> = callers
                         .difference(&known)
                         .map(ToString::to_string)
@@ -38,16 +38,16 @@ impl Rehearsal {
                 Ok(None) => continue,
                 Err(reason) => format!("it cannot be told who came to `{name}`: {reason}"),
             };
-            self.board.history().append(Event::Trouble { reason });
+            self.coordinator.history().append(Event::Trouble { reason });
         }
     }
 
     /// Tells of queues that nobody declared: a word of those that were made or sent to, and
     /// trouble where messages were taken whose fate was not judged.
     pub(super) fn note_undeclared(&self) {
-        for warning in self.board.note_consumers() {
+        for warning in self.coordinator.note_consumers() {
             self.venue.note_inferred(&warning);
-            self.board.history().append(Event::Warned { warning });
+            self.coordinator.history().append(Event::Warned { warning });
         }
         for (dependency, broker) in &self.dependencies.brokers {
             for (queue, taken) in broker.unlisted() {
@@ -55,7 +55,7 @@ impl Rehearsal {
                     "the system uses a queue `{queue}`, which the manifest does not know: its \
                      messages were not judged; list it under `queues` of `{dependency}`"
                 );
-                self.board.history().append(if taken {
+                self.coordinator.history().append(if taken {
                     Event::Trouble { reason: told }
                 } else {
                     Event::Warned { warning: told }
@@ -79,7 +79,7 @@ impl Rehearsal {
                     );
                     Event::Warned { warning }
                 };
-                self.board.history().append(event);
+                self.coordinator.history().append(event);
             }
         }
     }

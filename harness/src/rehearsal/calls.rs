@@ -39,8 +39,8 @@ impl Rehearsal {
     /// was called instead.
     pub fn unpassed(&self) -> Vec<String> {
         let manifest = self.manifest();
-        let awaited = self.board.awaited_stages();
-        self.board.history().tally(|tally| {
+        let awaited = self.coordinator.awaited_stages();
+        self.coordinator.history().tally(|tally| {
             let passed: Vec<&StageName> = tally.stages().collect();
             let never = awaited.iter().filter(|stage| !passed.contains(stage));
             let told = never.filter_map(|name| {
@@ -61,7 +61,7 @@ impl Rehearsal {
 
     /// When a process made the calls of this shape, in microseconds since the rehearsal began.
     pub fn calls(&self, role: &RoleName, instance: Option<u32>, wanted: &Wanted) -> Vec<u64> {
-        self.board.history().tally(|tally| {
+        self.coordinator.history().tally(|tally| {
             let made = tally.made();
             let such = made.filter(|made| {
                 shape(*made, (role, instance)).is_some_and(|shape| wanted.is(shape))
@@ -72,7 +72,7 @@ impl Rehearsal {
 
     /// What a process called instead, where it made no call of this shape.
     pub fn no_call_like(&self, role: &RoleName, instance: Option<u32>, wanted: &Wanted) -> String {
-        self.board
+        self.coordinator
             .history()
             .tally(|tally| none_like(tally, (role, instance), wanted))
     }

@@ -90,15 +90,15 @@ impl Rehearsal {
     /// # Errors
     /// When the process that takes submissions does not run.
     pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
-        self.board.submitting(message);
+        self.coordinator.submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {
             Ok(Submission::Accepted { job }) => {
                 self.contents.accepted(message, job);
-                self.board.accepted(message, job);
+                self.coordinator.accepted(message, job);
             }
-            Ok(Submission::Refused { reason, .. }) => self.board.refused(message, reason),
-            Err(error) => self.board.refused(message, &error.to_string()),
+            Ok(Submission::Refused { reason, .. }) => self.coordinator.refused(message, reason),
+            Err(error) => self.coordinator.refused(message, &error.to_string()),
         }
         submission
     }
@@ -144,7 +144,7 @@ impl Rehearsal {
             Protocol::Sqs { queues } => queues.iter().any(|(name, queue)| queue.is_fifo(name)),
             _ => false,
         });
-        has_fifo || self.board.waits_for_submissions()
+        has_fifo || self.coordinator.waits_for_submissions()
     }
 
     async fn try_submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
@@ -163,7 +163,7 @@ impl Rehearsal {
     /// # Errors
     /// When the process that takes submissions does not run.
     pub async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
-        self.board.history().append(Event::Submitting {
+        self.coordinator.history().append(Event::Submitting {
             message: posting.content.clone(),
         });
         self.send(posting).await
@@ -253,7 +253,7 @@ impl Rehearsal {
             .put(&put.dependency, &put.queue, &body, None);
         let message_id = sent.await?;
         let own = self.dependencies.queue_name(&put.dependency, &put.queue);
-        self.board.put(&posting.content, &own, &message_id);
+        self.coordinator.put(&posting.content, &own, &message_id);
         let (key, uuid) = (key_of(&posting.key), uuid_of(&posting.key));
         let is_uuid = body.contains(&uuid) && !body.contains(&key);
         Ok(ClientAnswer {
@@ -272,7 +272,7 @@ impl Rehearsal {
         message: &MessageName,
         times: usize,
     ) -> Result<Vec<ClientAnswer>, RehearsalError> {
-        self.board.submitting(message);
+        self.coordinator.submitting(message);
         let posting = Posting::of(message);
         let posts = (0..times).map(|_| self.send(&posting));
         let answers: Vec<ClientAnswer> = futures::future::try_join_all(posts).await?;
@@ -280,9 +280,9 @@ impl Rehearsal {
             match &answer.job {
                 Some(job) => {
                     self.contents.accepted(message, job);
-                    self.board.accepted(message, job);
+                    self.coordinator.accepted(message, job);
                 }
-                None => self.board.refused(message, &answer.said),
+                None => self.coordinator.refused(message, &answer.said),
             }
         }
         Ok(answers)

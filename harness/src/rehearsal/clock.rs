@@ -11,7 +11,7 @@ use crate::history::{Entry, Event};
 impl Rehearsal {
     /// In how long what keeps it from being quiet is over by its queue's clock, and no longer
     /// than that queue hides messages for; none where it is somebody's turn. `hidden` is what
-    /// the board knows of it.
+    /// the coordinator knows of it.
     pub(super) fn by_clock(
         &self,
         entries: &[Entry],

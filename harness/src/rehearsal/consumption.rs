@@ -14,7 +14,7 @@ impl Rehearsal {
             return Ok(None);
         };
         let claim = &consumption.mode;
-        self.board.outages().usable(&claim.dependency).await;
+        self.coordinator.outages().usable(&claim.dependency).await;
         Ok(self
             .dependencies
             .value(&claim.dependency, &claim.query, None)
@@ -26,7 +26,7 @@ impl Rehearsal {
     /// # Errors
     /// When it cannot be asked.
     pub async fn mode_becomes(&self, wanted: &str) -> Result<(), RehearsalError> {
-        let mut watch = self.board.history().watch();
+        let mut watch = self.coordinator.history().watch();
         loop {
             watch.mark_unchanged();
             if self.mode().await?.as_deref() == Some(wanted) {
@@ -47,13 +47,13 @@ impl Rehearsal {
             return Ok(false);
         };
         let waits_for_outage = mode != consumption.normal
-            && self.board.outages().any_lasting()
+            && self.coordinator.outages().any_lasting()
             && self.paused(consumption.paused.as_ref(), &consumption.resumed);
         Ok(consumption.rests.contains(&mode) || waits_for_outage)
     }
 
     fn paused(&self, begins: Option<&StageName>, ends: &[StageName]) -> bool {
-        let (begun, ended) = self.board.history().tally(|tally| {
+        let (begun, ended) = self.coordinator.history().tally(|tally| {
             let last = |stage| tally.last_passage_of_any(stage);
             (begins.map_or(0, last), ends.iter().map(last).max())
         });
@@ -65,7 +65,7 @@ impl Rehearsal {
         if self.stop_expected {
             return None;
         }
-        let stop = self.board.stop()?;
+        let stop = self.coordinator.stop()?;
         Some(format!("{stop}, which the scenario did not expect"))
     }
 
@@ -84,12 +84,14 @@ impl Rehearsal {
     /// Waits until the processes of a role have made so many further calls; tells what else
     /// happened meanwhile: passages of stages, and effects at queues.
     pub async fn over_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
-        let history = self.board.history();
+        let history = self.coordinator.history();
         let start = history.last();
         let made = || history.tally(|tally| tally.calls(role));
         let enough = made().saturating_add(calls);
-        self.board.until(|| (made() >= enough).then_some(())).await;
-        self.board.history().read(|entries| {
+        self.coordinator
+            .until(|| (made() >= enough).then_some(()))
+            .await;
+        self.coordinator.history().read(|entries| {
             let later = entries.partition_point(|entry| entry.seq <= start);
             entries[later..]
                 .iter()

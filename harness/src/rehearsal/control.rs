@@ -42,17 +42,19 @@ const LAST_WORDS: usize = 10;
 impl Rehearsal {
     /// Resolves once some process of a role is held at a stage.
     pub async fn somebody_held(&self, role: &RoleName) {
-        self.board.somebody_held(role).await;
+        self.coordinator.somebody_held(role).await;
     }
 
     /// Lets every held process of a role go on.
     pub fn let_go(&self, role: &RoleName) {
-        self.board.let_go(role);
+        self.coordinator.let_go(role);
     }
 
     /// Ends the visibility of what receivers of a message have in hand.
     pub async fn end_visibility(&self, message: &MessageName) -> Result<(), Unended> {
-        self.board.expire_now(self.board.in_flight(message)).await
+        self.coordinator
+            .expire_now(self.coordinator.in_flight(message))
+            .await
     }
 
     /// The same for one copy of a message, counted from 1 in the order in which queues took
@@ -66,21 +68,21 @@ impl Rehearsal {
         let Some(wanted) = copy.checked_sub(1).and_then(|place| copies.get(place)) else {
             return Err(Unended::NoCopy(copies.len()));
         };
-        let mut deliveries = self.board.in_flight(message);
+        let mut deliveries = self.coordinator.in_flight(message);
         deliveries.retain(|delivery| delivery.message_id == *wanted);
-        self.board.expire_now(deliveries).await
+        self.coordinator.expire_now(deliveries).await
     }
 
     /// The copies of a message in the order in which queues took them.
     fn copies_in_order(&self, message: &MessageName) -> Vec<String> {
-        let mut copies: Vec<String> = self.board.history().read(|entries| {
+        let mut copies: Vec<String> = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Sent { message_id, .. } => Some(message_id.clone()),
                 _ => None,
             });
             sent.collect()
         });
-        copies.retain(|copy| self.board.means(copy, message));
+        copies.retain(|copy| self.coordinator.means(copy, message));
         copies
     }
 
@@ -115,7 +117,7 @@ impl Rehearsal {
 
     /// The incarnation that has a message in hand.
     pub fn holder_of(&self, message: &MessageName) -> Option<Incarnation> {
-        let deliveries = self.board.in_flight(message);
+        let deliveries = self.coordinator.in_flight(message);
         deliveries.last().map(|delivery| delivery.owner.clone())
     }
 
@@ -153,17 +155,17 @@ impl Rehearsal {
     /// Resolves once a message has passed a stage so many times, and the faults that it
     /// triggered there have taken effect.
     pub async fn passed(&self, message: &MessageName, wanted: &StageName, times: usize) {
-        self.board
+        self.coordinator
             .until(|| {
                 let passed = self.passages(message, wanted) >= times;
-                (passed && !self.board.has_faults_at_work()).then_some(())
+                (passed && !self.coordinator.has_faults_at_work()).then_some(())
             })
             .await;
     }
 
     /// What the preflight found.
     pub fn warnings(&self) -> Vec<String> {
-        self.board.history().read(|entries| {
+        self.coordinator.history().read(|entries| {
             let warnings = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Warned { warning } => Some(warning.clone()),
                 _ => None,
@@ -174,20 +176,20 @@ impl Rehearsal {
 
     /// Resolves once receivers of a message asked for more time so often.
     pub async fn extended(&self, wanted: &MessageName, times: usize) {
-        self.board
+        self.coordinator
             .until(|| (self.extensions(wanted) >= times).then_some(()))
             .await;
     }
 
     /// How often receivers of a message asked for more time.
     pub fn extensions(&self, wanted: &MessageName) -> usize {
-        let history = self.board.history();
+        let history = self.coordinator.history();
         history.tally(|tally| tally.extensions(wanted))
     }
 
     /// What was captured at the last passage of a stage by a message.
     pub fn captured(&self, wanted: &MessageName, at: &StageName, name: &str) -> Option<String> {
-        let history = self.board.history();
+        let history = self.coordinator.history();
         let last = history.tally(|tally| tally.last_passage(wanted, at));
         history.read(|entries| {
             let place = entries.partition_point(|entry| entry.seq < last);
@@ -201,7 +203,7 @@ impl Rehearsal {
     /// What the processes of a role said last, with where it stands, after a line break;
     /// nothing where they said nothing.
     pub fn last_words(&self, role: &RoleName) -> String {
-        let last = self.board.history().read(|entries| {
+        let last = self.coordinator.history().read(|entries| {
             entries.iter().rev().find_map(|entry| match &entry.event {
                 Event::Started { incarnation, .. } if incarnation.role == *role => {
                     Some(incarnation.clone())
@@ -226,7 +228,7 @@ impl Rehearsal {
 
     /// Whether some incarnation of a role printed a line with this text.
     pub fn has_logged(&self, role: &RoleName, text: &str) -> bool {
-        let started: Vec<Incarnation> = self.board.history().read(|entries| {
+        let started: Vec<Incarnation> = self.coordinator.history().read(|entries| {
             let started = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Started { incarnation, .. } if incarnation.role == *role => {
                     Some(incarnation.clone())
@@ -244,7 +246,7 @@ impl Rehearsal {
 
     /// How many times a message has passed a stage.
     pub fn passages(&self, message: &MessageName, wanted: &StageName) -> usize {
-        let history = self.board.history();
+        let history = self.coordinator.history();
         history.tally(|tally| tally.passages(message, wanted))
     }
 }

@@ -55,14 +55,14 @@ pub struct Write {
 impl Rehearsal {
     /// Whether a fault that has to strike has not been triggered yet.
     pub fn awaits_fault(&self) -> bool {
-        self.board.awaits_fault()
+        self.coordinator.awaits_fault()
     }
 
     /// Gives timers that the manifest does not name `limits.linger` to do their work. A fault
     /// that waits for such a timer gets twice that time to strike first.
     pub async fn linger(&self) {
         let linger = self.manifest.limits.linger;
-        let mut changes = self.board.history().watch();
+        let mut changes = self.coordinator.history().watch();
         let struck = async { while self.awaits_fault() && changes.changed().await.is_ok() {} };
         // One that does not strike is reported by the judge.
         let _ = tokio::time::timeout(linger.saturating_mul(2), struck).await;
@@ -74,7 +74,7 @@ impl Rehearsal {
     /// # Errors
     /// When a dependency cannot be asked.
     pub async fn durable(&self) -> Result<Durable, RehearsalError> {
-        let names = Names::new(self.board.ids());
+        let names = Names::new(self.coordinator.ids());
         let mut durable = Durable {
             writes: self.outside_writes(),
             ..Durable::default()
@@ -107,8 +107,8 @@ impl Rehearsal {
     }
 
     fn outside_writes(&self) -> Vec<Write> {
-        let names = Names::new(self.board.ids());
-        let mut writes: Vec<Write> = self.board.history().read(|entries| {
+        let names = Names::new(self.coordinator.ids());
+        let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
             let performed = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Performed {
                     dependency,

@@ -18,7 +18,7 @@ impl Rehearsal {
         let written = exhausted.limit.render(&lookup).unwrap_or_default();
         for message in messages.into_keys() {
             let Ok(limit) = written.trim().parse() else {
-                self.board
+                self.coordinator
                     .doubt(format!("`{written}` is no limit of attempts"));
                 return Ok(());
             };
@@ -36,7 +36,7 @@ impl Rehearsal {
                 None => None,
                 Some(figure) => {
                     let Ok(number) = figure.trim().parse() else {
-                        self.board.doubt(format!(
+                        self.coordinator.doubt(format!(
                             "the attempts that counted of {message} are {figure:?}, which is no number"
                         ));
                         continue;
@@ -44,7 +44,7 @@ impl Rehearsal {
                     Some(number)
                 }
             };
-            let history = self.board.history();
+            let history = self.coordinator.history();
             history.append(Event::Exhausted {
                 limit,
                 counted,
@@ -75,7 +75,7 @@ impl Rehearsal {
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
             for message in ended {
                 if let Some(value) = self.on_record(Some(observation), &message).await? {
-                    self.board.history().append(Event::Observed {
+                    self.coordinator.history().append(Event::Observed {
                         message,
                         end: end.clone(),
                         observation: observation.clone(),
@@ -87,7 +87,7 @@ impl Rehearsal {
                 let value = self.on_record(Some(observation), &message).await?;
                 let value = value.flatten().map(text);
                 if observed.reads.is_some() && observed.is_met_by(value.as_deref()) {
-                    self.board.doubt_once(&format!(
+                    self.coordinator.doubt_once(&format!(
                         "the system says of {message} that it ended (`{observation}` reads {:?}), \
                          and `{}` was never seen to be passed with it: is that stage written right?",
                         value.unwrap_or_default(),
@@ -111,7 +111,7 @@ impl Rehearsal {
         match self.observe(observation, message).await? {
             Ok(value) => Ok(Some(value)),
             Err(error) => {
-                self.board.doubt(format!(
+                self.coordinator.doubt(format!(
                     "the {observation} of {message} could not be read: {error}"
                 ));
                 Ok(None)

@@ -23,6 +23,6 @@ impl ExpectedDeath {
 impl Rehearsal {
     /// From now on a process is expected to die by itself.
     pub fn expect_death(&mut self, death: ExpectedDeath) {
-        self.board.expect_death(death);
+        self.coordinator.expect_death(death);
     }
 }

@@ -15,11 +15,11 @@ impl Rehearsal {
         body: &str,
     ) -> Result<(), RehearsalError> {
         let dependency = self.service_of(queue);
-        self.board.putting(message, body);
+        self.coordinator.putting(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
         let message_id = sent.await?;
         let own = self.dependencies.queue_name(&dependency, queue);
-        self.board.put(message, &own, &message_id);
+        self.coordinator.put(message, &own, &message_id);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use uuid::Builder;
 
-use super::board::Late;
+use super::coordinator::Late;
 use super::plan::PlannedMessage;
 use super::{Rehearsal, RehearsalError};
 use crate::history::Event;
@@ -68,14 +68,14 @@ impl Contents {
 /// What a service that the harness plays knows of messages.
 pub(super) struct Served {
     contents: Arc<Contents>,
-    board: Late,
+    coordinator: Late,
 }
 
 impl Served {
-    pub(super) fn new(contents: &Arc<Contents>, board: &Late) -> Self {
+    pub(super) fn new(contents: &Arc<Contents>, coordinator: &Late) -> Self {
         Self {
             contents: Arc::clone(contents),
-            board: board.clone(),
+            coordinator: coordinator.clone(),
         }
     }
 }
@@ -88,13 +88,13 @@ impl stub::Contents for Served {
     fn of_job(&self, job: &str) -> Option<Content> {
         // Its client may not be told yet what the system works on already.
         let told = self.contents.known().jobs.get(job).cloned();
-        let message = told.or_else(|| self.board.get()?.job_can_only_be(job))?;
+        let message = told.or_else(|| self.coordinator.get()?.job_can_only_be(job))?;
         self.contents.get(&message)
     }
 }
 
 impl Rehearsal {
-    /// Makes a message known to the board and to the services that the harness plays.
+    /// Makes a message known to the coordinator and to the services that the harness plays.
     #[expect(clippy::result_large_err, reason = "it ends the scenario")]
     pub(super) fn declare(&mut self, message: &PlannedMessage) -> Result<(), RehearsalError> {
         let kind = &self.manifest.messages.kinds[&message.kind];
@@ -111,7 +111,7 @@ impl Rehearsal {
         };
         let bytes = Bytes::from(bytes);
         let name = &message.name;
-        let history = self.board.history();
+        let history = self.coordinator.history();
         history.append(Event::Declared {
             message: name.clone(),
             kind: message.kind.clone(),
@@ -124,7 +124,7 @@ impl Rehearsal {
         };
         self.contents.declare(name, &message.kind, content);
         let (key, uuid) = (key_of(name), uuid_of(name));
-        self.board
+        self.coordinator
             .declare(name, kind.kills.clone(), &[name.as_str(), &key, &uuid]);
         Ok(())
     }

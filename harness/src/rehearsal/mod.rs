@@ -10,7 +10,6 @@
 mod ahead;
 mod aliases;
 mod backlog;
-mod board;
 mod bypass;
 mod calls;
 mod client;
@@ -18,13 +17,13 @@ mod clock;
 mod company;
 mod consumption;
 mod control;
+mod coordinator;
 mod deliveries;
 mod dependencies;
 mod doors;
 mod durable;
 mod exhausted;
 mod expected_death;
-mod facts;
 mod foreign;
 mod hidden;
 mod messages;
@@ -37,6 +36,7 @@ mod preflight;
 mod processes;
 mod progress;
 mod provided;
+mod queue_effects;
 mod quiet;
 mod redrive;
 mod refusal;
@@ -47,7 +47,7 @@ mod settling;
 mod snapshot;
 mod surroundings;
 mod told;
-mod unnamed;
+mod unattributed;
 mod unrest;
 mod venue;
 
@@ -57,9 +57,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 pub use backlog::BacklogError;
-pub use board::{Passed, Site};
 pub use client::{ClientAnswer, Posting, Submission};
 pub use control::Unended;
+pub use coordinator::{Passed, Site};
 pub use dependencies::DependencyError;
 pub use durable::{Durable, Row, Write};
 pub use expected_death::ExpectedDeath;
@@ -72,7 +72,7 @@ pub use snapshot::Snapshot;
 pub use unrest::{Blame, NotQuiet, Pace, Reason, Told, Unrest};
 pub use venue::{Venue, VenueError, VenueOptions};
 
-use self::board::{Board, Late};
+use self::coordinator::{Coordinator, Late};
 use self::dependencies::Dependencies;
 use self::doors::Doors;
 use self::messages::Contents;
@@ -147,7 +147,7 @@ pub struct Title {
 pub struct Rehearsal {
     manifest: Arc<Manifest>,
     venue: Arc<Venue>,
-    board: Board,
+    coordinator: Coordinator,
     contents: Arc<Contents>,
     dependencies: Arc<Dependencies>,
     processes: Processes,
@@ -169,7 +169,7 @@ pub struct Rehearsal {
 
 impl Drop for Rehearsal {
     fn drop(&mut self) {
-        self.board.dismiss_actor();
+        self.coordinator.dismiss_injector();
     }
 }
 
@@ -213,27 +213,27 @@ impl Rehearsal {
         }
         let dependencies = Arc::new(dependencies);
         let queue_names = dependencies.queue_names();
-        let board = Board::new(Arc::clone(&manifest), history, queue_names);
-        // Nothing calls a stub before a process runs, so the board is always there.
-        late.set(&board);
-        board.set_witnessed(witnessed);
+        let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
+        // Nothing calls a stub before a process runs, so the coordinator is always there.
+        late.set(&coordinator);
+        coordinator.set_witnessed(witnessed);
         for (name, server) in &dependencies.servers {
             let server: Arc<dyn RealServer> = Arc::new(server.clone());
-            board.outages().provide(name.clone(), server);
+            coordinator.outages().provide(name.clone(), server);
         }
         let processes = Processes::new(
-            board.clone(),
+            coordinator.clone(),
             Arc::clone(&dependencies),
             Arc::clone(venue.driver()),
             directory.join("processes"),
             title.real_time,
             plan.own_values(),
         );
-        board.set_actor(Arc::new(processes.clone()));
+        coordinator.set_injector(Arc::new(processes.clone()));
         let mut rehearsal = Self {
             manifest,
             venue: Arc::clone(venue),
-            board,
+            coordinator,
             contents,
             dependencies,
             _doors: doors.open(&processes),
@@ -252,25 +252,28 @@ impl Rehearsal {
             .into_iter()
             .chain(unjudged)
         {
-            rehearsal.board.history().append(Event::Warned { warning });
+            rehearsal
+                .coordinator
+                .history()
+                .append(Event::Warned { warning });
         }
         if plan.stop_expected() {
-            rehearsal.board.history().append(Event::StopExpected);
+            rehearsal.coordinator.history().append(Event::StopExpected);
         }
         for death in plan.expected_deaths() {
-            rehearsal.board.expect_death(death.clone());
+            rehearsal.coordinator.expect_death(death.clone());
         }
         if plan.is_surveyed() {
-            rehearsal.board.begin_survey();
+            rehearsal.coordinator.begin_survey();
         }
         if plan.is_recorded() {
-            rehearsal.board.begin_recording();
+            rehearsal.coordinator.begin_recording();
         }
         for message in plan.messages() {
             rehearsal.declare(message)?;
         }
         for fault in plan.faults() {
-            rehearsal.board.arm(fault.clone());
+            rehearsal.coordinator.arm(fault.clone());
         }
         for outage in plan.outages() {
             rehearsal.strike(outage.clone()).await;
@@ -293,12 +296,12 @@ impl Rehearsal {
 
     /// Arms a fault in the running deployment.
     pub fn arm(&mut self, fault: Fault) -> FaultId {
-        self.board.arm(fault)
+        self.coordinator.arm(fault)
     }
 
     /// Takes all faults back.
     pub fn disarm_all(&mut self) {
-        self.board.disarm_all();
+        self.coordinator.disarm_all();
     }
 
     /// Stops every instance of a role in order (SIGTERM, its grace, SIGKILL); it stays
@@ -347,42 +350,42 @@ impl Rehearsal {
     /// and removes what was made for this rehearsal. Whatever could not be removed goes
     /// to the history.
     pub async fn end(&mut self) {
-        self.board.note_unmet();
-        self.board.disarm_all();
-        self.board.outages().heal_all().await;
+        self.coordinator.note_unmet();
+        self.coordinator.disarm_all();
+        self.coordinator.outages().heal_all().await;
         self.injections.clear();
         self.processes.shut_down().await;
-        self.board.doubt_unnamed();
-        self.board.doubt_unclear();
+        self.coordinator.doubt_unattributed();
+        self.coordinator.doubt_deferred();
         self.note_bypasses().await;
         self.note_undeclared();
         for reason in self.venue.withdraw(&self.dependencies).await {
-            self.board.history().append(Event::Trouble { reason });
+            self.coordinator.history().append(Event::Trouble { reason });
         }
-        if let Some(reason) = self.board.history().trouble() {
-            self.board.history().append(Event::Trouble { reason });
+        if let Some(reason) = self.coordinator.history().trouble() {
+            self.coordinator.history().append(Event::Trouble { reason });
         }
-        self.board.history().end();
+        self.coordinator.history().end();
     }
 
     /// The calls that were made, if the plan asked to keep them.
     pub fn survey(&self) -> Vec<Site> {
-        self.board.survey()
+        self.coordinator.survey()
     }
 
     /// Whether all faults landed but for some that need not come to it.
     pub fn lacks_what_may_be(&self) -> bool {
-        self.board.lacks_what_may_be()
+        self.coordinator.lacks_what_may_be()
     }
 
     /// The calls as they passed, if the plan asked to keep them, and all ids that are known.
     pub fn recording(&self) -> (Vec<Passed>, BTreeMap<String, MessageName>) {
-        (self.board.recording(), self.board.known_ids())
+        (self.coordinator.recording(), self.coordinator.known_ids())
     }
 
     /// Notes in the history what the scenario's own steps came to.
     pub fn conclude(&self, verdict: String, reasons: Vec<String>) {
-        self.board
+        self.coordinator
             .history()
             .append(Event::Concluded { verdict, reasons });
     }
@@ -398,7 +401,7 @@ impl Rehearsal {
 
     /// The history.
     pub fn history(&self) -> &Arc<History> {
-        self.board.history()
+        self.coordinator.history()
     }
 
     /// The manifest.
@@ -409,7 +412,7 @@ impl Rehearsal {
     /// The job id of a message: as its client was told, else as it was seen to be made
     /// durable. A message that the harness put on a queue goes by its `MessageId`.
     pub fn job_of(&self, message: &MessageName) -> Option<String> {
-        let history = self.board.history();
+        let history = self.coordinator.history();
         history.tally(|tally| tally.job(message).cloned())
     }
 }

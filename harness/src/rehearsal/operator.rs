@@ -92,8 +92,13 @@ impl Rehearsal {
         let command = self.manifest.operator[name].command.clone();
         let driver = self.processes.driver();
         let near_side = driver.near_side();
-        let mut around =
-            Surroundings::open(&self.board, &self.dependencies, &incarnation, near_side).await?;
+        let mut around = Surroundings::open(
+            &self.coordinator,
+            &self.dependencies,
+            &incarnation,
+            near_side,
+        )
+        .await?;
         around.give(self.processes.overrides(), &incarnation);
         if let Some(message) = message {
             for (name, value) in names_of(message) {
@@ -120,7 +125,7 @@ impl Rehearsal {
             )
             .collect::<Vec<_>>()
             .join(" ");
-        self.board.register(&incarnation, &around.gate);
+        self.coordinator.register(&incarnation, &around.gate);
         let started = match driver.seat().await {
             Ok(seat) => driver
                 .start(start, &seat, &Room::default())
@@ -131,28 +136,28 @@ impl Rehearsal {
         let (child, _seat) = match started {
             Ok(started) => started,
             Err(error) => {
-                self.board.unregister(&incarnation);
+                self.coordinator.unregister(&incarnation);
                 return Err(ProcessError::from(error).into());
             }
         };
-        self.board.started(&incarnation, child.pid().as_raw());
+        self.coordinator.started(&incarnation, child.pid().as_raw());
         let outcome = match tokio::time::timeout(PATIENCE, child.exited()).await {
             Ok(outcome) => outcome,
             Err(_) => child.kill().await,
         };
         around.gate.close().await;
-        self.board.outages().detach(&incarnation);
+        self.coordinator.outages().detach(&incarnation);
         let code = match outcome {
             ExitOutcome::Code(code) => Some(code),
             ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
         };
-        self.board
+        self.coordinator
             .exited(&incarnation, code, None, Some(DeathCause::Ordered));
         around.drain().await;
-        self.board.drained(&incarnation);
+        self.coordinator.drained(&incarnation);
         let output = fs::read(&logs.stdout).unwrap_or_default();
         let errors = fs::read_to_string(&logs.stderr).unwrap_or_default();
-        let history = self.board.history();
+        let history = self.coordinator.history();
         history.append(Event::Operator {
             command: shown.clone(),
             code,
@@ -181,7 +186,7 @@ impl Rehearsal {
         let observation = self.manifest.observations[name].clone();
         match observation {
             Observation::Query { claim, base64 } => {
-                self.board.outages().usable(&claim.dependency).await;
+                self.coordinator.outages().usable(&claim.dependency).await;
                 let value = self
                     .dependencies
                     .value(&claim.dependency, &claim.query, Some(&job))

@@ -13,7 +13,7 @@ impl Rehearsal {
         let shortest = processes.map(|process| process.ready_within).min();
         let mut starting = std::pin::pin!(starting);
         let in_time = tokio::time::timeout(shortest.unwrap_or_default() / 2, &mut starting).await;
-        self.board.outages().start_clocks();
+        self.coordinator.outages().start_clocks();
         match in_time {
             Ok(started) => started,
             Err(_) => starting.await,
@@ -22,14 +22,14 @@ impl Rehearsal {
 
     /// Arms an outage in the running deployment; one without `from` begins now.
     pub async fn strike(&mut self, outage: Outage) {
-        let id = self.board.next_fault();
-        let injection = self.board.outages().arm(id, outage).await;
+        let id = self.coordinator.next_fault();
+        let injection = self.coordinator.outages().arm(id, outage).await;
         self.injections.push(injection);
     }
 
     /// Ends every outage of a dependency; says how many there were.
     pub async fn heal(&mut self, dependency: &DependencyName) -> usize {
-        self.board.outages().heal(dependency).await
+        self.coordinator.outages().heal(dependency).await
     }
 
     /// Whether a dependency has a server that no other rehearsal uses.

@@ -7,8 +7,8 @@
 //! expired ─▶ next incarnation
 //! ```
 
-mod actor;
 mod error;
+mod injector;
 mod slot;
 mod supervisor;
 
@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 pub use self::error::ProcessError;
 use self::slot::{Current, Now, Slot};
-use super::board::{Actor as _, Board, Life};
+use super::coordinator::{Coordinator, Injector as _, Lifecycle};
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use crate::deployment::{Driver, Seat};
@@ -35,7 +35,7 @@ use crate::manifest::Process;
 pub(super) struct Processes(Arc<Inner>);
 
 struct Inner {
-    board: Board,
+    coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
     driver: Arc<dyn Driver>,
     logs: PathBuf,
@@ -51,7 +51,7 @@ impl Processes {
     }
 
     pub(super) fn new(
-        board: Board,
+        coordinator: Coordinator,
         dependencies: Arc<Dependencies>,
         driver: Arc<dyn Driver>,
         logs: PathBuf,
@@ -60,7 +60,7 @@ impl Processes {
     ) -> Self {
         let slots = Mutex::default();
         Self(Arc::new(Inner {
-            board,
+            coordinator,
             dependencies,
             driver,
             logs,
@@ -100,7 +100,7 @@ impl Processes {
     }
 
     fn manifest_of(&self, role: &RoleName) -> Process {
-        self.0.board.manifest().processes[role].clone()
+        self.0.coordinator.manifest().processes[role].clone()
     }
 
     fn slot(&self, role: &RoleName, instance: u32) -> Option<Arc<Slot>> {
@@ -129,7 +129,7 @@ impl Processes {
             if let Some(seen) = seen.filter(|current| current.incarnation == *incarnation) {
                 return Some(seen);
             }
-            if !self.0.board.is_registered(incarnation) {
+            if !self.0.coordinator.is_registered(incarnation) {
                 return None;
             }
             tokio::select! {
@@ -147,7 +147,9 @@ impl Processes {
         cause: DeathCause,
     ) -> Result<String, String> {
         if signal == Signal::SIGKILL {
-            self.0.board.set_life(&current.incarnation, Life::Ending);
+            self.0
+                .coordinator
+                .set_lifecycle(&current.incarnation, Lifecycle::Ending);
             current.gate.close().await;
         }
         current.signal_for(signal, cause)?;
@@ -247,7 +249,7 @@ impl Processes {
             let mut current = slot.current.subscribe();
             let ending = current.borrow_and_update().as_ref().is_some_and(|current| {
                 self.0
-                    .board
+                    .coordinator
                     .is_ending(&Author::Process(current.incarnation.clone()))
             });
             if !ending {
@@ -345,16 +347,16 @@ impl Processes {
         if seat.is_host() {
             seat.cut_off().await?;
         }
-        let fault = self.0.board.begin_cut(incarnation);
+        let fault = self.0.coordinator.begin_cut(incarnation);
         if let Err(error) = seat.cut_off().await {
-            self.0.board.miss(fault, error.to_string());
+            self.0.coordinator.miss(fault, error.to_string());
             return Err(error.into());
         }
         if seat.is_cut_off().await? {
-            self.0.board.cut(fault, incarnation);
+            self.0.coordinator.cut(fault, incarnation);
         } else {
             let reason = format!("the engine still tells of a network of {incarnation}");
-            self.0.board.miss(fault, reason);
+            self.0.coordinator.miss(fault, reason);
         }
         Ok(())
     }
@@ -365,7 +367,7 @@ impl Processes {
             let seat = locked(&slot.seat).clone();
             if let Some(seat) = seat {
                 seat.join().await?;
-                self.0.board.reached(&slot.role, slot.instance);
+                self.0.coordinator.reached(&slot.role, slot.instance);
             }
         }
         Ok(())
@@ -377,7 +379,7 @@ impl Processes {
         incarnation: Incarnation,
     ) -> Result<(), ProcessError> {
         self.send(incarnation.clone(), Signal::SIGSTOP).await?;
-        let orphans = self.0.board.leave_standing(&incarnation);
+        let orphans = self.0.coordinator.leave_standing(&incarnation);
         self.expire_all(orphans).await;
         Ok(())
     }
@@ -405,9 +407,9 @@ impl Processes {
 
     fn note_signal(&self, incarnation: &Incarnation, signal: Signal, fault: Option<FaultId>) {
         if signal == Signal::SIGTERM {
-            self.0.board.told_to_end(incarnation);
+            self.0.coordinator.told_to_end(incarnation);
         }
-        self.0.board.history().append(Event::Signalled {
+        self.0.coordinator.history().append(Event::Signalled {
             incarnation: incarnation.clone(),
             signal: signal.to_string(),
             fault,

@@ -45,14 +45,14 @@ impl Rehearsal {
         // While somebody is starting nothing can be asked of it.
         let last_start = begun + step.max(within);
         let mut deadline = begun + within;
-        let mut effect = self.board.last_effect();
-        let mut watch = self.board.history().watch();
+        let mut effect = self.coordinator.last_effect();
+        let mut watch = self.coordinator.history().watch();
         let mut progress = Progress::new();
         let mut released = BTreeSet::new();
         let mut settling = Settling::new(self.manifest.settle, effect, begun);
         loop {
             watch.mark_unchanged();
-            let now = self.board.last_effect();
+            let now = self.coordinator.last_effect();
             if now > effect {
                 effect = now;
                 deadline = (Instant::now() + within).min(last);
@@ -63,26 +63,28 @@ impl Rehearsal {
             if let Some(stop) = self.unexpected_stop() {
                 return Ok(Err(Unrest::Stopped(stop)));
             }
-            let before = self.board.history().last();
+            let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
                 Ok(reasons) => reasons,
                 // An outage may kill a server while the harness asks it.
-                Err(error) => match self.board.outages().passing().pop() {
+                Err(error) => match self.coordinator.outages().passing().pop() {
                     Some(outage) => vec![Reason::Outage { outage }],
                     None => return Err(error),
                 },
             };
-            reasons.extend(settling.remains(self.board.last_effect(), Instant::now()));
-            self.board.history().read(|entries| progress.read(entries));
+            reasons.extend(settling.remains(self.coordinator.last_effect(), Instant::now()));
+            self.coordinator
+                .history()
+                .read(|entries| progress.read(entries));
             let start = progress.start_under_way(&self.manifest);
-            if start.is_some() || self.board.outages().is_restarting() {
+            if start.is_some() || self.coordinator.outages().is_restarting() {
                 deadline = deadline.max((Instant::now() + within).min(last_start));
             }
             let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
             let late = Instant::now() >= deadline;
             // Who asks without a pause never leaves the record as it was.
-            let still = self.board.history().last() == before
-                || (late && self.board.last_effect() == now && self.unchanged_since(before));
+            let still = self.coordinator.history().last() == before
+                || (late && self.coordinator.last_effect() == now && self.unchanged_since(before));
             if reasons.is_empty() && still {
                 // Whoever answers before it sends may be about to send.
                 if late || !(ahead || self.any_on_its_way()) {
@@ -108,7 +110,7 @@ impl Rehearsal {
             // Nothing else is waited for, and nothing happens before a poll's time is over.
             let polls = |reason: &Reason| matches!(reason, Reason::NotAsked { ever: true, .. });
             if !reasons.is_empty() && reasons.iter().all(polls) {
-                for poll in self.board.stale_polls() {
+                for poll in self.coordinator.stale_polls() {
                     if released.insert(poll.clone()) {
                         self.release_polls(&poll.0, &poll.1).await?;
                     }
@@ -126,7 +128,7 @@ impl Rehearsal {
     /// What keeps it from being quiet at this moment.
     async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
-        let mut reasons = self.board.busy(&starting);
+        let mut reasons = self.coordinator.busy(&starting);
         let (idle, waiting) = self.idle_timers(&reasons).await?;
         reasons.retain(|reason| !idle.contains(reason));
         reasons.extend(waiting);
@@ -135,7 +137,7 @@ impl Rehearsal {
         }
         // Consumers that rest leave messages where they are, and ask for none.
         if !reasons.is_empty() {
-            let mut at_rest = self.board.busy_at_rest(&starting);
+            let mut at_rest = self.coordinator.busy_at_rest(&starting);
             at_rest.retain(|reason| !idle.contains(reason));
             if at_rest.is_empty() && self.rests().await? {
                 reasons.clear();
@@ -148,8 +150,8 @@ impl Rehearsal {
     }
 
     pub(super) fn own_doings(&self) -> Vec<String> {
-        let mut own = self.board.outages().in_force();
-        own.extend(self.board.standing());
+        let mut own = self.coordinator.outages().in_force();
+        own.extend(self.coordinator.standing());
         own
     }
 
@@ -162,9 +164,9 @@ impl Rehearsal {
     /// One that was deleted before its end may be in the hands of whoever deleted it.
     fn any_on_its_way(&self) -> bool {
         let works = |by: &Incarnation| {
-            self.board.is_registered(by)
-                && !self.board.is_left_standing(by)
-                && !self.board.is_at_rest(by, self.rest)
+            self.coordinator.is_registered(by)
+                && !self.coordinator.is_left_standing(by)
+                && !self.coordinator.is_at_rest(by, self.rest)
         };
         self.ledger(|ledger| {
             let mut accounts = ledger.accounts.values();
@@ -202,8 +204,8 @@ impl Rehearsal {
             };
             let role = &background.role;
             if self.processes.running(role, None).is_empty()
-                || self.board.is_kept_from_work(role)
-                || self.board.is_all_left_standing(role)
+                || self.coordinator.is_kept_from_work(role)
+                || self.coordinator.is_all_left_standing(role)
             {
                 continue;
             }
@@ -240,8 +242,9 @@ impl Rehearsal {
             let backlog = self.manifest.background[*timer].backlog.as_ref();
             // A query costs little; whoever is asked otherwise is asked of those at rest alone.
             let rests = |backlog: &Backlog| {
-                matches!(backlog, Backlog::Query(_)) && self.board.has_looked(*timer, incarnation)
-                    || self.board.is_at_rest(incarnation, REST)
+                matches!(backlog, Backlog::Query(_))
+                    && self.coordinator.has_looked(*timer, incarnation)
+                    || self.coordinator.is_at_rest(incarnation, REST)
             };
             let Some(backlog) = backlog.filter(|backlog| rests(backlog)) else {
                 continue;
@@ -262,11 +265,11 @@ impl Rehearsal {
         if let Some(mode) = self.mode().await? {
             self.note_ownerless(&mode).await?;
             let configured = self.configured_in_hand();
-            self.board
+            self.coordinator
                 .history()
                 .append(Event::Consumption { mode, configured });
         }
-        self.board.history().append(Event::Quiet);
+        self.coordinator.history().append(Event::Quiet);
         Ok(())
     }
 
@@ -281,7 +284,7 @@ impl Rehearsal {
             .dependencies
             .figure(&claim.dependency, &claim.query, None)
             .await?;
-        self.board.history().append(Event::Counted {
+        self.coordinator.history().append(Event::Counted {
             total: OWNERLESS.to_owned(),
             label: None,
             source: "claim".to_owned(),
@@ -293,7 +296,7 @@ impl Rehearsal {
     /// Messages in queues that somebody alive consumes.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
-        for (dependency, queue) in self.board.without_consumer() {
+        for (dependency, queue) in self.coordinator.without_consumer() {
             let holds = self.dependencies.counts(&dependency, &queue).await?.all();
             if holds > 0 {
                 reasons.push(Reason::Unconsumed {
@@ -305,7 +308,7 @@ impl Rehearsal {
         }
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.protocol.queues() {
-                if !self.board.has_consumer(name, queue) {
+                if !self.coordinator.has_consumer(name, queue) {
                     continue;
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;

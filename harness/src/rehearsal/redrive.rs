@@ -50,15 +50,15 @@ impl Rehearsal {
         message: &MessageName,
         queue: &str,
     ) -> Result<(), RehearsalError> {
-        let delivered = || self.board.delivered_message(message);
-        let delivered = self.board.until(delivered).await;
+        let delivered = || self.coordinator.delivered_message(message);
+        let delivered = self.coordinator.until(delivered).await;
         let dependency = self.service_of(queue);
-        self.board.putting_copy(message, &delivered.body);
+        self.coordinator.putting_copy(message, &delivered.body);
         let (body, attributes) = (&delivered.body, delivered.attributes());
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         let message_id = sent.await?;
         let own = self.dependencies.queue_name(&dependency, queue);
-        self.board.put(message, &own, &message_id);
+        self.coordinator.put(message, &own, &message_id);
         Ok(())
     }
 
@@ -136,7 +136,7 @@ impl Rehearsal {
         let from = message.message_id.unwrap_or_default();
         let to = sent.message_id.unwrap_or_default();
         let receipt = message.receipt_handle.unwrap_or_default();
-        self.board.redriving(&source.name, &from, &to);
+        self.coordinator.redriving(&source.name, &from, &to);
         let deleting = service
             .client
             .delete_message()
@@ -146,7 +146,7 @@ impl Rehearsal {
         deleting
             .await
             .map_err(|error| failed("DeleteMessage", DisplayErrorContext(&error).to_string()))?;
-        self.board.redriven(&from, &to, receipt);
+        self.coordinator.redriven(&from, &to, receipt);
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ impl Rehearsal {
     /// Whose doing it is that the submission that has just ended told no job.
     pub fn refusal(&self, message: &MessageName, status: Option<u16>) -> Refusal {
         let role = self.manifest.messages.submit.role();
-        let (touched, struck, accepted) = self.board.history().read(|entries| {
+        let (touched, struck, accepted) = self.coordinator.history().read(|entries| {
             let since = since_submitted(entries, message);
             (
                 is_touched(since),
@@ -42,7 +42,7 @@ impl Rehearsal {
             Refusal::Request
         } else if status.is_none()
             && let Some(role) = role
-            && self.board.is_held(role)
+            && self.coordinator.is_held(role)
         {
             Refusal::Harness
         } else {

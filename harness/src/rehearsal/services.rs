@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::RehearsalError;
-use super::board::Late;
+use super::coordinator::Late;
 use super::messages::{Contents, Served};
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Protocol, Provide, Route};
@@ -16,7 +16,7 @@ pub(super) async fn start_stubs(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,
     contents: &Arc<Contents>,
-    board: &Late,
+    coordinator: &Late,
 ) -> Result<BTreeMap<DependencyName, Stub>, RehearsalError> {
     let mut stubs = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
@@ -25,19 +25,21 @@ pub(super) async fn start_stubs(
         else {
             continue;
         };
-        let (told, of) = (board.clone(), name.clone());
+        let (told, of) = (coordinator.clone(), name.clone());
         let on_performed = move |performed: &Performed| {
-            let Some(board) = told.get() else { return };
+            let Some(coordinator) = told.get() else {
+                return;
+            };
             let request = format!("{} {}", performed.request.method, performed.request.path);
             let subject = performed.job.clone().or_else(|| performed.message.clone());
-            board.performed(&of, request, subject, performed);
+            coordinator.performed(&of, request, subject, performed);
         };
         let unplayable = |source| RehearsalError::Stub {
             dependency: name.clone(),
             source,
         };
         let routes = played(routes, settings).map_err(unplayable)?;
-        let served = Arc::new(Served::new(contents, board));
+        let served = Arc::new(Served::new(contents, coordinator));
         let stub = Stub::start(routes, served, on_performed).await;
         let stub = stub.map_err(unplayable)?;
         stubs.insert(name.clone(), stub);
@@ -51,7 +53,7 @@ pub(super) fn witnessed(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,
     contents: &Arc<Contents>,
-    board: &Late,
+    coordinator: &Late,
 ) -> Result<BTreeMap<DependencyName, Witnessed>, (DependencyName, io::Error)> {
     let mut services = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
@@ -60,7 +62,7 @@ pub(super) fn witnessed(
         };
         if dependency.provide != Provide::Stub {
             let routes = played(routes, settings).map_err(|why| (name.clone(), why))?;
-            let served = Arc::new(Served::new(contents, board));
+            let served = Arc::new(Served::new(contents, coordinator));
             let is_own = matches!(dependency.provide, Provide::Process { .. });
             services.insert(name.clone(), Witnessed::new(routes, served, is_own));
         }

@@ -51,13 +51,13 @@ impl Rehearsal {
             return Ok(Err(not_quiet));
         }
         let snapshot = self.take_snapshot().await?;
-        self.snapshot = Some((self.board.history().last(), snapshot.clone()));
+        self.snapshot = Some((self.coordinator.history().last(), snapshot.clone()));
         Ok(Ok(snapshot))
     }
 
     /// Whether nothing but questions of timers stands in the history since then.
     pub(super) fn unchanged_since(&self, at: u64) -> bool {
-        self.board.history().read(|entries| {
+        self.coordinator.history().read(|entries| {
             entries
                 .iter()
                 .rev()
@@ -143,13 +143,13 @@ impl Rehearsal {
         if label.is_empty() || total.labels.iter().any(|known| known == label) {
             return;
         }
-        self.board.doubt_once(&format!(
+        self.coordinator.doubt_once(&format!(
             "`{name}` has a figure for `{label}`, which `labels` of this total in the manifest does not list"
         ));
     }
 
     fn note(&self, total: &str, label: &str, source: &str, value: i64) {
-        self.board.history().append(Event::Counted {
+        self.coordinator.history().append(Event::Counted {
             total: total.to_owned(),
             label: (!label.is_empty()).then(|| label.to_owned()),
             source: source.to_owned(),
@@ -217,12 +217,12 @@ impl Rehearsal {
 
     /// What the queue delivered of a message, the first time.
     pub fn delivered_body(&self, message: &MessageName) -> Option<String> {
-        self.board.delivered_body(message)
+        self.coordinator.delivered_body(message)
     }
 
     pub(super) fn evidence<T>(&self, look: impl FnOnce(Evidence<'_>) -> T) -> T {
         let manifest = &*self.manifest;
-        self.board
+        self.coordinator
             .history()
             .read(|entries| look(Evidence { manifest, entries }))
     }

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::board::Board;
+use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::processes::ProcessError;
@@ -38,14 +38,14 @@ impl Surroundings {
     /// Opens everything for an incarnation; gives back where it will be reached, if
     /// it listens.
     pub(super) async fn of_process(
-        board: &Board,
+        coordinator: &Coordinator,
         dependencies: &Dependencies,
         incarnation: &Incarnation,
         listens: bool,
         seat: &Seat,
         near_side: IpAddr,
     ) -> Result<(Self, Option<SocketAddr>), ProcessError> {
-        let mut around = Self::open(board, dependencies, incarnation, near_side).await?;
+        let mut around = Self::open(coordinator, dependencies, incarnation, near_side).await?;
         if !listens {
             return Ok((around, None));
         }
@@ -61,7 +61,7 @@ impl Surroundings {
             dependency: own.clone(),
             upstream: port.reached,
             near_side: Ipv4Addr::LOCALHOST.into(),
-            director: Arc::new(board.clone()) as Arc<dyn Director>,
+            director: Arc::new(coordinator.clone()) as Arc<dyn Director>,
             gate: Arc::new(Gate::new()),
             tls: Tls::default(),
         };
@@ -77,15 +77,15 @@ impl Surroundings {
 
     /// Opens the taps and the checkpoint server of an incarnation.
     pub(super) async fn open(
-        board: &Board,
+        coordinator: &Coordinator,
         dependencies: &Dependencies,
         incarnation: &Incarnation,
         near_side: IpAddr,
     ) -> Result<Self, ProcessError> {
         let gate = Arc::new(Gate::new());
         let author = Author::Process(incarnation.clone());
-        let director: Arc<dyn Director> = Arc::new(board.clone());
-        let manifest = board.manifest();
+        let director: Arc<dyn Director> = Arc::new(coordinator.clone());
+        let manifest = coordinator.manifest();
         let mut taps = Vec::new();
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root.display().to_string());
@@ -123,7 +123,7 @@ impl Surroundings {
                 source,
             })?;
             values.extend(dependencies.values(name, tap.address()));
-            board
+            coordinator
                 .outages()
                 .attach(incarnation, name, tap.address(), tap.line())
                 .await;

@@ -12,9 +12,9 @@ use crate::manifest::Manifest;
 
 impl Rehearsal {
     pub(super) fn told(&self, reasons: Vec<Reason>) -> Vec<Told> {
-        let hidden = |reason: Reason| (self.board.hidden(&reason), reason);
+        let hidden = |reason: Reason| (self.coordinator.hidden(&reason), reason);
         let reasons: Vec<_> = reasons.into_iter().map(hidden).collect();
-        self.board.history().read(|entries| {
+        self.coordinator.history().read(|entries| {
             reasons
                 .into_iter()
                 .map(|(hidden, reason)| {

@@ -71,16 +71,16 @@ impl Processes {
             let mut was_ready = false;
             let within = process.ready_within;
             // A step waits for the first start.
-            let step = self.0.board.manifest().limits.step.mul_f64(0.9);
+            let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
             let at_most = readiness::at_most(within).min(step).max(within);
             match readiness::ready(&child, within, at_most, condition).await {
                 Ok(()) => {
                     was_ready = true;
-                    self.0.board.ready(&running.current.incarnation);
+                    self.0.coordinator.ready(&running.current.incarnation);
                     slot.now.send_replace(Now::Up);
                 }
                 Err(error) if matches!(error.cause, Cause::Died(_)) => {
-                    let expected = self.0.board.is_expected_to_die(&incarnation);
+                    let expected = self.0.coordinator.is_expected_to_die(&incarnation);
                     if starts == 1 && locked(&ordered).is_none() && !expected {
                         self.settle(&slot, running).await;
                         return self.give_up(&slot, error.into());
@@ -100,8 +100,8 @@ impl Processes {
             }
             child.exited().await;
             let outcome = self.settle(&slot, running).await;
-            let expected = self.0.board.is_expected_to_die(&incarnation);
-            let worked = was_ready && self.0.board.has_called(&incarnation);
+            let expected = self.0.coordinator.is_expected_to_die(&incarnation);
+            let worked = was_ready && self.0.coordinator.has_called(&incarnation);
             if worked {
                 false_starts = 0;
             } else if locked(&ordered).is_none() {
@@ -172,7 +172,7 @@ impl Processes {
                 given.entry(of).or_default().push(name);
             }
         }
-        let history = self.0.board.history();
+        let history = self.0.coordinator.history();
         let touched: BTreeSet<String> = history.read(|entries| {
             let connected = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Connected {
@@ -182,7 +182,7 @@ impl Processes {
             });
             connected.collect()
         });
-        let dependencies = self.0.board.manifest().dependencies.keys();
+        let dependencies = self.0.coordinator.manifest().dependencies.keys();
         let untouched: Vec<String> = dependencies
             .filter(|name| !touched.contains(name.as_str()))
             .filter_map(|name| {
@@ -199,7 +199,7 @@ impl Processes {
     }
 
     fn give_up(&self, slot: &Slot, error: ProcessError) {
-        self.0.board.history().append(Event::Trouble {
+        self.0.coordinator.history().append(Event::Trouble {
             reason: error.to_string(),
         });
         slot.now.send_replace(Now::Broken(Arc::new(error)));
@@ -212,7 +212,7 @@ impl Processes {
         process: &Process,
         incarnation: Incarnation,
     ) -> Result<Running, ProcessError> {
-        let board = &self.0.board;
+        let coordinator = &self.0.coordinator;
         let driver = &self.0.driver;
         let kept = locked(&slot.seat).take();
         let seat = match kept.filter(|_| process.container.address == Address::Kept) {
@@ -221,7 +221,7 @@ impl Processes {
         };
         *locked(&slot.seat) = Some(seat.clone());
         let (mut around, reached) = Surroundings::of_process(
-            board,
+            coordinator,
             &self.0.dependencies,
             &incarnation,
             process.listens,
@@ -233,18 +233,18 @@ impl Processes {
         let logs = Logs::together(self.0.logs.join(format!("{incarnation}.log")));
         let start = Start {
             memory: process.memory,
-            ..around.start(board.manifest(), &incarnation, &process.command, logs)?
+            ..around.start(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
-        board.register(&incarnation, &around.gate);
+        coordinator.register(&incarnation, &around.gate);
         let room = &process.container.room;
         let child = match driver.start(start, &seat, room).await {
             Ok(child) => child,
             Err(error) => {
-                board.unregister(&incarnation);
+                coordinator.unregister(&incarnation);
                 return Err(error.into());
             }
         };
-        board.started(&incarnation, child.pid().as_raw());
+        coordinator.started(&incarnation, child.pid().as_raw());
         let (ended, watch_ended) = watch::channel(false);
         let current = Current {
             incarnation,
@@ -275,9 +275,9 @@ impl Processes {
                 },
                 _,
             ) => {
-                let board = self.0.board.clone();
+                let coordinator = self.0.coordinator.clone();
                 let incarnation = running.current.incarnation.clone();
-                let known = board.manifest().dependencies.get(dependency);
+                let known = coordinator.manifest().dependencies.get(dependency);
                 let protocol = known.map(|known| &known.protocol);
                 let expected = match protocol {
                     Some(Protocol::Postgres { .. }) if process.ready.is_first_receive(dependency) => {
@@ -292,10 +292,9 @@ impl Processes {
                     }
                     _ => format!("its first call of {}", pattern.describe()),
                 };
-                Condition::new(
-                    expected,
-                    |_| async move { board.first_call(&incarnation).await },
-                )
+                Condition::new(expected, |_| async move {
+                    coordinator.first_call(&incarnation).await
+                })
             }
             (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),
         }
@@ -311,7 +310,7 @@ impl Processes {
             seat,
             ..
         } = running;
-        let board = &self.0.board;
+        let coordinator = &self.0.coordinator;
         let outcome = current.child.exited().await;
         // First: nobody may see it gone and think that nothing is under way.
         slot.now.send_replace(Now::Ending);
@@ -322,9 +321,9 @@ impl Processes {
             ExitOutcome::Unknown => (None, None),
         };
         let cause = *locked(&current.cause);
-        let cause = board.exited(&current.incarnation, code, signal, cause);
+        let cause = coordinator.exited(&current.incarnation, code, signal, cause);
         if cause == DeathCause::Unexpected {
-            board.history().append(Event::LastWords {
+            coordinator.history().append(Event::LastWords {
                 incarnation: current.incarnation.clone(),
                 lines: current.child.logs().last_lines(LAST_WORDS),
                 log: log_of(&current.child),
@@ -335,20 +334,20 @@ impl Processes {
         // Else nobody would hear of the end of its connections.
         if let Err(reason) = seat.join().await {
             let reason = reason.to_string();
-            board.history().append(Event::Trouble { reason });
+            coordinator.history().append(Event::Trouble { reason });
         }
-        board.outages().detach(&current.incarnation);
+        coordinator.outages().detach(&current.incarnation);
         // A dependency that the harness keeps down sees no connection end before it is up.
-        board.outages().all_usable().await;
+        coordinator.outages().all_usable().await;
         if tokio::time::timeout(DRAIN, around.drain()).await.is_err() {
-            board.history().append(Event::Trouble {
+            coordinator.history().append(Event::Trouble {
                 reason: format!(
                     "the connections of {} had not ended {DRAIN:?} after its death",
                     current.incarnation
                 ),
             });
         }
-        let orphans = board.drained(&current.incarnation);
+        let orphans = coordinator.drained(&current.incarnation);
         self.expire_all(orphans).await;
         outcome
     }
@@ -365,7 +364,11 @@ impl Processes {
     pub(super) async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
         let mut visible = 0;
         for orphan in deliveries {
-            self.0.board.outages().usable(&orphan.dependency).await;
+            self.0
+                .coordinator
+                .outages()
+                .usable(&orphan.dependency)
+                .await;
             let Delivery {
                 dependency,
                 queue,
@@ -375,10 +378,10 @@ impl Processes {
                 owner,
                 ..
             } = orphan;
-            let allowed = self
-                .0
-                .dependencies
-                .hides(self.0.board.manifest(), &dependency, &queue);
+            let allowed =
+                self.0
+                    .dependencies
+                    .hides(self.0.coordinator.manifest(), &dependency, &queue);
             match self
                 .0
                 .dependencies
@@ -388,7 +391,7 @@ impl Processes {
                 // The system itself finds it where it is.
                 Ok(Expiry::Stays) => {}
                 Ok(Expiry::Lost(call)) => {
-                    self.0.board.history().append(Event::Deleted {
+                    self.0.coordinator.history().append(Event::Deleted {
                         call,
                         author: Author::Process(owner),
                         receipt,
@@ -399,7 +402,7 @@ impl Processes {
                 }
                 Ok(Expiry::Visible) => {
                     visible += 1;
-                    self.0.board.history().append(Event::Expired {
+                    self.0.coordinator.history().append(Event::Expired {
                         receipt,
                         message_id,
                         message,
@@ -408,7 +411,7 @@ impl Processes {
                     });
                 }
                 Err(reason) => {
-                    self.0.board.history().append(Event::Trouble {
+                    self.0.coordinator.history().append(Event::Trouble {
                         reason: format!(
                             "a delivery of {owner} could not be made visible: {reason}"
                         ),
