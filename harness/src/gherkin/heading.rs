@@ -80,7 +80,7 @@ pub(super) fn misspelt(text: &FeatureText) -> Vec<(usize, &'static str)> {
 }
 
 /// How to mend a line that is no Gherkin where it stands.
-pub(super) fn mending(line: &str) -> Option<String> {
+pub(super) fn help(line: &str) -> Option<String> {
     let line = line.trim();
     if line.starts_with('|') && !line.ends_with('|') {
         return Some("end each row of a table with `|`".to_owned());
@@ -156,9 +156,9 @@ mod tests {
             ("given: it", "did you mean `Given …`?"),
             ("Then it", "steps stand below"),
         ] {
-            let mending = mending(line).unwrap_or_default();
-            assert!(mending.contains(told), "{line}: {mending}");
+            let help = help(line).unwrap_or_default();
+            assert!(help.contains(told), "{line}: {help}");
         }
-        assert_eq!(mending("it runs"), None);
+        assert_eq!(help("it runs"), None);
     }
 }

@@ -261,7 +261,7 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
             )];
         }
     }
-    let help = heading::mending(lines[fault - 1]);
+    let help = heading::help(lines[fault - 1]);
     vec![Problem::at_line(
         text,
         fault,

@@ -4,8 +4,10 @@ use indexmap::IndexMap;
 
 use super::context::Context;
 use super::node::{Node, Value};
-use super::problem::{Defect, Noun};
-use super::table::{Table, named_things, number};
+use super::noun::Noun;
+use super::problem::Defect;
+use super::table::Table;
+use super::value::{named_things, number};
 use super::{Protocol, keys};
 use crate::protocol::amqp::AmqpQueue;
 

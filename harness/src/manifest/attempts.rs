@@ -3,9 +3,11 @@
 use super::context::Context;
 use super::keys;
 use super::node::Node;
+use super::noun::Noun;
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Noun};
-use super::table::{Table, template};
+use super::problem::Defect;
+use super::table::Table;
+use super::value::template;
 use super::{Attempts, Exhausted};
 
 pub(super) fn read_attempts<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Attempts> {

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use super::Claim;
+use super::Command;
+use super::PathStep;
+use super::Pattern;
 use super::command::read_command;
 use super::context::Context;
 use super::keys;
@@ -10,10 +14,49 @@ use super::pattern::read_calls;
 use super::placeholders::Placeholders;
 use super::problem::Defect;
 use super::route::RouteFault;
-use super::table::{Table, list, wrong_type};
+use super::table::Table;
 use super::totals::read_claim;
-use super::{Background, Backlog, Tick};
+use super::value::{list, wrong_type};
+use crate::ids::DependencyName;
 use crate::ids::RoleName;
+
+/// A timer of the system, or work that it takes up by itself.
+#[derive(Clone, Debug)]
+pub struct Background {
+    /// Who has it.
+    pub role: RoleName,
+    /// How much waits for it: not quiet before that is nothing.
+    pub backlog: Option<Backlog>,
+    /// The call that shows a tick; without one its backlog alone tells.
+    pub tick: Option<Tick>,
+}
+
+/// The call that shows that a timer ticks.
+#[derive(Clone, Debug)]
+pub struct Tick {
+    /// The wire.
+    pub dependency: DependencyName,
+    /// Which calls.
+    pub pattern: Pattern,
+}
+
+/// How it is told how much waits for somebody.
+#[derive(Clone, Debug)]
+pub enum Backlog {
+    /// A query gives one number.
+    Query(Claim),
+    /// A command prints one number.
+    Command(Command),
+    /// A process answers it.
+    Request {
+        /// Who is asked; it listens.
+        role: RoleName,
+        /// By a GET of this path.
+        path: String,
+        /// Where in its answer the number stands.
+        json: Vec<PathStep>,
+    },
+}
 
 const CALLS: &[&str] = &[
     "dependency",

@@ -8,8 +8,18 @@ use super::keys;
 use super::node::{Node, Value};
 use super::placeholders::Placeholders;
 use super::problem::Defect;
-use super::table::{Table, named, template, wrong_type};
-use super::{Command, Template, TemplatePart, tls};
+use super::table::Table;
+use super::value::{named, template, wrong_type};
+use super::{Template, TemplatePart, tls};
+
+/// A program with its arguments. Placeholders as in [`Template`].
+#[derive(Clone, Debug)]
+pub struct Command {
+    /// Program first. A program with a `/` is relative to the manifest's directory.
+    pub words: Vec<Template>,
+    /// Environment beyond the allow-list.
+    pub environment: BTreeMap<String, Template>,
+}
 
 /// A list of commands, each a line, a list of words, or a table with an environment.
 pub(super) fn read_commands<'n>(
@@ -18,7 +28,7 @@ pub(super) fn read_commands<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<Vec<Command>> {
-    let items = super::table::list(cx, node, title)?;
+    let items = super::value::list(cx, node, title)?;
     let commands: Vec<_> = items
         .iter()
         .enumerate()

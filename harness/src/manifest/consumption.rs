@@ -1,13 +1,41 @@
 //! Reading `consumption`: what consumers may do at a time.
 
-use super::Consumption;
+use super::Claim;
+use super::Template;
 use super::context::Context;
 use super::keys;
 use super::node::Node;
 use super::placeholders::Placeholders;
-use super::table::{Table, list, scalar, template, text};
+use super::table::Table;
 use super::totals::{read_claim, read_stage_name};
+use super::value::{list, scalar, template, text};
 use crate::ids::{RoleName, StageName};
+
+/// What consumers may do at a time, by the system's own word and by what is seen of it.
+#[derive(Clone, Debug)]
+pub struct Consumption {
+    /// Whose consumption it is.
+    pub role: RoleName,
+    /// The mode of this moment: one row of one text.
+    pub mode: Claim,
+    /// How many attempts are open whose owner is dead: one number. Nought once everything
+    /// is quiet in normal mode.
+    pub ownerless: Option<Claim>,
+    /// How many messages one instance of a consumer has in hand in normal mode.
+    pub in_hand: Template,
+    /// The mode in which consumers take as many as that.
+    pub normal: String,
+    /// Modes that only a person ends: messages may stay in their queues then.
+    pub rests: Vec<String>,
+    /// The stage that begins a pause.
+    pub paused: Option<StageName>,
+    /// The stages that end it.
+    pub resumed: Vec<StageName>,
+    /// The stage that stops consumption. A rehearsal that does not expect it fails.
+    pub stopped: Option<StageName>,
+    /// How many receives each consumer may begin in a pause.
+    pub probes: u32,
+}
 
 pub(super) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Consumption> {
     let table = Table::read(cx, node, keys::CONSUMPTION, "`consumption`")?;
@@ -62,7 +90,7 @@ pub(super) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         None => Some(0),
         Some(node) => scalar(cx, node, &what).and_then(|probes| match probes.parse() {
             Ok(probes) => Some(probes),
-            Err(_) => super::table::wrong_type(cx, node, what, "a whole number"),
+            Err(_) => super::value::wrong_type(cx, node, what, "a whole number"),
         }),
     };
     Some(Consumption {

@@ -3,13 +3,33 @@
 
 use std::collections::BTreeMap;
 
+use super::Provide;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
 use super::problem::ProtocolName;
-use super::table::{Table, choice, named, number, scalar, text, wrong_type};
-use super::{Address, Container, Provide};
+use super::table::Table;
+use super::value::{choice, named, number, scalar, text, wrong_type};
 use crate::deployment::Room;
+
+/// What a process gets where it runs in a container.
+#[derive(Clone, Debug, Default)]
+pub struct Container {
+    /// Image and limits.
+    pub room: Room,
+    /// Its address and host name after a death.
+    pub address: Address,
+}
+
+/// Whether the next incarnation has the address and host name of the one before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Address {
+    /// The same.
+    #[default]
+    Kept,
+    /// Another.
+    Fresh,
+}
 
 /// Where PostgreSQL and `ElasticMQ` listen; our own images do the same.
 const POSTGRES_PORT: u16 = 5432;

@@ -8,7 +8,8 @@ use indexmap::IndexMap;
 
 use super::keys::{self, Keys};
 use super::node::{Node, Value};
-use super::problem::{Defect, Noun, Problem, ProtocolName};
+use super::noun::Noun;
+use super::problem::{Defect, Problem, ProtocolName};
 use super::source::{Source, Span};
 use super::suggestion::nearest;
 use super::template::TemplateFault;

@@ -15,7 +15,8 @@ use super::node::{Node, Value};
 use super::placeholders::Placeholders;
 use super::problem::Problem;
 use super::source::Source;
-use super::table::{Table, list, named, scalar, text};
+use super::table::Table;
+use super::value::{list, named, scalar, text};
 use super::{Command, Manifest};
 
 /// Stands in an environment for the defect's own name.

@@ -7,13 +7,15 @@ use super::context::Context;
 use super::dependency;
 use super::keys;
 use super::node::{Node, Value};
+use super::noun::Noun;
 use super::pattern::read_request_pattern;
 use super::place::{Holder, check_header, read_place};
 use super::placeholders::{Placeholders, RESERVED};
-use super::problem::{Defect, Noun, ProtocolName};
+use super::problem::{Defect, ProtocolName};
 use super::queues::read_queues;
 use super::source::Span;
-use super::table::{Table, choice, list, named_things, scalar, text};
+use super::table::Table;
+use super::value::{choice, list, named_things, scalar, text};
 use super::{
     Dependency, Place, Protocol, Provide, ReplyBody, Route, RouteReply, Template, amqp, redis,
     table_queue, tls,

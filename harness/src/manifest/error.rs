@@ -41,9 +41,9 @@ impl ManifestError {
         if let Self::Invalid(invalid) = self {
             for problem in &invalid.problems {
                 let Spot { line, column, .. } = problem.spot;
-                let (name, mending) = (&invalid.name, problem.defect.mending());
+                let (name, help) = (&invalid.name, problem.defect.help());
                 // Writing to a String cannot fail.
-                let _ = write!(text, "\n{name}:{line}:{column}: {problem}; {mending}");
+                let _ = write!(text, "\n{name}:{line}:{column}: {problem}; {help}");
             }
         }
         text
@@ -139,7 +139,7 @@ impl fmt::Display for Problem {
 
 impl Diagnostic for Problem {
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        Some(Box::new(self.defect.mending()))
+        Some(Box::new(self.defect.help()))
     }
 
     fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {

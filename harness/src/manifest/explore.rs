@@ -1,12 +1,22 @@
 //! Reading `explore`.
 
-use super::Explore;
 use super::context::Context;
 use super::keys;
 use super::node::Node;
-use super::problem::{Defect, Noun};
+use super::noun::Noun;
+use super::problem::Defect;
 use super::suggestion::nearest;
-use super::table::{Table, list, text};
+use super::table::Table;
+use super::value::{list, text};
+
+/// What exploring takes as it is.
+#[derive(Clone, Debug, Default)]
+pub struct Explore {
+    /// Ends that a message may have under faults, though it has another without.
+    pub allowed: Vec<String>,
+    /// Tables, columns (`table.column`) and dependencies that are not compared.
+    pub ignore: Vec<String>,
+}
 
 pub(super) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Explore> {
     let table = Table::read(cx, node, keys::EXPLORE, "`explore`")?;

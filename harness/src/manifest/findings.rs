@@ -1,10 +1,34 @@
 //! Reading `findings`: what a system may do and be right all the same.
 
-use super::Findings;
 use super::context::Context;
 use super::keys;
 use super::node::Node;
-use super::table::{Table, choice, text};
+use super::table::Table;
+use super::value::{choice, text};
+
+/// What a system may do and be right all the same, each with what it makes of a scenario.
+#[derive(Clone, Copy, Debug)]
+pub struct Findings {
+    /// Two living processes worked on one job at once.
+    pub two_owners: Level,
+    /// A message was delivered again while its owner had it in hand, and no fault had struck.
+    pub redelivery: Level,
+    /// A copy of a job that has its end lies in a dead-letter queue.
+    pub finished_dead_letter: Level,
+    /// A message was deleted before its end was durable.
+    pub early_delete: Level,
+}
+
+impl Default for Findings {
+    fn default() -> Self {
+        Self {
+            two_owners: Level::Warn,
+            redelivery: Level::Warn,
+            finished_dead_letter: Level::Warn,
+            early_delete: Level::Fail,
+        }
+    }
+}
 
 /// What a finding makes of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

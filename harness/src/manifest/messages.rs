@@ -8,15 +8,40 @@ use indexmap::IndexMap;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
+use super::noun::Noun;
 use super::place::{Holder, check_header, read_bind, read_list, read_place, read_single_place};
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Noun, ProtocolName};
+use super::problem::{Defect, ProtocolName};
 use super::processes::read_queue;
 use super::route::split_request;
-use super::table::{Table, choice, named, named_things, template, text, wrong_type};
+use super::table::Table;
 use super::totals::read_stage_name;
-use super::{Kind, Messages, Place, Recognise, Submit, SubmitPut, SubmitRequest, Template};
+use super::value::{choice, named, named_things, template, text, wrong_type};
+use super::{Place, Recognise, Submit, SubmitPut, SubmitRequest, Template};
 use crate::ids::{DependencyName, RoleName};
+
+/// How a message is submitted and recognised.
+#[derive(Clone, Debug)]
+pub struct Messages {
+    /// How the harness's client submits one.
+    pub submit: Submit,
+    /// Per wire, where the job's id or the message's name stands. The queue's entry
+    /// applies to message bodies; for PostgreSQL see [`Recognise`].
+    pub recognise: IndexMap<DependencyName, Recognise>,
+    /// What a message may carry, by name. The first is the default.
+    pub kinds: IndexMap<String, Kind>,
+}
+
+/// What a message may carry.
+#[derive(Clone, Debug)]
+pub struct Kind {
+    /// The file with the content, relative to the manifest; none: the message's name.
+    pub content: Option<PathBuf>,
+    /// Its media type.
+    pub media_type: String,
+    /// The role whose process dies of it: an announced death.
+    pub kills: Option<RoleName>,
+}
 
 pub(super) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Messages> {
     let table = Table::read(cx, node, keys::MESSAGES, "`messages`")?;

@@ -2,17 +2,62 @@
 
 use indexmap::IndexMap;
 
+use super::Claim;
+use super::Command;
+use super::PathStep;
+use super::Template;
 use super::command::read_command;
 use super::context::Context;
 use super::keys;
 use super::node::Node;
+use super::noun::Noun;
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Noun};
+use super::problem::Defect;
 use super::route::{RouteFault, split_request};
-use super::table::{Table, named_things};
+use super::table::Table;
 use super::totals::read_claim;
-use super::{Observation, OperatorCommand};
+use super::value::named_things;
 use crate::ids::RoleName;
+
+/// The role under which operator commands appear: stages may be bound to it.
+pub const OPERATOR: &str = "operator";
+
+/// What an operator can do.
+#[derive(Clone, Debug)]
+pub struct OperatorCommand {
+    /// The command; may name `${message.job}` and `${argument}`.
+    pub command: Command,
+}
+
+/// What can be read about one message.
+#[derive(Clone, Debug)]
+pub enum Observation {
+    /// One value by query; `$1` is the job id.
+    Query {
+        /// The query.
+        claim: Claim,
+        /// Whether the value is base64 of the real one.
+        base64: bool,
+    },
+    /// A member of the JSON that an operator command prints.
+    Operator {
+        /// The command's name.
+        command: String,
+        /// Where in its output.
+        path: Vec<PathStep>,
+        /// Whether the value is base64 of the real one.
+        base64: bool,
+    },
+    /// A member of the JSON that a process answers.
+    Request {
+        /// The process that is asked.
+        role: RoleName,
+        /// GET this path.
+        path: Template,
+        /// Where in its answer.
+        json: Vec<PathStep>,
+    },
+}
 
 pub(super) fn read_operator<'n>(
     cx: &mut Context<'n>,

@@ -3,14 +3,92 @@
 
 use super::context::Context;
 use super::node::Node;
-use super::problem::{Defect, Noun, ProtocolName};
+use super::noun::Noun;
+use super::problem::{Defect, ProtocolName};
 use super::redis::read_key;
 use super::route::{check_path_pattern, split_request};
-use super::table::{Table, choice, text};
-use super::{Pattern, RowChange};
+use super::table::Table;
+use super::value::{choice, text};
 use crate::ids::DependencyName;
+use crate::protocol::redis::KeyPattern;
 use crate::protocol::{amqp, redis};
 use crate::sql::Sql;
+
+/// Which calls are meant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pattern {
+    /// PostgreSQL: a round trip that executes a statement containing this text
+    /// (names as the server resolves them, not in a literal).
+    Statement(Sql),
+    /// PostgreSQL: a transaction with such a statement. *Before*: ahead of its COMMIT
+    /// (or of the statement itself outside a block); *after*: once it is durable.
+    Transaction(Sql),
+    /// SQS: this action, optionally on this queue of the manifest.
+    Action {
+        /// `SendMessage`; also matches its batch form.
+        action: String,
+        /// The queue's name in the manifest.
+        queue: Option<String>,
+    },
+    /// HTTP: method and path, as in [`Route`].
+    Request {
+        /// The method, or `*`.
+        method: String,
+        /// The path pattern.
+        path: String,
+    },
+    /// Redis: this command, optionally on such a key; also as a part of a transaction.
+    Command {
+        /// In upper case: `LPUSH`.
+        command: String,
+        /// The key.
+        key: Option<KeyPattern>,
+    },
+    /// PostgreSQL: something became of a row in a table that is a queue, whatever statement,
+    /// function or trigger did it.
+    Row {
+        /// What.
+        change: RowChange,
+        /// The queue's name in the manifest.
+        queue: String,
+        /// A column, and what it has to read then.
+        becomes: Option<(String, String)>,
+    },
+}
+
+/// What becomes of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowChange {
+    /// It came.
+    Added,
+    /// Somebody has it in hand.
+    Claimed,
+    /// It waits again.
+    Released,
+    /// It belongs to its queue no more.
+    Finished,
+}
+
+impl RowChange {
+    /// How a manifest writes them.
+    pub(crate) const KEYS: &[&str] = &["added", "claimed", "released", "finished"];
+
+    const ALL: [Self; 4] = [Self::Added, Self::Claimed, Self::Released, Self::Finished];
+
+    fn named(key: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|change| change.key() == key)
+    }
+
+    /// How a manifest writes it.
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Added => "added",
+            Self::Claimed => "claimed",
+            Self::Released => "released",
+            Self::Finished => "finished",
+        }
+    }
+}
 
 const PATTERNS: &[&str] = &[
     "statement",

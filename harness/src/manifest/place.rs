@@ -10,7 +10,8 @@ use super::pipeline::{Pipeline, PipelineFault, split_pipeline};
 use super::problem::Defect;
 use super::redis::read_key;
 use super::source::Span;
-use super::table::{Table, number, text, wrong_type};
+use super::table::Table;
+use super::value::{number, text, wrong_type};
 use super::{BindPlace, CapturePlace};
 use crate::protocol::redis::KeyPattern;
 
@@ -142,7 +143,7 @@ fn read_place_of<'n>(cx: &mut Context<'n>, table: &Table<'n>, holder: Holder) ->
             let (name, pipeline) = read_named(cx, node.span, written)?;
             Some(Place::Attribute(name.to_owned(), pipeline))
         }
-        _ => super::table::choice(cx, node.span, what, written, &["message", "job"])
+        _ => super::value::choice(cx, node.span, what, written, &["message", "job"])
             .map(|segment| Place::Path(segment.to_owned())),
     }
 }

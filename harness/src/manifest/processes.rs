@@ -4,17 +4,89 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 
+use super::Command;
 use super::command::read_command;
 use super::container::{read_container, read_size};
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
+use super::noun::Noun;
 use super::pattern::read_calls;
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Noun, ProtocolName};
-use super::table::{Table, choice, named_things, text, wrong_type};
-use super::{Container, Pattern, Process, Ready, Restart};
+use super::problem::{Defect, ProtocolName};
+use super::table::Table;
+use super::value::{choice, named_things, text, wrong_type};
+use super::{Container, Pattern};
 use crate::ids::{DependencyName, RoleName};
+
+/// One process of the system.
+#[derive(Clone, Debug)]
+pub struct Process {
+    /// How it is started, once per incarnation, with that incarnation's taps filled in.
+    pub command: Command,
+    /// How many instances run unless a scenario says otherwise.
+    pub instances: u32,
+    /// Whether it listens (and gets `${port}` and a tap in front of it).
+    pub listens: bool,
+    /// When it counts as ready.
+    pub ready: Ready,
+    /// What happens after a death.
+    pub restart: Restart,
+    /// The queues it consumes, as `dependency/queue`.
+    pub consumes: Vec<(DependencyName, String)>,
+    /// How long it may take to become ready.
+    pub ready_within: Duration,
+    /// How long a requested stop (SIGTERM) may take before SIGKILL.
+    pub stop_within: Duration,
+    /// The most memory it may use, in bytes. In a container more kills it; as a host
+    /// process an allocation that needs more fails, of which most programs die.
+    pub memory: Option<u64>,
+    /// What holds where it runs in a container.
+    pub container: Container,
+}
+
+/// When a process counts as ready.
+#[derive(Clone, Debug)]
+pub enum Ready {
+    /// A GET of this path on its port answers 2xx.
+    Http(String),
+    /// It made its first call of this kind.
+    Call {
+        /// The wire.
+        dependency: DependencyName,
+        /// Which calls.
+        pattern: Pattern,
+    },
+    /// A line of its output contains this text.
+    Output(String),
+    /// Its port takes connections.
+    Listening,
+    /// At once.
+    Started,
+}
+
+impl Ready {
+    /// Whether it is the first time that messages are asked for at this dependency.
+    pub(crate) fn is_first_receive(&self, at: &DependencyName) -> bool {
+        let Self::Call {
+            dependency,
+            pattern: Pattern::Action { action, .. },
+        } = self
+        else {
+            return false;
+        };
+        dependency == at && action == "ReceiveMessage"
+    }
+}
+
+/// What happens after a death.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    /// A new incarnation starts once this has passed.
+    After(Duration),
+    /// It stays down.
+    Never,
+}
 
 /// How long a process may take to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(15);

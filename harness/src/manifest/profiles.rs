@@ -1,12 +1,21 @@
 //! Reading `profiles`: options of a run under one name.
 
-use super::Profile;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
-use super::problem::Noun;
-use super::table::{Table, choice, list, named_things, number, scalar, wrong_type};
+use super::noun::Noun;
+use super::table::Table;
+use super::value::{choice, list, named_things, number, scalar, wrong_type};
 use crate::deployment::DriverKind;
+
+/// Options of a run under one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Profile {
+    /// The name.
+    pub name: String,
+    /// Each option with its values; flags are `true` or `false`.
+    pub options: Vec<(String, Vec<String>)>,
+}
 
 /// Options that say yes or no.
 const FLAGS: [&str; 3] = ["real_time", "verbose", "quiet"];

@@ -8,10 +8,12 @@ use super::context::Context;
 use super::dependency::FIFO_QUEUE;
 use super::keys;
 use super::node::{Node, Value};
+use super::noun::Noun;
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Noun};
+use super::problem::Defect;
 use super::suggestion::nearest;
-use super::table::{Table, named, named_things, template};
+use super::table::Table;
+use super::value::{named, named_things, template};
 use super::{DeadLetter, Queue, Template};
 
 /// The attributes of a queue that a client may set.

@@ -1,7 +1,32 @@
 //! How a call that names nobody known can be made to: what is said already is not asked for.
 
+use super::Place;
 use super::{Binding, Manifest};
 use crate::ids::{DependencyName, StageName};
+use crate::sql::Sql;
+
+/// Where one wire says which job a call is about.
+#[derive(Clone, Debug)]
+pub enum Recognise {
+    /// HTTP calls and queue message bodies: any of these places.
+    Places(Vec<Place>),
+    /// PostgreSQL: bind values.
+    Binds(Vec<BindPlace>),
+    /// PostgreSQL: any bind value that equals a known id. For systems whose ids are
+    /// unique by themselves (UUIDs).
+    AnyBind,
+    /// Redis: any key, field or value in which a known id stands.
+    AnyValue,
+}
+
+/// A bind value that names a job.
+#[derive(Clone, Debug)]
+pub struct BindPlace {
+    /// The statement, see [`Pattern::Statement`].
+    pub statement: Sql,
+    /// The position, from 1.
+    pub position: usize,
+}
 
 impl Manifest {
     /// What its author can do about a call of this wire whose message cannot be told.

@@ -5,8 +5,10 @@ use indexmap::IndexMap;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
-use super::problem::{Defect, Noun};
-use super::table::{Table, named_things, text};
+use super::noun::Noun;
+use super::problem::Defect;
+use super::table::Table;
+use super::value::{named_things, text};
 use crate::protocol::redis::{KeyPattern, Kind, RedisQueue};
 
 /// The keys that say what kind of queue it is.

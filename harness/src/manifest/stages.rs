@@ -4,16 +4,67 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 
+use super::BindPlace;
+use super::Place;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
+use super::noun::Noun;
 use super::pattern::read_calls;
 use super::place::{Holder, read_capture};
-use super::problem::{Defect, Noun, ProtocolName};
-use super::table::{Table, named, named_things, scalar, text};
-use super::{Binding, CapturePlace, OPERATOR, Pattern, RowChange, Stage};
+use super::problem::{Defect, ProtocolName};
+use super::table::Table;
+use super::value::{named, named_things, scalar, text};
+use super::{OPERATOR, Pattern, RowChange};
+use crate::ids::DependencyName;
 use crate::ids::{RoleName, StageName};
 use crate::tap::Side;
+
+/// A named point in a process's handling of a message.
+#[derive(Clone, Debug)]
+pub struct Stage {
+    /// The roles that pass it.
+    pub roles: Vec<RoleName>,
+    /// What it is bound to.
+    pub binding: Binding,
+    /// Whether it concerns no message: what stands in its calls names none.
+    pub fleet: bool,
+    /// Values picked from the call, by name: a quarantine's label, say.
+    pub capture: BTreeMap<String, CapturePlace>,
+    /// What captured values must read for it to be passed.
+    pub when: BTreeMap<String, String>,
+    /// The captured value that is the job of a message which the system makes here.
+    pub makes: Option<String>,
+    /// What it means, for `rehearse steps`.
+    pub doc: Option<String>,
+}
+
+/// What a stage is bound to.
+#[derive(Clone, Debug)]
+pub enum Binding {
+    /// A boundary of the calls that match.
+    Boundary {
+        /// Which side of the call.
+        side: Side,
+        /// The wire.
+        dependency: DependencyName,
+        /// Which calls.
+        pattern: Pattern,
+    },
+    /// The process announces it at `$REHEARSE_CHECKPOINT_URL` under this name.
+    Checkpoint(String),
+}
+
+/// Where a captured value stands.
+#[derive(Clone, Debug)]
+pub enum CapturePlace {
+    /// A bind value of the first statement that contains this text.
+    Bind(BindPlace),
+    /// A column of the rows that a statement returns, or of a row of a queue.
+    Column(String),
+    /// A place in an HTTP request or a queue message.
+    Place(Place),
+}
 
 pub(super) fn read_stages<'n>(
     cx: &mut Context<'n>,

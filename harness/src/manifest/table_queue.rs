@@ -9,8 +9,10 @@ use serde::Deserialize;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
-use super::problem::{Defect, Noun};
-use super::table::{Table, named_things, text};
+use super::noun::Noun;
+use super::problem::Defect;
+use super::table::Table;
+use super::value::{named_things, text};
 use crate::protocol::table::TableQueue;
 
 /// What is known of libraries, by the name of the file.

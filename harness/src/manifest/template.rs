@@ -6,7 +6,25 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::{Command, Template, TemplatePart};
+use super::Command;
+
+/// A text with placeholders: `${database.url}`, `${setting.attempt limit}`, `${port}`,
+/// `${message.name}`, `${message.key}`, `${message.uuid}`, `${message.job}`, `${message.kind}`, `${root}`,
+/// `${queue.url}`, `${queue.jobs.url}`, `${checkpoint.url}`. `$$` writes a dollar.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Template {
+    /// In order.
+    pub parts: Vec<TemplatePart>,
+}
+
+/// A piece of a [`Template`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TemplatePart {
+    /// As it stands.
+    Text(String),
+    /// To be filled in: the dotted name between the braces.
+    Placeholder(String),
+}
 
 /// Gives a placeholder's value, or none if the name means nothing where it stands.
 pub type Lookup<'l> = dyn Fn(&str) -> Option<String> + 'l;

@@ -47,7 +47,7 @@ pub enum TlsFault {
 }
 
 impl TlsFault {
-    pub(super) fn mending(&self) -> String {
+    pub(super) fn help(&self) -> String {
         match self {
             Self::NotOffered(name) => format!("add `tls: true` to the dependency `{name}`"),
             Self::OtherAuthority(name) => format!("write `${{{name}.ca}}` for the file"),

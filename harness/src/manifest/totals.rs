@@ -5,9 +5,11 @@ use indexmap::IndexMap;
 use super::context::Context;
 use super::keys;
 use super::node::Node;
-use super::problem::{Defect, Noun, ProtocolName};
+use super::noun::Noun;
+use super::problem::{Defect, ProtocolName};
 use super::source::Span;
-use super::table::{Table, list, named_things, number, text};
+use super::table::Table;
+use super::value::{list, named_things, number, text};
 use super::{Claim, Observed, Order, Query, Terminal, Total, Witness, built_in_totals};
 use crate::ids::{DependencyName, StageName};
 

@@ -23,7 +23,7 @@ fn check(text: &str) {
             "{problem:?}"
         );
         assert!(problem.spot.line <= text.split('\n').count());
-        assert!(!problem.defect.mending().is_empty());
+        assert!(!problem.defect.help().is_empty());
     }
     let mut shown = String::new();
     miette::GraphicalReportHandler::new()

@@ -1,15 +1,16 @@
 //! How each mistake in a manifest is mended.
 
 use super::command_line::CommandLineFault;
+use super::noun::Noun;
 use super::pipeline::{DECODERS, PipelineFault};
-use super::problem::{Defect, Noun, ProtocolName, TOO_LARGE, yaml_message};
+use super::problem::{Defect, ProtocolName, TOO_LARGE, yaml_message};
 use super::route::RouteFault;
 use super::suggestion::any_of;
 use super::template::TemplateFault;
 
 impl Defect {
     /// How it is mended.
-    pub fn mending(&self) -> String {
+    pub fn help(&self) -> String {
         match self {
             Self::Yaml(error) => mend_yaml(error).to_owned(),
             Self::Version(_) => "write `version: 1`".to_owned(),
@@ -123,7 +124,7 @@ impl Defect {
 ProtocolName::Amqp => "write it like `amqp://user:password@127.0.0.1:5672`",
             }
             .to_owned(),
-            Self::Encryption { fault, .. } => fault.mending(),
+            Self::Encryption { fault, .. } => fault.help(),
             Self::NotLoopback { .. } => "the harness kills processes and purges queues: add \
                                          `allow_external: true` only if it may do so there"
                 .to_owned(),
@@ -248,12 +249,5 @@ fn mend_attribute(name: &str, nearest: Option<&str>) -> String {
                 .to_owned()
         }
         (_, nearest) => meant(nearest, super::queues::QUEUE_ATTRIBUTES, "SQS has"),
-    }
-}
-
-impl Noun {
-    /// Whether names of this kind are phrases that may have blanks.
-    pub(super) fn has_blanks(self) -> bool {
-        !matches!(self, Self::Process | Self::Dependency | Self::Queue)
     }
 }
