@@ -6,10 +6,10 @@ mod gherkin_toy;
 use std::path::Path;
 use std::process::ExitCode;
 
-use rehearsal::gherkin::libtest::{self, Target};
+use rehearsal::test_target::{self, Target};
 
 fn main() -> ExitCode {
     let features = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/gherkin_toy/features");
     let target = Target::new("gherkin_target", features).reports(env!("CARGO_TARGET_TMPDIR"));
-    libtest::main(&target, || Ok(gherkin_toy::ToyProject::default()))
+    test_target::main(&target, || Ok(gherkin_toy::ToyProject::default()))
 }

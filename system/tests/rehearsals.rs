@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use rehearsal::gherkin::libtest::Target;
-use rehearsal::suite;
+use rehearsal::test_target::{self, Target};
 
 fn main() -> ExitCode {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let target = Target::new("rehearsals", root.join("features")).reports(root.join("reports"));
-    suite::test(&target, &root.join("rehearsal.yaml"))
+    test_target::rehearse(&target, &root.join("rehearsal.yaml"))
 }

@@ -15,6 +15,7 @@ mod page;
 mod profile;
 mod prove;
 mod record;
+mod rehearsals;
 mod report;
 mod run;
 mod serve;
@@ -38,6 +39,7 @@ use crate::embedded::database::Search;
 use crate::gherkin::{Exit, Interrupt, Project, StepError};
 use crate::manifest::Manifest;
 use crate::suite::Suite;
+pub use rehearsals::{Rehearsals, watch_if_asked};
 
 /// What became of the queries of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,7 +17,8 @@ use crate::gherkin::{
     Compiled, Exit, Interrupt, Project as _, RunInfo, Scenario, ScenarioOutcome, Shard,
 };
 use crate::manifest::{Manifest, ManifestError};
-use crate::suite::{Scene, Suite};
+use crate::steps::ScenarioWorld;
+use crate::suite::Suite;
 
 /// So many scenarios that no variant names are tried with each at a time.
 const AT_A_TIME: usize = 12;
@@ -207,7 +208,7 @@ pub fn known(suite: &Suite, scenarios: &[Arc<Scenario>]) -> Result<Vec<Variant>,
 fn found(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
-    vocabulary: &Compiled<Scene>,
+    vocabulary: &Compiled<ScenarioWorld>,
     request: &Request,
 ) -> Result<Vec<Variant>, ProveError> {
     let wants = |kind| request.kinds.contains(&kind);

@@ -15,7 +15,8 @@ use crate::gherkin::{
     Scenario, ScenarioOutcome, Selection, new_run_id,
 };
 use crate::manifest::{Command, Template};
-use crate::suite::{Scene, Suite};
+use crate::steps::ScenarioWorld;
+use crate::suite::Suite;
 
 /// Hears of each scenario that ended.
 type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
@@ -23,7 +24,7 @@ type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome
 /// What tries need.
 pub(super) struct Stage<'a> {
     pub(super) suite: &'a Suite,
-    pub(super) vocabulary: Compiled<Scene>,
+    pub(super) vocabulary: Compiled<ScenarioWorld>,
     pub(super) scenarios: Vec<Arc<Scenario>>,
     pub(super) info: &'a RunInfo,
     pub(super) jobs: NonZeroUsize,

@@ -45,6 +45,7 @@ pub use messages::Messages;
 pub use recorded::{Recorded, UnreadableRun};
 pub use repeat::Repeat;
 pub(crate) use repeat::command_line;
+pub(crate) use repeat::test_name;
 pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
 pub use set::{Wanted, add, files};

@@ -1,9 +1,18 @@
 //! The command that repeats a scenario.
 
+use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::gherkin::ScenarioInfo;
+
+/// How a test of a scenario is named: `delivery/five::Poison is put aside`.
+pub(crate) fn test_name(path: &str, name: &str, features: &Path) -> String {
+    let path = Path::new(path)
+        .strip_prefix(features)
+        .unwrap_or(Path::new(path));
+    format!("{}::{name}", path.with_extension("").display())
+}
 
 /// How to say again what was said.
 #[derive(Clone, Debug)]
@@ -34,7 +43,7 @@ impl Repeat {
                 command.cloned().unwrap_or_default()
             }
             Self::Test { target, features } => {
-                let name = quote(&crate::gherkin::libtest::test_name(scenario, features));
+                let name = quote(&test_name(&scenario.path, &scenario.name, features));
                 format!("cargo test --test {target} -- --exact {name}")
             }
         }

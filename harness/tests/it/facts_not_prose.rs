@@ -45,7 +45,7 @@ fn of_tests_alone(sources: &[(PathBuf, String)]) -> BTreeSet<String> {
 
 #[test]
 fn judges_and_steps_read_no_summary() {
-    for under in ["judge", "suite/steps"] {
+    for under in ["judge", "steps"] {
         let sources = sources(under);
         let tests = of_tests_alone(&sources);
         for (path, text) in &sources {

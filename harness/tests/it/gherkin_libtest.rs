@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::gherkin_toy::ToyProject;
 use insta::Settings;
-use rehearsal::gherkin::libtest::{Target, run};
 use rehearsal::gherkin::{Exit, Interrupt};
+use rehearsal::test_target::{Target, run};
 
 const FEATURE: &str = "\
 Feature: Delivery

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
-use super::super::interrupt::Interrupt;
+use super::interrupt::Interrupt;
 
 thread_local! {
     /// The panics on this thread since it began to watch for them, with their places.

@@ -7,9 +7,16 @@
 //! signals ───────────┘              (starts scenarios, watches the clock)
 //! ```
 
+pub(super) mod event;
 mod guard;
+pub(super) mod interrupt;
+pub(super) mod outcome;
+pub(super) mod plan;
+pub(super) mod project;
+pub(super) mod run_id;
 mod stage;
 mod thread;
+pub(super) mod world;
 
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
@@ -17,14 +24,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
+use self::event::{Message, RunEvent, RunResult, ScenarioId};
+use self::interrupt::Interrupt;
+use self::outcome::{Evidence, ScenarioOutcome};
+use self::plan::Plan;
+use self::project::{Limits, Project, Shared};
 use self::stage::Stage;
-use super::event::{Message, RunEvent, RunResult, ScenarioId};
-use super::exit::Exit;
-use super::interrupt::Interrupt;
-use super::outcome::{Evidence, ScenarioOutcome};
-use super::plan::Plan;
-use super::project::{Limits, Project, Shared};
-use super::world::{Context, Notes, RunInfo};
+use self::world::{Context, Notes, RunInfo};
+use crate::gherkin::Exit;
 
 pub use self::guard::keep_places_of_panics;
 
@@ -277,7 +284,7 @@ impl Course<'_> {
         }
     }
 
-    fn perform<W: super::world::World>(
+    fn perform<W: self::world::World>(
         &mut self,
         plan: &Plan<W>,
         run: &Arc<RunInfo>,

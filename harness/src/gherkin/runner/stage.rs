@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::super::event::{RunEvent, ScenarioId};
-use super::super::exit::Exit;
-use super::super::interrupt::Interrupt;
-use super::super::outcome::{Evidence, ScenarioOutcome};
-use super::super::plan::Planned;
-use super::super::project::Limits;
+use super::event::{RunEvent, ScenarioId};
 use super::guard::COURTESY;
+use super::interrupt::Interrupt;
+use super::outcome::{Evidence, ScenarioOutcome};
+use super::plan::Planned;
+use super::project::Limits;
 use super::thread;
+use crate::gherkin::Exit;
 
 /// How many may linger for each that runs: each has a deployment of its own.
 const LINGERING: usize = 3;

@@ -8,18 +8,18 @@ use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::super::event::{Message, RunEvent, ScenarioId};
-use super::super::exit::Exit;
-use super::super::outcome::{Closing, Evidence, ScenarioOutcome, StepRecord};
-use super::super::plan::Planned;
-use super::super::project::Limits;
-use super::super::world::{Context, World};
+use super::event::{Message, RunEvent, ScenarioId};
 use super::guard::{self, Ended, guarded};
+use super::outcome::{Closing, Evidence, ScenarioOutcome, StepRecord};
+use super::plan::Planned;
+use super::project::Limits;
+use super::world::{Context, World};
+use crate::gherkin::Exit;
 
 /// The steps of a scenario as records of steps that did not run yet.
 pub(super) fn steps<W>(scenario: &Planned<W>) -> Vec<StepRecord> {
     let steps = scenario.steps.iter().map(|step| &step.text);
-    let record = |step: &super::super::scenario::StepText| StepRecord {
+    let record = |step: &crate::gherkin::feature::scenario::StepText| StepRecord {
         text: format!("{} {}", step.keyword, step.text),
         line: step.line,
         exit: None,

@@ -1,4 +1,3 @@
-
 use super::*;
 
 fn put(text: &str, path: &[&str], key: &str, value: &str) -> String {
