@@ -1,10 +1,13 @@
 //! Putting into a manifest what it does not say yet. What a person wrote stays as it is:
 //! text is put between it, in the style of its surroundings, and the whole is read again.
 
+mod flow;
+
 use std::fmt::Write as _;
 
 use super::node::{Node, Value};
 use super::source::Source;
+use self::flow::{closing, put_in_flow};
 
 /// Something that is put under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -374,57 +377,6 @@ fn find<'n>(tree: &'n Node, path: &[&str]) -> Option<&'n Node> {
         }
         _ => None,
     })
-}
-
-/// Puts something before the bracket that ends at `close`.
-fn put_in_flow(text: &mut String, open: usize, close: usize, element: &str) {
-    let inside = text[open + 1..close].trim_end();
-    let end = open + 1 + inside.len();
-    let is_last = |c| inside.trim_end().ends_with(c);
-    let put = match inside.trim().is_empty() {
-        true if text[open..].starts_with('[') => element.to_owned(),
-        true => format!(" {element} "),
-        false if is_last(',') => format!(" {element}"),
-        false => format!(", {element}"),
-    };
-    if inside.trim().is_empty() {
-        text.replace_range(open + 1..close, &put);
-    } else {
-        text.insert_str(end, &put);
-    }
-}
-
-/// Where the bracket ends that begins at `open`.
-fn closing(text: &str, open: usize) -> Option<usize> {
-    let mut depth = 0_usize;
-    let mut quote: Option<char> = None;
-    let mut before = ' ';
-    let mut comment = false;
-    let mut escaped = false;
-    for (at, c) in text[open..].char_indices() {
-        match quote {
-            _ if comment => comment = c != '\n',
-            Some('"') if escaped => escaped = false,
-            Some('"') if c == '\\' => escaped = true,
-            Some(end) if c == end => quote = None,
-            Some(_) => {}
-            None => match c {
-                // Within a word they are a part of it.
-                '"' | '\'' if !before.is_alphanumeric() => quote = Some(c),
-                '#' if before.is_whitespace() => comment = true,
-                '{' | '[' => depth += 1,
-                '}' | ']' => {
-                    depth -= 1;
-                    if depth == 0 {
-                        return Some(open + at);
-                    }
-                }
-                _ => {}
-            },
-        }
-        before = c;
-    }
-    None
 }
 
 /// Whether all that stands in `before` stands in `after` too, in its order.

@@ -1,5 +1,9 @@
-//! Every key that may stand in a manifest, table by table. The readers take their keys
-//! from here, and a test holds `docs/manifest.md` against it.
+//! Every key that may stand in a manifest, table by table, with the shape of its value. The
+//! readers and the schema take their keys from here. Defaults and meanings stand in
+//! `docs/manifest.md`, which a test holds against this file.
+//!
+//! In a shape `a|b` is either, `[a]` a list, `{a}` a table with free keys, `=a` the word itself,
+//! `?` nothing; all else is the name of a kind of value or of a table.
 
 use super::suggestion::nearest;
 
@@ -10,6 +14,8 @@ pub(super) struct Keys {
     pub(super) table: &'static str,
     /// All it may hold.
     pub(super) keys: &'static [&'static str],
+    /// What may stand under each key, in the same order.
+    pub(super) shapes: &'static [&'static str],
 }
 
 impl Keys {
@@ -22,8 +28,12 @@ impl Keys {
 }
 
 macro_rules! tables {
-    ($($name:ident: $table:literal = $($key:literal)*;)*) => {
-        $(pub(super) const $name: Keys = Keys { table: $table, keys: &[$($key),*] };)*
+    ($($name:ident $table:literal { $($key:ident: $shape:literal),* $(,)? })*) => {
+        $(pub(super) const $name: Keys = Keys {
+            table: $table,
+            keys: &[$(stringify!($key)),*],
+            shapes: &[$($shape),*],
+        };)*
 
         /// Every table.
         pub(super) const ALL: &[Keys] = &[$($name),*];
@@ -31,59 +41,132 @@ macro_rules! tables {
 }
 
 tables! {
-    ROOT: "manifest" = "version" "name" "build" "prepare" "dependencies" "processes"
-        "settings" "messages" "stages" "totals" "terminal" "replay" "order" "resting" "attempts" "operator"
-        "observations" "background" "consumption" "findings" "explore" "defects" "limits" "driver" "profiles";
-    COMMAND: "command" = "command" "environment";
-    DEPENDENCY: "dependency" = "protocol" "provide" "process" "url" "image" "port" "management_port"
-        "environment" "allow_external" "tls" "ca" "region" "queues" "routes";
-    QUEUE: "queue" = "attributes" "dead_letter" "consumed";
-    REDIS_QUEUE: "queue of Redis" = "list" "stream" "sorted_set" "group" "processing" "claim"
-        "dead_letter" "consumed";
-    AMQP_QUEUE: "queue of RabbitMQ" = "name" "dead_letter" "consumed" "declare";
-    TABLE_QUEUE: "queue of PostgreSQL" = "uses" "table" "id" "where" "waiting" "in_hand" "due" "claim"
-        "calls" "put" "expire" "dead_letter" "consumed";
-    DEAD_LETTER: "dead_letter" = "queue" "max_receives" "attempts" "setbacks";
-    ROUTE: "route" = "on" "write" "store" "job" "group" "idempotency" "reply" "replies";
-    IDEMPOTENCY: "idempotency" = "header";
-    REPLY: "reply" = "status" "body";
-    REPLY_BODY: "reply body" = "text";
-    PLACE: "place" = "body" "header" "attribute" "path" "key";
-    SETTING: "setting" = "default" "doc";
-    PROCESS: "process" = "command" "environment" "instances" "listens" "ready" "restart"
-        "consumes" "ready_within" "stop_within" "memory" "container";
-    RESTART: "restart" = "after";
-    CONTAINER: "container" = "image" "cpus" "address";
-    READY: "ready" = "http" "call" "output";
-    CALL: "call" = "dependency" "statement" "transaction" "row" "becomes" "action" "queue" "request"
-        "command" "key";
-    BACKGROUND: "background" = "process" "dependency" "statement" "transaction" "row" "becomes" "action"
-        "queue" "request" "command" "key" "backlog" "settle";
-    BACKLOG: "backlog" = "dependency" "query" "command" "environment" "process" "request" "json";
-    CONSUMPTION: "consumption" = "process" "mode" "ownerless" "in_hand" "normal" "rests" "paused" "resumed" "stopped"
-        "probes";
-    MESSAGES: "messages" = "submit" "recognise" "kinds";
-    SUBMIT: "submit" = "process" "queue" "request" "headers" "body" "job" "durable";
-    BIND: "bind" = "statement" "bind";
-    KIND: "kind" = "content" "type" "kills";
-    STAGE: "stage" = "process" "before" "after" "checkpoint" "capture" "when" "makes" "fleet" "doc";
-    CAPTURE: "capture" = "statement" "bind" "column" "body" "header" "attribute" "path" "key";
-    TOTAL: "total" = "witness" "claim" "labels" "always";
-    WITNESS: "witness" = "add" "subtract" "distinct" "by";
-    CLAIM: "claim" = "dependency" "query";
-    TERMINAL: "terminal" = "stage" "requires_write" "observation" "reads";
-    ORDER: "order" = "stage" "after";
-    ATTEMPTS: "attempts" = "started" "exhausted";
-    EXHAUSTED: "exhausted" = "end" "by" "label" "limit" "counted" "content" "last_stage";
-    OBSERVATION: "observation" = "dependency" "query" "operator" "path" "base64" "process"
-        "request" "json";
-    PROFILE: "profile" = "tags" "name" "shard" "order" "jobs" "fail_fast" "repeat" "report" "keep"
-        "reports" "real_time" "driver" "seed" "verbose" "quiet" "color";
-    FINDINGS: "findings" = "two_owners" "redelivery" "finished_dead_letter" "early_delete";
-    EXPLORE: "explore" = "allowed" "ignore";
-    DEFECTS: "defects" = "build" "environment" "file" "named";
-    DEFECT: "defect" = "what" "rules" "environment" "build" "prepares" "scenarios";
-    LIMITS: "limits" = "step" "scenario" "quiet" "linger" "hidden" "build";
+    ROOT "manifest" {
+        version: "number|=1", name: "text", build: "[text|[scalar]|command]",
+        prepare: "[text|[scalar]|command]", dependencies: "{dependency}", processes: "{process}",
+        settings: "{setting}", messages: "messages", stages: "{stage}", totals: "{total}",
+        terminal: "{terminal}", replay: "text", order: "[order]", resting: "[text]",
+        attempts: "attempts", operator: "{command}", observations: "{observation}",
+        background: "background|[background]", consumption: "consumption", findings: "findings",
+        explore: "explore", defects: "defects", limits: "limits", driver: "=processes|=containers",
+        profiles: "{profile}",
+    }
+    COMMAND "command" { command: "text|[scalar]", environment: "{scalar}" }
+    DEPENDENCY "dependency" {
+        protocol: "=postgres|=sqs|=http|=redis|=amqp",
+        provide: "=embedded|=container|=stub|=process|=external", process: "text", url: "text",
+        image: "text", port: "number", management_port: "number", environment: "{scalar}",
+        allow_external: "flag", tls: "flag", ca: "text", region: "text",
+        queues: "{queue|queue of Redis|queue of RabbitMQ|queue of PostgreSQL|?}", routes: "[route]",
+    }
+    QUEUE "queue" { attributes: "{scalar}", dead_letter: "dead_letter", consumed: "flag" }
+    REDIS_QUEUE "queue of Redis" {
+        list: "text", stream: "text", sorted_set: "text", group: "text", processing: "text|[text]",
+        claim: "text", dead_letter: "text", consumed: "flag",
+    }
+    AMQP_QUEUE "queue of RabbitMQ" {
+        name: "text", dead_letter: "text", consumed: "flag", declare: "flag",
+    }
+    TABLE_QUEUE "queue of PostgreSQL" {
+        uses: "text", table: "text", id: "text", where: "text", waiting: "text", in_hand: "text",
+        due: "text", claim: "text", calls: "text|[text]", put: "text", expire: "text",
+        dead_letter: "text", consumed: "flag",
+    }
+    DEAD_LETTER "dead_letter" {
+        queue: "text", max_receives: "scalar", attempts: "scalar", setbacks: "scalar",
+    }
+    ROUTE "route" {
+        on: "text", write: "flag", store: "flag", job: "any", group: "any",
+        idempotency: "idempotency", reply: "reply", replies: "[reply]",
+    }
+    IDEMPOTENCY "idempotency" { header: "text" }
+    REPLY "reply" { status: "number", body: "=empty|=message|reply body" }
+    REPLY_BODY "reply body" { text: "text" }
+    PLACE "place" { body: "text", header: "text", attribute: "text", path: "text", key: "text" }
+    SETTING "setting" { default: "scalar", doc: "text" }
+    PROCESS "process" {
+        command: "text|[scalar]", environment: "{scalar}", instances: "number", listens: "flag",
+        ready: "=started|=listening|ready", restart: "=always|=never|restart",
+        consumes: "text|[text]", ready_within: "duration", stop_within: "duration",
+        memory: "scalar", container: "container",
+    }
+    RESTART "restart" { after: "duration" }
+    CONTAINER "container" { image: "text", cpus: "float", address: "=kept|=fresh" }
+    READY "ready" { http: "text", call: "call", output: "text" }
+    CALL "call" {
+        dependency: "text", statement: "text", transaction: "text",
+        row: "=added|=claimed|=released|=finished", becomes: "text", action: "text", queue: "text",
+        request: "text", command: "text|[scalar]", key: "text",
+    }
+    BACKGROUND "background" {
+        process: "text", dependency: "text", statement: "text", transaction: "text",
+        row: "=added|=claimed|=released|=finished", becomes: "text", action: "text", queue: "text",
+        request: "text", command: "text|[scalar]", key: "text", backlog: "backlog",
+        settle: "duration",
+    }
+    BACKLOG "backlog" {
+        dependency: "text", query: "text", command: "text|[scalar]", environment: "{scalar}",
+        process: "text", request: "text", json: "text",
+    }
+    CONSUMPTION "consumption" {
+        process: "text", mode: "claim", ownerless: "claim", in_hand: "scalar", normal: "text",
+        rests: "[text]", paused: "text", resumed: "[text]", stopped: "text", probes: "number",
+    }
+    MESSAGES "messages" {
+        submit: "submit", recognise: "{=any-bind|=any-value|[place|bind]|place}", kinds: "{kind}",
+    }
+    SUBMIT "submit" {
+        process: "text", queue: "text", request: "text", headers: "{scalar}", body: "any",
+        job: "place", durable: "text",
+    }
+    BIND "bind" { statement: "text", bind: "number" }
+    KIND "kind" { content: "text", type: "text", kills: "text" }
+    STAGE "stage" {
+        process: "text|[text]", before: "call", after: "call", checkpoint: "text",
+        capture: "{capture}", when: "{scalar}", makes: "any", fleet: "flag", doc: "text",
+    }
+    CAPTURE "capture" {
+        statement: "text", bind: "number", column: "text", body: "text", header: "text",
+        attribute: "text", path: "text", key: "text",
+    }
+    TOTAL "total" { witness: "witness", claim: "claim", labels: "[text]", always: "number" }
+    WITNESS "witness" { add: "[text]", subtract: "[text]", distinct: "flag", by: "text" }
+    CLAIM "claim" { dependency: "text", query: "text" }
+    TERMINAL "terminal" {
+        stage: "text", requires_write: "flag", observation: "text", reads: "text",
+    }
+    ORDER "order" { stage: "text", after: "text" }
+    ATTEMPTS "attempts" { started: "text", exhausted: "exhausted" }
+    EXHAUSTED "exhausted" {
+        end: "text", by: "text", label: "text", limit: "scalar", counted: "text", content: "text",
+        last_stage: "text",
+    }
+    OBSERVATION "observation" {
+        dependency: "text", query: "text", operator: "text", path: "text", base64: "flag",
+        process: "text", request: "text", json: "text",
+    }
+    PROFILE "profile" {
+        tags: "text|[text]", name: "text|[text]", shard: "text", order: "text", jobs: "number",
+        fail_fast: "number", repeat: "number", report: "text|[text]", keep: "text", reports: "text",
+        real_time: "flag", driver: "=processes|=containers", seed: "number", verbose: "flag",
+        quiet: "flag", color: "=auto|=always|=never",
+    }
+    FINDINGS "findings" {
+        two_owners: "=off|=warn|=fail", redelivery: "=off|=warn|=fail",
+        finished_dead_letter: "=off|=warn|=fail", early_delete: "=off|=warn|=fail",
+    }
+    EXPLORE "explore" { allowed: "[text]", ignore: "[text]" }
+    DEFECTS "defects" {
+        build: "[text|[scalar]|command]", environment: "{scalar}", file: "text", named: "{defect}",
+    }
+    DEFECT "defect" {
+        what: "text", rules: "[scalar]", environment: "{scalar}", build: "[text|[scalar]|command]",
+        prepares: "flag", scenarios: "[text]",
+    }
+    LIMITS "limits" {
+        step: "duration", scenario: "duration", quiet: "duration", linger: "duration",
+        hidden: "duration", build: "duration",
+    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::error::{Invalid, ManifestError};
 use super::explore::read_explore;
 use super::findings::read_findings;
 use super::keys;
+use super::limits::read_limits;
 use super::messages::read_messages;
 use super::node::{Node, Value};
 use super::noun::Noun;
@@ -25,6 +26,7 @@ use super::problem::{Defect, Problem};
 use super::processes::read_processes;
 use super::profiles::read_profiles;
 use super::remarks::remarks;
+use super::settings::read_settings;
 use super::source::Source;
 use super::stages::read_stages;
 use super::table::Table;
@@ -109,80 +111,41 @@ impl Manifest {
 }
 
 fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Option<Manifest> {
-    let version = version_of(file);
-    if let Some((node, written)) = version
-        && written != VERSION
-    {
-        // Another version may have other keys: complaining of them would mislead.
-        cx.report(node.span, Defect::Version(written.to_owned()));
-        return None;
-    }
-    let table = Table::read(cx, file, keys::ROOT, "the manifest")?;
-    if let Some(node) = table.need(cx, "version")
-        && !matches!(&node.value, Value::Number(written) | Value::Text(written) if written == VERSION)
-    {
-        wrong_type::<()>(cx, node, table.what("version"), "the number 1");
-    }
+    let table = read_root(cx, file)?;
     let name = table.need_text(cx, "name").map(|(name, _)| name.to_owned());
-    let build = optional(cx, &table, "build", Vec::new, |cx, node| {
+    let build = table.optional(cx, "build", |cx, node| {
         read_commands(cx, node, "`build`", &Placeholders::of_build())
     });
-    let prepare = optional(cx, &table, "prepare", Vec::new, |cx, node| {
+    let prepare = table.optional(cx, "prepare", |cx, node| {
         let placeholders = Placeholders::of_prepare(&cx.names);
         read_commands(cx, node, "`prepare`", &placeholders)
     });
-    let dependencies = table
-        .need(cx, "dependencies")
-        .and_then(|node| read_dependencies(cx, node));
-    let processes = table
-        .need(cx, "processes")
-        .and_then(|node| read_processes(cx, node));
-    let settings = optional(cx, &table, "settings", IndexMap::new, read_settings);
-    let messages = table
-        .need(cx, "messages")
-        .and_then(|node| read_messages(cx, node));
-    let stages = optional(cx, &table, "stages", IndexMap::new, read_stages);
-    let totals = optional(cx, &table, "totals", IndexMap::new, read_totals);
-    let terminal = optional(cx, &table, "terminal", IndexMap::new, read_terminal);
-    let replay = optional(
-        cx,
-        &table,
-        "replay",
-        || None,
-        |cx, node| read_stage_name(cx, node, "`replay`").map(Some),
-    );
-    let order = optional(cx, &table, "order", Vec::new, read_order);
-    let resting = optional(cx, &table, "resting", Vec::new, read_resting);
-    let attempts = optional(
-        cx,
-        &table,
-        "attempts",
-        || None,
-        |cx, node| read_attempts(cx, node).map(Some),
-    );
-    let operator = optional(cx, &table, "operator", IndexMap::new, read_operator);
-    let observations = optional(cx, &table, "observations", IndexMap::new, read_observations);
-    let background = optional(cx, &table, "background", Doings::default, read_background);
-    let consumption = optional(
-        cx,
-        &table,
-        "consumption",
-        || None,
-        |cx, node| read_consumption(cx, node).map(Some),
-    );
-    let findings = optional(cx, &table, "findings", Findings::default, read_findings);
-    let explore = optional(cx, &table, "explore", Explore::default, read_explore);
-    let defects = optional(cx, &table, "defects", Defects::default, read_defects);
-    let limits = optional(cx, &table, "limits", Limits::default, read_limits);
-    let driver = optional(cx, &table, "driver", DriverKind::default, |cx, node| {
-        let what = table.what("driver");
-        let written = text(cx, node, &what)?;
-        choice(cx, node.span, what, written, DriverKind::ALL)?
-            .parse()
-            .ok()
+    let dependencies = table.required(cx, "dependencies", read_dependencies);
+    let processes = table.required(cx, "processes", read_processes);
+    let settings = table.optional(cx, "settings", read_settings);
+    let messages = table.required(cx, "messages", read_messages);
+    let stages = table.optional(cx, "stages", read_stages);
+    let totals = table.optional(cx, "totals", read_totals);
+    let terminal = table.optional(cx, "terminal", read_terminal);
+    let replay = table.optional(cx, "replay", |cx, node| {
+        read_stage_name(cx, node, "`replay`").map(Some)
     });
+    let order = table.optional(cx, "order", read_order);
+    let resting = table.optional(cx, "resting", read_resting);
+    let attempts = table.optional(cx, "attempts", |cx, node| read_attempts(cx, node).map(Some));
+    let operator = table.optional(cx, "operator", read_operator);
+    let observations = table.optional(cx, "observations", read_observations);
+    let background = table.optional(cx, "background", read_background);
+    let consumption = table.optional(cx, "consumption", |cx, node| {
+        read_consumption(cx, node).map(Some)
+    });
+    let findings = table.optional(cx, "findings", read_findings);
+    let explore = table.optional(cx, "explore", read_explore);
+    let defects = table.optional(cx, "defects", read_defects);
+    let limits = table.optional(cx, "limits", read_limits);
+    let driver = table.optional(cx, "driver", read_driver);
     let background = background?;
-    let profiles = optional(cx, &table, "profiles", Vec::new, read_profiles);
+    let profiles = table.optional(cx, "profiles", read_profiles);
     let (dependencies, processes) = (dependencies?, processes?);
     let name_of_file = path.display().to_string();
     let (remarks, unused_settings) = remarks(cx, &table, &dependencies, &processes, &name_of_file);
@@ -225,6 +188,33 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
     Some(manifest)
 }
 
+/// The keys of the file, if it is of this version.
+fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
+    let version = version_of(file);
+    if let Some((node, written)) = version
+        && written != VERSION
+    {
+        // Another version may have other keys: complaining of them would mislead.
+        cx.report(node.span, Defect::Version(written.to_owned()));
+        return None;
+    }
+    let table = Table::read(cx, file, keys::ROOT, "the manifest")?;
+    if let Some(node) = table.need(cx, "version")
+        && !matches!(&node.value, Value::Number(written) | Value::Text(written) if written == VERSION)
+    {
+        wrong_type::<()>(cx, node, table.what("version"), "the number 1");
+    }
+    Some(table)
+}
+
+fn read_driver<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<DriverKind> {
+    let what = "`driver` of the manifest".to_owned();
+    let written = text(cx, node, &what)?;
+    choice(cx, node.span, what, written, DriverKind::ALL)?
+        .parse()
+        .ok()
+}
+
 /// The value under `version`, if the file has one.
 fn version_of(file: &Node) -> Option<(&Node, &str)> {
     let Value::Table(entries) = &file.value else {
@@ -240,75 +230,4 @@ fn version_of(file: &Node) -> Option<(&Node, &str)> {
             }
             _ => None,
         })
-}
-
-/// A section that may be missing.
-fn optional<'n, T>(
-    cx: &mut Context<'n>,
-    table: &Table<'n>,
-    key: &'static str,
-    default: impl FnOnce() -> T,
-    read: impl FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
-) -> Option<T> {
-    match table.get(key) {
-        None => Some(default()),
-        Some(node) => read(cx, node),
-    }
-}
-
-fn read_settings<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, Setting>> {
-    let entries = named_things(cx, node, "`settings`", Noun::Setting, &[])?;
-    let settings: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| {
-            let table = Table::read(cx, node, keys::SETTING, format!("setting `{name}`"))?;
-            let what = table.what("default");
-            let default = table
-                .need(cx, "default")
-                .and_then(|node| scalar(cx, node, &what));
-            let doc = table.text(cx, "doc");
-            let (default, doc) = (default?.to_owned(), doc?.map(|(doc, _)| doc.to_owned()));
-            Some((name.to_owned(), Setting { default, doc }))
-        })
-        .collect();
-    settings.into_iter().collect()
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            step: Duration::from_secs(30),
-            scenario: Duration::from_mins(1),
-            quiet: Duration::from_secs(20),
-            linger: Duration::from_secs(4),
-            hidden: None,
-            build: Duration::from_mins(15),
-        }
-    }
-}
-
-fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Limits> {
-    let table = Table::read(cx, node, keys::LIMITS, "`limits`")?;
-    let default = Limits::default();
-    let step = table.duration(cx, "step", default.step);
-    let scenario = table.duration(cx, "scenario", default.scenario);
-    let quiet = table.duration(cx, "quiet", default.quiet);
-    // None at all is a way to say that nobody is to look.
-    let linger = match table.get("linger").map(|node| &node.value) {
-        Some(Value::Text(written)) if written.trim() == "0s" => Some(Duration::ZERO),
-        _ => table.duration(cx, "linger", default.linger),
-    };
-    let hidden = match table.get("hidden") {
-        Some(_) => table.duration(cx, "hidden", Duration::ZERO).map(Some),
-        None => Some(None),
-    };
-    let build = table.duration(cx, "build", default.build);
-    Some(Limits {
-        step: step?,
-        scenario: scenario?,
-        quiet: quiet?,
-        linger: linger?,
-        hidden: hidden?,
-        build: build?,
-    })
 }

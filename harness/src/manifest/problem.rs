@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::command_line::CommandLineFault;
 use super::duration::DurationFault;
+use super::help;
 use super::json_path::JsonPathFault;
 use super::noun::Noun;
 use super::pipeline::PipelineFault;
@@ -25,264 +26,290 @@ pub struct Problem {
     pub earlier: Option<Spot>,
 }
 
-/// What is wrong.
-#[derive(Debug, thiserror::Error)]
+impl Defect {
+    /// How it is mended.
+    pub fn help(&self) -> String {
+        miette::Diagnostic::help(self)
+            .map(|help| help.to_string())
+            .unwrap_or_default()
+    }
+}
+
+/// What is wrong, and how it is mended.
+#[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum Defect {
-    /// Not YAML, or YAML beyond what a manifest needs.
     #[error("not readable as YAML: {}", yaml_message(.0))]
+    #[diagnostic(help("{}", help::of_yaml(_0)))]
     Yaml(#[source] Box<serde_yaml::Error>),
-    /// A manifest for another version of the harness.
     #[error("version `{0}` of the manifest is not known")]
+    #[diagnostic(help("write `version: 1`"))]
     Version(String),
-    /// A key that means nothing here.
     #[error("unknown key `{key}` in {table}")]
+    #[diagnostic(help("{}", help::meant(nearest.as_deref(), known, "known here")))]
     UnknownKey {
         key: String,
         table: String,
         nearest: Option<String>,
         known: &'static [&'static str],
     },
-    /// A key that stands twice in one table.
     #[error("`{key}` stands twice in {table}")]
+    #[diagnostic(help("keep one of the two"))]
     DuplicateKey { key: String, table: String },
-    /// A key that must be there.
     #[error("{table} has no `{key}`")]
+    #[diagnostic(help("{}", help::of_missing(key)))]
     MissingKey { key: &'static str, table: String },
-    /// None of several keys, of which one must be there.
     #[error("{table} has none of {}", any_of(.keys))]
+    #[diagnostic(help("add {}", any_of(keys)))]
     MissingOneOf {
         keys: Vec<&'static str>,
         table: String,
     },
-    /// Two keys that exclude each other.
     #[error("{table} has both `{first}` and `{second}`")]
+    #[diagnostic(help("keep one of the two"))]
     Excluding {
         first: &'static str,
         second: &'static str,
         table: String,
     },
-    /// A key that means nothing beside the others.
     #[error("`{key}` means nothing in {table}: it belongs to {belongs}")]
+    #[diagnostic(help("remove `{key}`, or make this {belongs}"))]
     KeyDoesNotFit {
         key: &'static str,
         table: String,
         belongs: &'static str,
     },
-    /// A value of another type.
     #[error("{what} must be {expected}, and this is {found}")]
+    #[diagnostic(help("{}", help::of_type(what, expected, found)))]
     WrongType {
         what: String,
         expected: &'static str,
         found: &'static str,
     },
-    /// A text with nothing in it.
     #[error("{what} is empty")]
+    #[diagnostic(help("put something in it"))]
     Empty { what: String },
-    /// A number that is no whole number, or too small or large.
     #[error("{what} must be a whole number from {least} to {most}, and this is `{written}`")]
+    #[diagnostic(help("write a number from {least} to {most}"))]
     OutOfRange {
         what: String,
         written: String,
         least: u64,
         most: u64,
     },
-    /// A word that is not one of the few that are known.
     #[error("{what} cannot be `{written}`")]
+    #[diagnostic(help("{}", help::meant(nearest.as_deref(), known, "known here")))]
     UnknownChoice {
         what: String,
         written: String,
         nearest: Option<String>,
         known: &'static [&'static str],
     },
-    /// A name that nothing carries.
     #[error("there is no {noun} `{name}`")]
+    #[diagnostic(help("{}", help::of_name(*noun, nearest.as_deref(), known)))]
     UnknownName {
         noun: Noun,
         name: String,
         nearest: Option<String>,
         known: Vec<String>,
     },
-    /// A name with characters that names may not have.
     #[error("`{name}` cannot be the name of {}", .noun.with_article())]
+    #[diagnostic(help("{}", help::of_bad_name(*blanks)))]
     BadName {
         name: String,
         noun: Noun,
         blanks: bool,
     },
-    /// A name that has a meaning of its own.
     #[error("`{name}` cannot be the name of {}: it has a meaning of its own", .noun.with_article())]
+    #[diagnostic(help("choose another name"))]
     ReservedName { name: String, noun: Noun },
-    /// A duration that cannot be read.
     #[error("`{written}` is no duration: it {fault}")]
+    #[diagnostic(help("write a whole number with `ms`, `s`, `m` or `h`: `150ms`, `2s`, `15m`"))]
     Duration {
         written: String,
         fault: DurationFault,
     },
-    /// A JSON path that cannot be read.
     #[error("`{written}` is no JSON path: it {fault}")]
+    #[diagnostic(help("write it like `$.order.lines[0].id`"))]
     JsonPath {
         written: String,
         fault: JsonPathFault,
     },
-    /// Where an id stands, in a way that cannot be read.
     #[error("`{written}` does not say where an id stands: it {fault}")]
+    #[diagnostic(help("{}", help::of_pipeline(fault)))]
     Pipeline {
         written: String,
         fault: PipelineFault,
     },
-    /// A place with several values where one is wanted.
     #[error("{what} must be one value, and `{written}` finds several")]
+    #[diagnostic(help("name one element: `[0]` instead of `[*]`"))]
     SeveralValues { what: String, written: String },
-    /// A request that cannot be read.
     #[error("`{written}` is no request: it {fault}")]
+    #[diagnostic(help("{}", help::of_route(fault)))]
     Route { written: String, fault: RouteFault },
-    /// A template that cannot be read.
     #[error("{fault} in `{written}`")]
+    #[diagnostic(help("{}", help::of_template(*fault)))]
     Template {
         written: String,
         fault: TemplateFault,
     },
-    /// A placeholder that has no value where it stands.
     #[error("`${{{name}}}` has no value here")]
+    #[diagnostic(help("{}", help::of_placeholder(nearest.as_deref(), known)))]
     UnknownPlaceholder {
         name: String,
         nearest: Option<String>,
         known: Vec<String>,
     },
-    /// A second settle time.
     #[error("`settle` stands in `background` twice")]
+    #[diagnostic(help("keep one of them"))]
     SettleTwice,
-    /// An address of a process that does not listen.
     #[error("`${{{name}}}` has no value: process `{process}` does not listen")]
+    #[diagnostic(help("add `listens: true`"))]
     PortWithoutListening { name: String, process: String },
-    /// A command line that cannot be split.
     #[error("the command line {fault}")]
+    #[diagnostic(help("{}", help::of_command_line(fault)))]
     CommandLine { fault: CommandLineFault },
-    /// A variable's name that no environment can hold.
     #[error("`{name}` cannot be the name of an environment variable")]
+    #[diagnostic(help("use letters, digits and `_`, not a digit first"))]
     VariableName { name: String },
-    /// A header's name that HTTP does not allow.
     #[error("`{name}` cannot be the name of a header")]
+    #[diagnostic(help("use letters, digits and `-`"))]
     HeaderName { name: String },
-    /// A queue attribute that SQS does not have, or that is written elsewhere.
     #[error("there is no queue attribute `{name}`")]
+    #[diagnostic(help("{}", help::of_attribute(name, nearest.as_deref())))]
     QueueAttribute {
         name: String,
         nearest: Option<String>,
     },
-    /// An attribute of FIFO queues at another one.
     #[error("`{name}` means nothing at `{queue}`, which is a standard queue")]
+    #[diagnostic(help("add `FifoQueue: true`, or end the queue's name in `.fifo`"))]
     FifoAttribute { name: String, queue: String },
-    /// `FifoQueue` with something else than true.
     #[error("`FifoQueue` can only be `true`")]
+    #[diagnostic(help("write `FifoQueue: true`; a queue without it is a standard queue"))]
     QueueType,
-    /// A dead-letter queue of the other type.
     #[error("`{queue}` and its dead-letter queue `{target}` are of different types")]
+    #[diagnostic(help(
+        "make both FIFO queues, or none: SQS takes dead letters of the same type only"
+    ))]
     DeadLetterType { queue: String, target: String },
-    /// A queue that is its own dead-letter queue.
     #[error("queue `{queue}` is its own dead-letter queue")]
+    #[diagnostic(help("name another queue"))]
     OwnDeadLetter { queue: String },
-    /// A table that the harness is to put something on, and nobody says how.
     #[error("nothing says how a message is put on the table of queue `{queue}`")]
+    #[diagnostic(help(
+        "give the queue `put: insert into … values ($1::jsonb) returning id`, or let a process of the system submit"
+    ))]
     NoPut { queue: String },
-    /// A stage before a change that nobody knows of before.
     #[error("what becomes of a row is known once it did")]
+    #[diagnostic(help("write `after`, or bind it to the `statement` that does it"))]
     RowBefore,
-    /// What a row is to become, and cannot be read.
     #[error("`{written}` is no `COLUMN = VALUE`")]
+    #[diagnostic(help("write it like `status = succeeded`"))]
     Becomes { written: String },
-    /// A profile of a queue that cannot be had.
     #[error("queue profile `{uses}`: {why}")]
+    #[diagnostic(help(
+        "write the name of one that is built in, or `FILE#NAME` for one of your own"
+    ))]
     QueueProfile { uses: String, why: String },
-    /// A provision that the protocol does not have.
     #[error("a dependency that speaks {protocol} cannot be `{provide}`")]
+    #[diagnostic(help("it can be {}", any_of(protocol.provisions())))]
     ProvideDoesNotFit {
         provide: &'static str,
         protocol: ProtocolName,
     },
-    /// A pattern of another protocol.
     #[error("`{key}` does not fit `{dependency}`, which speaks {protocol}")]
+    #[diagnostic(help("use {} here", any_of(protocol.patterns())))]
     PatternDoesNotFit {
         key: &'static str,
         dependency: String,
         protocol: ProtocolName,
     },
-    /// A reference to a dependency of the wrong protocol.
     #[error("{what} needs a dependency that speaks {needed}, and `{dependency}` speaks {protocol}")]
+    #[diagnostic(help("name a dependency with `protocol: {}`", needed.key()))]
     WrongProtocol {
         what: String,
         needed: ProtocolName,
         dependency: String,
         protocol: ProtocolName,
     },
-    /// A place that calls to this dependency do not have.
     #[error("{what} cannot be a `{key}`: {holder} has none")]
+    #[diagnostic(help("name a place that is there"))]
     PlaceDoesNotFit {
         what: String,
         key: &'static str,
         holder: &'static str,
     },
-    /// A segment that no route names.
     #[error("no route of `{dependency}` has a segment `{{{segment}}}`")]
+    #[diagnostic(help("name it in a route: `on: GET /items/{}`", format_args!("{{{segment}}}")))]
     SegmentNowhere { dependency: String, segment: String },
-    /// A route that answers with a message's content without knowing the message.
     #[error("this route cannot answer with a message: it does not say which one it is about")]
+    #[diagnostic(help(
+        "{}",
+        "name the message in the path (`{message}` or `{job}`), or add `job:`"
+    ))]
     ReplyWithoutMessage,
-    /// An address that cannot be read.
     #[error("{what} is no address of a dependency that speaks {protocol}")]
+    #[diagnostic(help("{}", help::of_url(*protocol)))]
     Url {
         what: String,
         protocol: ProtocolName,
     },
-    /// Encryption, which would not be kept.
     #[error("`{asked}` {fault}")]
+    #[diagnostic(help("{}", fault.help()))]
     Encryption {
         asked: String,
         fault: super::TlsFault,
     },
-    /// An address beyond this machine without a word that this is meant.
     #[error("dependency `{dependency}` is at `{host}`, which is not this machine")]
+    #[diagnostic(help(
+        "the harness kills processes and purges queues: add `allow_external: true` only if it may do so there"
+    ))]
     NotLoopback { dependency: String, host: String },
-    /// A process that is asked over HTTP and does not listen.
     #[error("{what} asks process `{process}`, which does not listen")]
+    #[diagnostic(help("add `listens: true` to `{process}`, or ask another process"))]
     NotListening { what: String, process: String },
-    /// `consumes:` in another form.
     #[error("`{written}` is not a queue")]
+    #[diagnostic(help("write the dependency and its queue: `queue/jobs`"))]
     Consumes { written: String },
-    /// A pattern of keys with something unknown in braces.
     #[error("the key `{written}` has `{part}`, which is not known")]
+    #[diagnostic(help("{}", "use `{job}` or `{message}` for the id, `*` for anything"))]
     KeyPattern { written: String, part: String },
-    /// A file that is not there.
     #[error("there is no file `{}`", .path.display())]
+    #[diagnostic(help("create it, or correct the path; it is relative to the manifest"))]
     NoFile { path: PathBuf },
-    /// A program that is not there and that no build command could make.
     #[error("there is no program `{}`", .path.display())]
+    #[diagnostic(help(
+        "correct the path (it is relative to the manifest), or add the command that builds it to `build`"
+    ))]
     NoProgram { path: PathBuf },
-    /// Something that is no media type.
     #[error("`{written}` is no media type")]
+    #[diagnostic(help("write it like `text/plain`"))]
     MediaType { written: String },
-    /// A total split by something that its stages do not capture.
     #[error("stage `{stage}` does not capture `{name}`")]
+    #[diagnostic(help("{}", help::of_capture(stage, name, captured)))]
     NotCaptured {
         stage: String,
         name: String,
         captured: Vec<String>,
     },
-    /// A total that is only claimed where it must be seen.
     #[error("total `{total}` has no witness")]
+    #[diagnostic(help("add a `witness` to the total, or name one that has it"))]
     NotWitnessed { total: String },
-    /// An end at a stage whose calls have not taken effect.
     #[error("stage `{stage}` is passed before its call, so nothing is durable there")]
+    #[diagnostic(help(
+        "bind the stage of an end to `after`: the job has ended once the call took effect"
+    ))]
     EndBefore { stage: String },
-    /// A query that cannot be asked.
     #[error("the query of {title} {fault}")]
+    #[diagnostic(help("{}", help.as_deref().unwrap_or(help::OF_QUERY)))]
     Query {
         title: String,
         fault: String,
         help: Option<String>,
     },
-    /// An end that requires a write where no route is one.
     #[error("no route of any dependency is a write")]
+    #[diagnostic(help(
+        "add `write: true` to the route that takes the outside write, or remove `requires_write`"
+    ))]
     NoWriteRoute,
 }
 
@@ -363,4 +390,19 @@ pub(super) fn yaml_message(error: &serde_yaml::Error) -> String {
         return TOO_LARGE.to_owned();
     }
     said.into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_defect_says_how_it_is_mended() {
+        let source = include_str!("problem.rs");
+        let count = |attribute| {
+            source
+                .lines()
+                .filter(|line| line.starts_with(attribute))
+                .count()
+        };
+        assert_eq!(count("    #[error("), count("    #[diagnostic("));
+    }
 }

@@ -32,8 +32,8 @@ fn table(keys: Keys) -> Value {
     let told = entries(keys.table);
     let mut properties = Map::new();
     let mut required = Vec::new();
-    for &key in keys.keys {
-        let mut property = value(shape(keys.table, key));
+    for (&key, shape) in keys.keys.iter().zip(keys.shapes) {
+        let mut property = value(shape);
         if let Some(entry) = told.iter().find(|entry| entry.key == key) {
             let words = match entry.default.as_str() {
                 "" | "required" => entry.meaning.clone(),
@@ -60,8 +60,7 @@ fn table(keys: Keys) -> Value {
     table
 }
 
-/// A shape as a schema. `a|b` is either, `[a]` a list, `{a}` a table with free keys, `=a`
-/// the word itself, `?` nothing; all else is the name of a kind of value or of a table.
+/// A shape, as [`super::keys`] writes it, as a schema.
 fn value(shape: &str) -> Value {
     if let Some(inner) = enclosed(shape, '[', ']') {
         return json!({ "type": "array", "items": value(inner) });
@@ -114,100 +113,6 @@ fn alternatives(shape: &str) -> Vec<&str> {
     }
     parts.push(&shape[start..]);
     parts
-}
-
-/// What may stand under a key, beyond what its name says in every table.
-#[expect(clippy::match_same_arms, reason = "it reads table by table")]
-fn shape(table: &str, key: &str) -> &'static str {
-    match (table, key) {
-        ("manifest", "version") => "number|=1",
-        ("manifest", "build" | "prepare") => "[text|[scalar]|command]",
-        ("manifest", "dependencies") => "{dependency}",
-        ("manifest", "processes") => "{process}",
-        ("manifest", "settings") => "{setting}",
-        ("manifest", "messages") => "messages",
-        ("manifest", "stages") => "{stage}",
-        ("manifest", "totals") => "{total}",
-        ("manifest", "terminal") => "{terminal}",
-        ("manifest", "order") => "[order]",
-        ("manifest", "attempts") => "attempts",
-        ("manifest", "operator") => "{command}",
-        ("manifest", "observations") => "{observation}",
-        ("manifest", "background") => "background|[background]",
-        ("manifest", "consumption") => "consumption",
-        ("manifest", "findings") => "findings",
-        ("findings", _) => "=off|=warn|=fail",
-        ("manifest", "explore") => "explore",
-        ("manifest", "limits") => "limits",
-        ("manifest", "defects") => "defects",
-        ("defects", "named") => "{defect}",
-        ("defects" | "defect", "build") => "[text|[scalar]|command]",
-        ("defect", "rules") => "[scalar]",
-        ("defect", "scenarios") => "[text]",
-        ("manifest", "profiles") => "{profile}",
-        ("dependency", "queues") => {
-            "{queue|queue of Redis|queue of RabbitMQ|queue of PostgreSQL|?}"
-        }
-        ("queue of Redis", "processing") | ("queue of PostgreSQL", "calls") => "text|[text]",
-        ("dependency", "routes") => "[route]",
-        ("dependency", "protocol") => "=postgres|=sqs|=http|=redis|=amqp",
-        ("dependency", "provide") => "=embedded|=container|=stub|=process|=external",
-        ("dependency", "port" | "management_port") => "number",
-        ("dead_letter", "max_receives" | "attempts" | "setbacks") | ("exhausted", "limit") => {
-            "scalar"
-        }
-        ("queue", "dead_letter") => "dead_letter",
-        ("queue", "attributes") | ("submit", "headers") | (_, "environment") => "{scalar}",
-        ("route", "job" | "group") => "any",
-        ("stage", "makes") => "any",
-        ("submit", "job") => "place",
-        ("route", "idempotency") => "idempotency",
-        ("route", "reply") => "reply",
-        ("route", "replies") => "[reply]",
-        ("reply", "status") => "number",
-        ("reply", "body") => "=empty|=message|reply body",
-        ("setting", "default") | ("consumption", "in_hand") => "scalar",
-        ("process", "instances") | ("bind" | "capture", "bind") | ("total", "always") => "number",
-        ("process", "restart") => "=always|=never|restart",
-        ("process", "consumes") => "text|[text]",
-        ("restart", "after") | ("background", "settle") => "duration",
-        ("process", "ready") => "=started|=listening|ready",
-        ("process", "container") => "container",
-        ("process", "memory") => "scalar",
-        ("container", "cpus") => "float",
-        ("container", "address") => "=kept|=fresh",
-        ("call" | "background", "row") => "=added|=claimed|=released|=finished",
-        ("ready", "call") | ("stage", "before" | "after") => "call",
-        ("background", "backlog") => "backlog",
-        ("total", "claim") | ("consumption", "mode" | "ownerless") => "claim",
-        ("messages", "submit") => "submit",
-        ("messages", "recognise") => "{=any-bind|=any-value|[place|bind]|place}",
-        ("messages", "kinds") => "{kind}",
-        ("submit", "body") => "any",
-        ("stage", "process") => "text|[text]",
-        ("stage", "when") => "{scalar}",
-        ("stage", "capture") => "{capture}",
-        ("total", "witness") => "witness",
-        ("attempts", "exhausted") => "exhausted",
-        ("consumption", "probes") => "number",
-        ("limits", _) | ("process", "ready_within" | "stop_within") => "duration",
-        ("profile", "tags" | "name" | "report") => "text|[text]",
-        ("profile", "jobs" | "fail_fast" | "repeat" | "seed") => "number",
-        ("profile", "color") => "=auto|=always|=never",
-        (_, "driver") => "=processes|=containers",
-        (_, "command") => "text|[scalar]",
-        (
-            _,
-            "labels" | "resting" | "add" | "subtract" | "rests" | "resumed" | "allowed" | "ignore",
-        ) => "[text]",
-        (
-            _,
-            "allow_external" | "write" | "store" | "listens" | "fleet" | "distinct" | "base64"
-            | "declare" | "consumed" | "requires_write" | "prepares" | "real_time" | "verbose"
-            | "quiet" | "tls",
-        ) => "flag",
-        _ => "text",
-    }
 }
 
 #[cfg(test)]

@@ -89,6 +89,30 @@ impl<'n> Table<'n> {
         found
     }
 
+    /// A section that must be there.
+    pub(super) fn required<T>(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        read: impl FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
+    ) -> Option<T> {
+        let node = self.need(cx, key)?;
+        read(cx, node)
+    }
+
+    /// A section that has its default where it is missing.
+    pub(super) fn optional<T: Default>(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        read: impl FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
+    ) -> Option<T> {
+        match self.get(key) {
+            None => Some(T::default()),
+            Some(node) => read(cx, node),
+        }
+    }
+
     /// The keys of the table under a key, each with its place; none if it is no table.
     pub(super) fn keys_of(&self, key: &'static str) -> Vec<(&'n str, Span)> {
         let entries = match self.get(key).map(|node| &node.value) {
