@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use crate::deployment::{DriverKind, Reexecute, Variables};
 use crate::embedded::database::Search;
-use crate::gherkin::{
-    self, Interrupt, Names, Notes, Project, RunInfo, Shared, StepError, Vocabulary,
-};
+use crate::gherkin::{self, Interrupt, Notes, Project, RunInfo, Shared, StepError, Vocabulary};
 use crate::manifest::Manifest;
 use crate::rehearsal::{Venue, VenueError, VenueOptions};
 use crate::steps::{self, ScenarioWorld};

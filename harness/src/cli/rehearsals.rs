@@ -2,7 +2,7 @@
 //! are swept.
 
 use std::env;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -12,7 +12,7 @@ use nix::unistd::Uid;
 use super::{Application, Examination};
 use crate::deployment::{self, RunError, RunGuard, RunOptions, guard};
 use crate::embedded::database::{self, Search};
-use crate::gherkin::{Exit, Interrupt, StepError, new_run_id};
+use crate::gherkin::{Interrupt, StepError, new_run_id};
 use crate::manifest::{Manifest, Protocol, Provide};
 use crate::rehearsal::VenueError;
 use crate::suite::{Suite, Surroundings, WATCHDOG};

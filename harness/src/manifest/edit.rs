@@ -5,9 +5,9 @@ mod flow;
 
 use std::fmt::Write as _;
 
+use self::flow::{closing, put_in_flow};
 use super::node::{Node, Value};
 use super::source::Source;
-use self::flow::{closing, put_in_flow};
 
 /// Something that is put under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

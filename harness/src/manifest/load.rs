@@ -1,16 +1,13 @@
 //! From a file to a checked [`Manifest`].
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use indexmap::IndexMap;
 
 use super::attempts::read_attempts;
-use super::background::{Doings, read_background};
+use super::background::read_background;
 use super::command::read_commands;
 use super::consumption::read_consumption;
 use super::context::Context;
-use super::defects::{Defects, read_defects};
+use super::defects::read_defects;
 use super::dependencies::read_dependencies;
 use super::error::{Invalid, ManifestError};
 use super::explore::read_explore;
@@ -19,7 +16,6 @@ use super::keys;
 use super::limits::read_limits;
 use super::messages::read_messages;
 use super::node::{Node, Value};
-use super::noun::Noun;
 use super::operator::{read_observations, read_operator};
 use super::placeholders::Placeholders;
 use super::problem::{Defect, Problem};
@@ -31,8 +27,8 @@ use super::source::Source;
 use super::stages::read_stages;
 use super::table::Table;
 use super::totals::{read_order, read_resting, read_stage_name, read_terminal, read_totals};
-use super::value::{choice, named_things, scalar, text, wrong_type};
-use super::{Explore, Findings, Limits, Manifest, Provide, Setting};
+use super::value::{choice, text, wrong_type};
+use super::{Manifest, Provide};
 use crate::deployment::DriverKind;
 use crate::place::{decode, encode};
 

@@ -62,18 +62,14 @@ mod tls;
 mod totals;
 mod value;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use indexmap::IndexMap;
 
-use crate::deployment::{DriverKind, Room};
+use crate::deployment::DriverKind;
 use crate::ids::{DependencyName, RoleName, StageName};
 use crate::place::match_path;
-use crate::protocol::redis::KeyPattern;
-use crate::sql::Sql;
-use crate::tap::Side;
 
 pub(crate) use self::pattern::ACTIONS;
 pub use background::{Background, Backlog, Tick};

@@ -6,15 +6,12 @@ use indexmap::IndexMap;
 
 use super::context::Context;
 use super::duration::{DurationFault, parse_duration};
-use super::json_path::{JsonPathFault, PathStep, parse_json_path};
+use super::json_path::PathStep;
 use super::keys::Keys;
 use super::node::{Node, Value};
-use super::noun::Noun;
 use super::problem::Defect;
 use super::source::Span;
-use super::suggestion::nearest;
 use super::value::{json_path, named, number, text, wrong_type};
-use super::{Template, placeholders::Placeholders};
 
 /// A table whose keys are known beforehand.
 pub(super) struct Table<'n> {

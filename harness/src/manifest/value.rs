@@ -1,13 +1,9 @@
 //! Reading plain values: texts, numbers, lists, and tables whose keys are free.
 
-use std::time::Duration;
-
 use indexmap::IndexMap;
 
 use super::context::Context;
-use super::duration::{DurationFault, parse_duration};
 use super::json_path::{JsonPathFault, PathStep, parse_json_path};
-use super::keys::Keys;
 use super::node::{Node, Value};
 use super::noun::Noun;
 use super::problem::Defect;

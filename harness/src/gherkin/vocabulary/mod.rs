@@ -17,7 +17,6 @@ use self::arguments::Arguments;
 use self::parameter::{Names, NotAValue, Parameter, Value};
 use self::plain::{Meant, PlainSentences};
 use self::step::{Deed, Objection, Step, StepKind};
-use super::nearness;
 use crate::gherkin::{Scenario, StepText};
 
 /// A complaint about a whole scenario: where, what is wrong, and how to mend it.

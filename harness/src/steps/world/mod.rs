@@ -19,7 +19,7 @@ use crate::gherkin::{
     Arguments, Closing, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome, StepError,
     Table, World,
 };
-use crate::history::{self, Event};
+use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
 use crate::judge;
 use crate::manifest::Manifest;
@@ -28,7 +28,6 @@ use crate::rehearsal::{
     Blame, ClientAnswer, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot, Title, Unrest,
     Venue,
 };
-use crate::timeline::{RECORD, Record};
 
 /// The world of a scenario.
 pub struct ScenarioWorld {
