@@ -21,7 +21,7 @@ pub(crate) const ORDERED: &str = "rehearsal answers";
 /// What a request tells, whatever its protocol.
 pub(crate) trait Asks {
     /// What it asks for, in a line for people.
-    fn summary(&self) -> String;
+    fn describe(&self) -> String;
 
     /// What it does, as facts: the action of a queue, the method of a request, the first words
     /// of each statement, the commands of Redis with their keys.
@@ -53,7 +53,7 @@ pub(crate) trait Asks {
 /// What a reply tells, whatever its protocol.
 pub(crate) trait Answers {
     /// The outcome, in a line for people.
-    fn summary(&self) -> String;
+    fn describe(&self) -> String;
 
     /// The status code, where the protocol has one.
     fn status(&self) -> Option<u16> {

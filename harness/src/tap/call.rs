@@ -87,10 +87,10 @@ impl Reply {
     }
 
     /// The outcome in a line, for people.
-    pub(crate) fn summary(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match (self, self.answers()) {
             (Self::Broken { reason }, _) => format!("broken: {reason}"),
-            (_, Some(reply)) => reply.summary(),
+            (_, Some(reply)) => reply.describe(),
             (_, None) => String::new(),
         }
     }

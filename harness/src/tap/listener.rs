@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::drain::drain;
 use super::line::Line;
-use super::retreat::retreat;
 use super::{Director, Gate};
 use crate::ids::{Author, ConnectionId, DependencyName};
 use crate::tls::{Authority, Remote, Stream, Tls, is_refusal};
@@ -238,7 +238,7 @@ where
     /// Refuses connections for as long as that is wanted. The port stays bound, so that
     /// nobody else gets it.
     async fn refuse(&self, listener: TcpListener, address: SocketAddr) -> Option<TcpListener> {
-        retreat(listener.into_std().ok()?, |client| self.take(client)).await;
+        drain(listener.into_std().ok()?, |client| self.take(client)).await;
         let bound = loop {
             if let Ok(bound) = bind(address) {
                 break bound;

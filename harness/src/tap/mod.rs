@@ -15,10 +15,10 @@
 
 mod call;
 mod director;
+mod drain;
 mod gate;
 mod line;
 mod listener;
-mod retreat;
 mod unwatched;
 pub(crate) mod wire;
 

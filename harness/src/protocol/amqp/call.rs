@@ -101,7 +101,7 @@ impl AmqpReply {
 }
 
 impl Asks for AmqpRequest {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         match self.queue() {
             Some(queue) => format!("{} {queue}", self.method),
             None => self.method.to_owned(),
@@ -145,7 +145,7 @@ impl Asks for AmqpRequest {
 }
 
 impl Answers for AmqpReply {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         match &self.error {
             Some(error) => format!("error {error}"),
             None if self.empty => "no message moved".to_owned(),

@@ -36,7 +36,7 @@ pub struct HttpReply {
 }
 
 impl Asks for HttpRequest {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         format!("{} {}", self.method, self.path)
     }
 
@@ -68,7 +68,7 @@ impl Asks for HttpRequest {
 }
 
 impl Answers for HttpReply {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         self.status.to_string()
     }
 

@@ -131,7 +131,7 @@ pub enum TransactionStatus {
 }
 
 impl Asks for PgRequest {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         let texts = self.statements.iter().map(|statement| &*statement.sql);
         shortened(&texts.collect::<Vec<&str>>().join("; "))
     }
@@ -242,7 +242,7 @@ fn begins_with_a_change(sql: &Sql) -> bool {
 }
 
 impl Answers for PgReply {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         match &self.error {
             Some(error) => format!("error {} {}", error.code, error.message),
             None => self.tags.join("; "),

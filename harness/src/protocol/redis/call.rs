@@ -115,7 +115,7 @@ pub(crate) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
 }
 
 impl Asks for RedisRequest {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         shortened(&describe::request(self))
     }
 
@@ -150,7 +150,7 @@ impl Asks for RedisRequest {
 }
 
 impl Answers for RedisReply {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         describe::reply(self)
     }
 

@@ -51,7 +51,7 @@ pub(crate) fn is_the_queues_fault(code: &str) -> bool {
 }
 
 impl Asks for SqsRequest {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         match &self.queue {
             Some(queue) => format!("{} {queue}", self.action),
             None => self.action.clone(),
@@ -118,7 +118,7 @@ impl SqsReply {
 }
 
 impl Answers for SqsReply {
-    fn summary(&self) -> String {
+    fn describe(&self) -> String {
         let messages = self.body.get("Messages").and_then(Value::as_array);
         match (&self.error, messages) {
             (Some(error), _) => format!("{} {error}", self.status),

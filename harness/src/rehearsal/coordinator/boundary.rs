@@ -122,7 +122,7 @@ impl Director for Coordinator {
                     Before::Discard(Discard::Close)
                 }
                 Held::Reply(fault, reply) => {
-                    let what = format!("answered {}", reply.summary());
+                    let what = format!("answered {}", reply.describe());
                     coordinator.inject(&call, Side::Before, &what, Some(fault));
                     Before::Answer(reply)
                 }
@@ -204,7 +204,7 @@ impl Director for Coordinator {
                     After::Discard(Discard::Close)
                 }
                 Held::Reply(fault, reply) => {
-                    let what = format!("replaced by {}", reply.summary());
+                    let what = format!("replaced by {}", reply.describe());
                     coordinator.inject(&call, Side::After, &what, Some(fault));
                     After::Replace(reply)
                 }
@@ -329,7 +329,7 @@ impl HeldGuard {
     pub(super) fn new(coordinator: Coordinator, call: &Call, side: Side) -> Self {
         let what = format!(
             "{} of {} ({side:?})",
-            call.request.asks().summary(),
+            call.request.asks().describe(),
             call.author
         );
         coordinator.state().held.insert(call.id, what);

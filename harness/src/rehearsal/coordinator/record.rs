@@ -19,7 +19,7 @@ impl Coordinator {
     pub(super) fn record_call(&self, call: &Call) -> BTreeSet<MessageName> {
         let ids = call.ids(&self.0.manifest);
         let asks = call.request.asks();
-        let summary = asks.summary();
+        let summary = asks.describe();
         let (messages, attribution) = {
             let mut state = self.state();
             let messages = match &call.request {
@@ -172,7 +172,7 @@ impl Coordinator {
         let (ok, wrote) = (reply.is_success(), call.wrote(reply));
         self.0.history.append(Event::Replied {
             call: call.id,
-            summary: reply.summary().into(),
+            summary: reply.describe().into(),
             status: answers.and_then(Answers::status),
             wrote,
             deliverable,

@@ -21,7 +21,7 @@ const HANDSHAKE: Duration = Duration::from_secs(1);
 const SYN_RECV: &str = "03";
 
 /// Ends a listener and hands over everybody whom it greeted.
-pub(super) async fn retreat(listener: TcpListener, mut take: impl FnMut(TcpStream)) {
+pub(super) async fn drain(listener: TcpListener, mut take: impl FnMut(TcpStream)) {
     let address = listener.local_addr().ok();
     // Where no filter can be set, who comes at this very moment may be reset.
     if kernel::drop_new_handshakes(&listener).is_ok()
