@@ -26,9 +26,10 @@ use crate::place::{decode, lookup_body};
 use crate::protocol::http::client::{Client, Incoming};
 use crate::protocol::http::connection::Ending;
 use crate::protocol::http::message::{RequestMessage, ResponseMessage};
+use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::tap::{
-    Before, Call, ConnectionContext, Director, Discard, Extent, Gate, HttpReply, HttpRequest,
-    Reply, Request, Side, Tap, TapContext,
+    Before, Call, ConnectionContext, Director, Discard, Extent, Gate, Request, Side, Tap,
+    TapContext,
 };
 use crate::tls::{Stream, Tls};
 
@@ -223,7 +224,7 @@ async fn pass(
         author: context.tap.author.clone(),
         dependency: context.tap.dependency.clone(),
         connection: context.id,
-        request: Request::Http(announcement),
+        request: Request::new(announcement),
     });
     let answer = match client.hold(director.before(Arc::clone(&call))).await {
         None => {
@@ -231,7 +232,9 @@ async fn pass(
             return Break(Ending::left());
         }
         Some(Before::Discard(how)) => return Break(Ending::discarded(how)),
-        Some(Before::Answer(Reply::Http(reply))) => ResponseMessage::from_recorded(&reply),
+        Some(Before::Answer(ref reply)) if let Some(reply) = reply.get() => {
+            ResponseMessage::from_recorded(reply)
+        }
         Some(Before::Answer(_)) => return Break(Ending::discarded(Discard::Close)),
         Some(
             Before::Forward

@@ -2,6 +2,7 @@
 //! and proves what was lost, repeated, blocked or wrongly given up.
 
 pub mod accepted;
+pub mod call;
 pub mod checkpoint;
 pub mod cli;
 pub mod deployment;

@@ -8,7 +8,7 @@ use serde_json::Value;
 pub(crate) use self::decoding::{form, unbase64, unpack};
 
 use crate::manifest::{PathStep, Place};
-use crate::tap::HttpRequest;
+use crate::protocol::http::HttpRequest;
 
 /// The segments of a path that a pattern named, decoded, in the order of the pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,40 +4,19 @@
 //! This file answers, for one call (and its reply), which stages it passes and which
 //! ids and captured values stand in it. It knows protocols, not systems.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
+use crate::call::{QueueNames, Subject, text_with_ids};
 use crate::ids::{DependencyName, Incarnation, RoleName, StageName};
 use crate::manifest::{Binding, CapturePlace, Manifest, Pattern, Place, Recognise, Stage, nearest};
 use crate::place;
+use crate::protocol::postgres::{PgReply, Statement};
 use crate::protocol::{postgres, sqs};
-use crate::tap::{Call, Reply, Request, Side, Statement};
+use crate::tap::{Call, Reply, Side};
 
 /// A value captured under this name is the job's id: known before any client learns it,
 /// and where no client ever does.
 pub const JOB: &str = "job";
-
-/// What stands before a text that is no id by itself, but may have known ids in it.
-pub(crate) const WITHIN: char = '\0';
-
-/// A text in which known ids are sought.
-pub(crate) fn text_with_ids(text: &[u8]) -> String {
-    format!("{WITHIN}{}", String::from_utf8_lossy(text))
-}
-
-/// Behind [`WITHIN`]: small numbers in this text are no ids.
-pub(crate) const TELLING: char = '\u{e000}';
-
-/// A text in which only [telling](is_telling) ids are sought. It may be a date or `worker-1`.
-pub(crate) fn text_with_telling_ids(text: &str) -> String {
-    format!("{WITHIN}{TELLING}{text}")
-}
-
-/// Whether a value that is a known id is so hardly by chance: it is no small number.
-pub(crate) fn is_telling(value: &str) -> bool {
-    value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
-}
 
 /// One passage of a stage, not yet attributed to messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,46 +26,6 @@ pub struct StageHit {
     /// What stands in the part of the call that matched, one element for each message
     /// it may be about: a batch has several.
     pub subjects: Vec<Subject>,
-}
-
-/// What one part of a call says about whom it concerns.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Subject {
-    /// Ids that may name a message: job ids, message ids, receipts.
-    pub ids: Vec<String>,
-    /// Ids in the rest of the transaction, which count where `ids` name no message.
-    pub inherited: Vec<String>,
-    /// Values picked for the stage.
-    pub captured: BTreeMap<String, String>,
-    /// What the dependency told of the effect.
-    pub effect: Effect,
-    /// What it made of something, whatever that was before: doing the same again changes
-    /// nothing.
-    pub settles: Option<String>,
-}
-
-/// What a dependency told of the effect of a call.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Effect {
-    /// It took place, as far as its protocol tells.
-    #[default]
-    Whole,
-    /// So many rows were written.
-    Rows(u64),
-    /// A transaction with this statement is durable, and nothing tells whether it wrote, or
-    /// which of its rows.
-    Untold(String),
-}
-
-impl Subject {
-    /// What a passage without a message keeps of what it might have been about.
-    pub(crate) fn of_nobody(subjects: Vec<Self>) -> Self {
-        let captured = subjects.into_iter().next().map(|subject| subject.captured);
-        Self {
-            captured: captured.unwrap_or_default(),
-            ..Self::default()
-        }
-    }
 }
 
 /// The stages that this call passes before it reaches its dependency.
@@ -111,7 +50,7 @@ fn before<'m>(
     bound: impl Iterator<Item = Bound<'m>>,
     queues: QueueNames<'_>,
 ) -> Vec<StageHit> {
-    let (wire, concerns) = (call.wire(manifest, queues), call.request.concerns());
+    let (wire, concerns) = (call.wire(manifest, queues), call.request.asks());
     bound
         .filter_map(|(name, stage, pattern)| {
             Some(StageHit {
@@ -159,7 +98,7 @@ fn after<'m>(
     if !reply.took_place() {
         return Vec::new();
     }
-    let (wire, concerns) = (call.wire(manifest, queues), call.request.concerns());
+    let (wire, concerns) = (call.wire(manifest, queues), call.request.asks());
     bound
         .filter_map(|(name, stage, pattern)| {
             let subjects = chosen(stage, concerns.passes_after(wire, stage, pattern, reply)?)?;
@@ -218,7 +157,7 @@ pub fn announced<'m>(
 /// The stages of what a block of code names that a call made durable: it may have passed
 /// them, which no wire tells.
 pub fn hidden(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
-    let Reply::Postgres(reply) = reply else {
+    let Some(reply) = reply.get::<PgReply>() else {
         return Vec::new();
     };
     let hides = |text| {
@@ -286,9 +225,6 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
     }
 }
 
-/// How queues of the manifest are named at their dependency.
-pub type QueueNames<'a> = &'a BTreeMap<(DependencyName, String), String>;
-
 /// All values that a statement spells out.
 pub fn values_in(statement: &Statement) -> Vec<String> {
     let rows = postgres::subject::together(std::slice::from_ref(statement));
@@ -338,9 +274,7 @@ fn bound<'m>(
         .author
         .incarnation()
         .map(|incarnation| &incarnation.role);
-    // What is done in another database than the declared one passes no stage.
-    let declared =
-        !matches!(&call.request, Request::Postgres(request) if request.elsewhere.is_some());
+    let declared = call.request.asks().is_declared();
     manifest
         .stages
         .iter()

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::seen::Seen;
 use crate::manifest::{Manifest, PathStep, Pipeline, Reading, Submit};
-use crate::tap::{Bind, HttpReply, Reply, Request};
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::tap::Reply;
 
 /// A value in an answer.
 struct Leaf {
@@ -24,12 +25,17 @@ pub(super) fn place(manifest: &Manifest, runs: &[Seen]) -> Option<String> {
     let mut passed_on: Vec<String> = Vec::new();
     for run in runs {
         for passed in &run.calls {
-            let (Request::Http(request), Some(Reply::Http(reply)), None) = (
-                &passed.call.request,
-                passed.reply.as_deref(),
+            let (Some(request), Some(reply), None) = (
+                passed.call.request.get::<HttpRequest>(),
+                passed.reply.as_deref().and_then(Reply::get::<HttpReply>),
                 Seen::role(passed),
             ) else {
-                passed_on.extend(values(&passed.call.request));
+                let texts = passed.call.request.asks().texts();
+                passed_on.extend(
+                    texts
+                        .iter()
+                        .map(|text| String::from_utf8_lossy(text).into_owned()),
+                );
                 continue;
             };
             let is_submission = passed.call.dependency.as_str() == submit.role.as_str()
@@ -123,38 +129,5 @@ fn collect(value: &Value, path: &mut Vec<PathStep>, leaves: &mut Vec<Leaf>) {
             value: number.to_string(),
         }),
         _ => {}
-    }
-}
-
-/// The texts in what a process asks for.
-fn values(request: &Request) -> Vec<String> {
-    match request {
-        Request::Sqs(request) => vec![request.body.to_string()],
-        Request::Http(request) => vec![
-            request.path.clone(),
-            String::from_utf8_lossy(&request.body).into_owned(),
-        ],
-        Request::Postgres(request) => {
-            let binds = request.statements.iter().flat_map(|one| &one.binds);
-            let binds = binds.filter_map(|bind| match bind {
-                Bind::Text(text) => Some(text.clone()),
-                _ => None,
-            });
-            let texts = request.statements.iter();
-            binds
-                .chain(texts.map(|one| one.sql.written().to_owned()))
-                .collect()
-        }
-        Request::Amqp(request) => request
-            .values()
-            .map(|part| String::from_utf8_lossy(part).into_owned())
-            .collect(),
-        Request::Redis(request) => {
-            let commands = request.commands.iter();
-            commands
-                .flat_map(|command| &command.arguments)
-                .map(|part| String::from_utf8_lossy(part).into_owned())
-                .collect()
-        }
     }
 }

@@ -1,8 +1,7 @@
 //! Texts of a manifest: how a statement, a queue, a stage is named there.
 
-use crate::shape::of_statement;
+use crate::protocol::postgres::Statement;
 use crate::sql::{Lexer, Sql, Token};
-use crate::tap::Statement;
 
 /// How many words a statement is named by at most.
 const MOST_WORDS: usize = 12;
@@ -36,9 +35,10 @@ pub(super) fn others<'s>(
     own: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,
 ) -> Vec<&'s Statement> {
-    let shape = of_statement(own);
+    let shape = Statement::shape(own);
     let all = all.into_iter();
-    all.filter(|other| of_statement(other) != shape).collect()
+    all.filter(|other| Statement::shape(other) != shape)
+        .collect()
 }
 
 /// What a person would call it: `insert into parcels`.

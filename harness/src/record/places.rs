@@ -7,8 +7,9 @@ use super::seen::{Seen, Spot, delivered, sent};
 use crate::ids::{DependencyName, MessageName};
 use crate::manifest::{Manifest, Protocol};
 use crate::place::match_path;
+use crate::protocol::http::HttpRequest;
+use crate::protocol::postgres::{PgRequest, Statement};
 use crate::rehearsal::search::{self, Find, Known};
-use crate::tap::{Request, Statement};
 
 /// What is proposed for one wire.
 pub(super) struct Proposal {
@@ -64,7 +65,7 @@ fn in_requests(
     let mut contents = Vec::new();
     for run in runs {
         for passed in run.at(dependency) {
-            let Request::Http(request) = &passed.call.request else {
+            let Some(request) = passed.call.request.get::<HttpRequest>() else {
                 continue;
             };
             let mut finds = run.finds_in_request(request);
@@ -132,7 +133,7 @@ fn in_binds(dependency: &DependencyName, runs: &[Seen]) -> Option<Proposal> {
     let mut literal = None;
     for run in runs {
         for passed in run.at(dependency) {
-            let Request::Postgres(request) = &passed.call.request else {
+            let Some(request) = passed.call.request.get::<PgRequest>() else {
                 continue;
             };
             for statement in &request.statements {
@@ -210,10 +211,7 @@ pub(super) fn all_statements<'s>(
     dependency: &'s DependencyName,
 ) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| run.at(dependency));
-    let requests = calls.filter_map(|passed| match &passed.call.request {
-        Request::Postgres(request) => Some(request),
-        _ => None,
-    });
+    let requests = calls.filter_map(|passed| passed.call.request.get::<PgRequest>());
     requests.flat_map(|request| &request.statements).collect()
 }
 

@@ -8,8 +8,8 @@ use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Protocol, Provide};
 use crate::place::{decode, match_path};
 use crate::protocol::http;
+use crate::protocol::http::HttpRequest;
 use crate::rehearsal::search::{self, Find};
-use crate::tap::{HttpRequest, Request};
 
 /// Routes for requests that fit none, by service, each as an element of its list.
 pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<DependencyName, Vec<String>> {
@@ -23,7 +23,7 @@ pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<Dependency
         let mut asked: BTreeMap<(String, String), Asked> = BTreeMap::new();
         for run in runs {
             for passed in run.at(name) {
-                let Request::Http(request) = &passed.call.request else {
+                let Some(request) = passed.call.request.get::<HttpRequest>() else {
                     continue;
                 };
                 let known = routes.iter().any(|route| {

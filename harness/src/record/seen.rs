@@ -8,10 +8,13 @@ use crate::checkpoint::{self, Announcement};
 use crate::explore::Mark;
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::place;
+use crate::protocol::http::HttpRequest;
+use crate::protocol::postgres::{Bind, PgRequest, Statement};
+use crate::protocol::sqs::{SqsReply, SqsRequest};
 use crate::rehearsal::Passed;
 use crate::rehearsal::search::{self, Find, Known, Root};
 use crate::sql::{Lexer, Token};
-use crate::tap::{Bind, HttpRequest, Reply, Request, Statement};
+use crate::tap::Reply;
 
 /// What one rehearsal without faults showed.
 pub struct Seen {
@@ -76,8 +79,8 @@ impl Seen {
             .iter()
             .filter(|one| Self::role(one) == Some(role))
         {
-            if let (true, Request::Http(request)) =
-                (Self::is_announcement(passed), &passed.call.request)
+            if let (true, Some(request)) =
+                (Self::is_announcement(passed), passed.call.request.get())
             {
                 let stage = Announcement::read(request).stage;
                 if !stages.contains(&stage) {
@@ -132,48 +135,41 @@ impl Seen {
     /// All known ids in a call and what it was answered.
     pub(super) fn sightings(&self, passed: &Passed) -> Vec<Sighting> {
         let mut sightings = Vec::new();
-        match &passed.call.request {
-            Request::Sqs(_) => {
-                for message in sent(passed).chain(delivered(passed)) {
-                    let finds = self.finds_in_message(message);
-                    sightings.extend(finds.into_iter().map(Sighting::from));
-                }
-                for receipt in receipts_of(passed) {
-                    for message in self.receipts.get(&receipt).into_iter().flatten() {
-                        sightings.push(Sighting {
-                            spot: Spot::Receipt,
-                            message: message.clone(),
-                            id: receipt.clone(),
-                        });
-                    }
-                }
-            }
-            Request::Http(request) => {
-                let finds = self.finds_in_request(request);
+        let request = &passed.call.request;
+        if request.get::<SqsRequest>().is_some() {
+            for message in sent(passed).chain(delivered(passed)) {
+                let finds = self.finds_in_message(message);
                 sightings.extend(finds.into_iter().map(Sighting::from));
-                for (index, segment) in request.path.split('/').enumerate() {
-                    let segment = place::decode(segment);
-                    sightings.extend(self.sighting(Spot::Segment(index), &segment));
+            }
+            for receipt in receipts_of(passed) {
+                for message in self.receipts.get(&receipt).into_iter().flatten() {
+                    sightings.push(Sighting {
+                        spot: Spot::Receipt,
+                        message: message.clone(),
+                        id: receipt.clone(),
+                    });
                 }
             }
-            Request::Postgres(request) => {
-                for statement in &request.statements {
+        } else if let Some(request) = request.get::<HttpRequest>() {
+            let finds = self.finds_in_request(request);
+            sightings.extend(finds.into_iter().map(Sighting::from));
+            for (index, segment) in request.path.split('/').enumerate() {
+                let segment = place::decode(segment);
+                sightings.extend(self.sighting(Spot::Segment(index), &segment));
+            }
+        } else if let Some(request) = request.get::<PgRequest>() {
+            for statement in &request.statements {
+                sightings.extend(self.in_statement(statement));
+            }
+            // A commit makes durable what its transaction did.
+            if passed.durable {
+                for statement in &request.transaction {
                     sightings.extend(self.in_statement(statement));
                 }
-                // A commit makes durable what its transaction did.
-                if passed.durable {
-                    for statement in &request.transaction {
-                        sightings.extend(self.in_statement(statement));
-                    }
-                }
             }
-            Request::Redis(request) => {
-                let parts = request.commands.iter().flat_map(|it| &it.arguments);
-                sightings.extend(parts.flat_map(|part| self.in_value(part)));
-            }
-            Request::Amqp(request) => {
-                sightings.extend(request.values().flat_map(|part| self.in_value(part)));
-            }
+        } else {
+            let texts = request.asks().texts();
+            sightings.extend(texts.iter().flat_map(|text| self.in_value(text)));
         }
         sightings
     }
@@ -240,18 +236,16 @@ impl From<Find> for Sighting {
 
 /// The messages that a queue handed over with a call.
 pub(super) fn delivered(passed: &Passed) -> impl Iterator<Item = &Value> {
-    let body = match (&passed.call.request, passed.reply.as_deref()) {
-        (Request::Sqs(_), Some(Reply::Sqs(reply))) => reply.body.get("Messages"),
-        _ => None,
-    };
+    let reply = passed.reply.as_deref().and_then(Reply::get::<SqsReply>);
+    let body = reply.and_then(|reply| reply.body.get("Messages"));
     body.and_then(Value::as_array).into_iter().flatten()
 }
 
 /// The messages that a call sends.
 pub(super) fn sent(passed: &Passed) -> impl Iterator<Item = &Value> {
-    let (one, many) = match &passed.call.request {
-        Request::Sqs(request) if request.action == "SendMessage" => (Some(&request.body), None),
-        Request::Sqs(request) if request.action == "SendMessageBatch" => {
+    let (one, many) = match passed.call.request.get::<SqsRequest>() {
+        Some(request) if request.action == "SendMessage" => (Some(&request.body), None),
+        Some(request) if request.action == "SendMessageBatch" => {
             (None, request.body.get("Entries").and_then(Value::as_array))
         }
         _ => (None, None),
@@ -260,7 +254,7 @@ pub(super) fn sent(passed: &Passed) -> impl Iterator<Item = &Value> {
 }
 
 fn receipts_of(passed: &Passed) -> Vec<String> {
-    let Request::Sqs(request) = &passed.call.request else {
+    let Some(request) = passed.call.request.get::<SqsRequest>() else {
         return Vec::new();
     };
     let entries = request.body.get("Entries").and_then(Value::as_array);

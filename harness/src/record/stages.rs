@@ -6,11 +6,12 @@ use super::names;
 use super::seen::{Seen, delivered};
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Entry, Manifest};
-use crate::protocol::amqp;
-use crate::protocol::http;
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::protocol::postgres::{PgReply, PgRequest, Statement};
+use crate::protocol::sqs::{SqsReply, SqsRequest};
+use crate::protocol::{amqp, http};
 use crate::rehearsal::Passed;
 use crate::shape::{Asked, Shape};
-use crate::tap::{Reply, Request, Statement};
 
 /// A call that a process makes for each message, with an effect that stays.
 struct Found {
@@ -125,23 +126,23 @@ fn of_role(
 
 /// Whether something is different for good once a call was made.
 fn leaves_a_trace(passed: &Passed) -> bool {
-    match (&passed.call.request, passed.reply.as_deref()) {
-        (Request::Sqs(request), Some(Reply::Sqs(reply))) => {
-            let moves = [
-                "SendMessage",
-                "SendMessageBatch",
-                "DeleteMessage",
-                "DeleteMessageBatch",
-            ];
-            reply.error.is_none()
-                && (moves.contains(&request.action.as_str()) || delivered(passed).next().is_some())
-        }
-        (Request::Http(request), Some(Reply::Http(reply))) => {
-            (200..300).contains(&reply.status) && !http::reads(&request.method)
-        }
-        (_, Some(_)) => passed.durable,
-        (_, None) => false,
+    let (request, Some(reply)) = (&passed.call.request, passed.reply.as_deref()) else {
+        return false;
+    };
+    if let (Some(request), Some(reply)) = (request.get::<SqsRequest>(), reply.get::<SqsReply>()) {
+        let moves = [
+            "SendMessage",
+            "SendMessageBatch",
+            "DeleteMessage",
+            "DeleteMessageBatch",
+        ];
+        return reply.error.is_none()
+            && (moves.contains(&request.action.as_str()) || delivered(passed).next().is_some());
     }
+    if let (Some(request), Some(reply)) = (request.get::<HttpRequest>(), reply.get::<HttpReply>()) {
+        return (200..300).contains(&reply.status) && !http::reads(&request.method);
+    }
+    passed.durable
 }
 
 fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed) -> Option<Found> {
@@ -234,9 +235,7 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
 /// The statement that says best what a round trip made durable: an insert that names a
 /// message, else another one that does.
 fn telling<'s>(runs: &[Seen], passed: &'s Passed) -> Option<&'s Statement> {
-    let Some(Reply::Postgres(reply)) = passed.reply.as_deref() else {
-        return None;
-    };
+    let reply = passed.reply.as_deref()?.get::<PgReply>()?;
     let names_one = |statement: &&Statement| {
         runs.iter()
             .any(|run| !run.in_statement(statement).is_empty())
@@ -259,10 +258,7 @@ fn telling<'s>(runs: &[Seen], passed: &'s Passed) -> Option<&'s Statement> {
 fn others<'s>(runs: &'s [Seen], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|passed| Seen::role(passed) == Some(role));
-    let requests = calls.filter_map(|passed| match &passed.call.request {
-        Request::Postgres(request) => Some(request),
-        _ => None,
-    });
+    let requests = calls.filter_map(|passed| passed.call.request.get::<PgRequest>());
     names::others(own, requests.flat_map(|request| &request.statements))
 }
 

@@ -8,8 +8,9 @@ use super::seen::Seen;
 use crate::ids::{DependencyName, RoleName};
 use crate::manifest::{Manifest, Protocol};
 use crate::protocol::amqp;
+use crate::protocol::postgres::{PgRequest, Statement};
+use crate::protocol::redis::RedisRequest;
 use crate::shape::Asked;
-use crate::tap::{Request, Statement};
 
 /// How often a call is made at least that a timer makes.
 const LEAST: usize = 3;
@@ -53,8 +54,10 @@ fn receives(action: &str) -> bool {
 fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<String>> {
     let mut consumers: BTreeMap<RoleName, BTreeSet<String>> = BTreeMap::new();
     for passed in runs.iter().flat_map(|run| &run.calls) {
-        let (Some(role), Request::Redis(request)) = (Seen::role(passed), &passed.call.request)
-        else {
+        let (Some(role), Some(request)) = (
+            Seen::role(passed),
+            passed.call.request.get::<RedisRequest>(),
+        ) else {
             continue;
         };
         let process = manifest.processes.get(role);
@@ -154,7 +157,7 @@ fn polled<'s>(role: &RoleName, runs: &'s [Seen]) -> Option<(DependencyName, &'s 
     for run in runs {
         counts.clear();
         for passed in run.calls.iter().filter(|one| Seen::role(one) == Some(role)) {
-            let Request::Postgres(request) = &passed.call.request else {
+            let Some(request) = passed.call.request.get::<PgRequest>() else {
                 continue;
             };
             let anonymous = run.messages(passed).is_empty() && !passed.durable;

@@ -6,6 +6,8 @@ use super::seen::Seen;
 use super::{jobs, names, places, routes, stages, timers};
 use crate::ids::MessageName;
 use crate::manifest::{Editor, Entry, Manifest, Put, Submit};
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::tap::Reply;
 
 /// A route that nobody asks for: a service of the harness has at least one.
 const NO_ROUTE: &str = "{ on: OPTIONS /nothing-is-known-yet }";
@@ -275,12 +277,14 @@ pub(super) fn doubts(
 
 /// What clients were answered, if it was no success.
 fn answers(runs: &[Seen]) -> String {
-    use crate::tap::{Reply, Request};
     let calls = runs.iter().flat_map(|run| &run.calls);
     let mut refusals = calls.filter(|passed| Seen::role(passed).is_none());
-    let told = refusals.find_map(
-        |passed| match (&passed.call.request, passed.reply.as_deref()) {
-            (Request::Http(request), Some(Reply::Http(reply))) => {
+    let told = refusals.find_map(|passed| {
+        match (
+            passed.call.request.get::<HttpRequest>(),
+            passed.reply.as_deref(),
+        ) {
+            (Some(request), Some(reply)) if let Some(reply) = reply.get::<HttpReply>() => {
                 let body: String = String::from_utf8_lossy(&reply.body)
                     .chars()
                     .take(200)
@@ -290,12 +294,12 @@ fn answers(runs: &[Seen]) -> String {
                     request.method, request.path, reply.status
                 ))
             }
-            (Request::Http(request), Some(Reply::Broken { reason })) => Some(format!(
+            (Some(request), Some(Reply::Broken { reason })) => Some(format!(
                 "; {} {} got no answer: {reason}",
                 request.method, request.path
             )),
             _ => None,
-        },
-    );
+        }
+    });
     told.unwrap_or_default()
 }

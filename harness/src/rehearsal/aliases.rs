@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::search;
+use crate::call::{Subject, TELLING, WITHIN, is_telling};
 use crate::ids::MessageName;
-use crate::stage::{Subject, TELLING, WITHIN, is_telling};
 
 /// Ids and the messages that they mean. An id never changes its meaning.
 #[derive(Debug, Default)]
@@ -122,7 +122,7 @@ mod tests {
         let mut aliases = Aliases::default();
         aliases.learn("M1", &"M1".into());
         aliases.learn("0190b2c4-7d1e-7c3f", &"M2".into());
-        let find = |text: &[u8]| aliases.messages(&[crate::stage::text_with_ids(text)]);
+        let find = |text: &[u8]| aliases.messages(&[crate::call::text_with_ids(text)]);
         assert_eq!(
             find(b"\x80\x04\x8c\x02M1\x94."),
             BTreeSet::from(["M1".into()])

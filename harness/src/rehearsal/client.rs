@@ -19,7 +19,8 @@ use crate::manifest::{
     Manifest, PathStep, Place, Protocol, Submit, SubmitPut, UnknownPlaceholder, render_json,
 };
 use crate::place;
-use crate::tap::{Call, HttpRequest, Reply, Request};
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::tap::{Call, Reply};
 
 /// How long the client waits for an answer that the scenario may be keeping from it.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -366,9 +367,11 @@ fn answered_job(
 
 /// The job that a reply to a submission tells its client.
 pub(super) fn told_job(manifest: &Manifest, call: &Call, reply: &Reply) -> Option<String> {
-    let (Submit::Request(submit), Request::Http(request), Reply::Http(reply)) =
-        (&manifest.messages.submit, &call.request, reply)
-    else {
+    let (Submit::Request(submit), Some(request), Some(reply)) = (
+        &manifest.messages.submit,
+        call.request.get::<HttpRequest>(),
+        reply.get::<HttpReply>(),
+    ) else {
         return None;
     };
     let told = is_submission(manifest, call) && (200..300).contains(&reply.status);
@@ -432,7 +435,7 @@ pub(super) fn is_submission(manifest: &Manifest, call: &Call) -> bool {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return false;
     };
-    let Request::Http(request) = &call.request else {
+    let Some(request) = call.request.get::<HttpRequest>() else {
         return false;
     };
     call.dependency.as_str() == submit.role.as_str()

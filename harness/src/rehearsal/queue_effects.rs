@@ -3,12 +3,12 @@
 
 use serde_json::Value;
 
+use crate::call::{Item, QueueEffect};
 use crate::manifest::Manifest;
-use crate::protocol::queue::{Item, QueueEffect};
 use crate::protocol::redis::subject;
-use crate::protocol::{amqp, table};
+use crate::protocol::sqs::{Deletion, SqsReply, SqsRequest};
 use crate::stage;
-use crate::tap::{Call, Deletion, Reply, Request, SqsReply};
+use crate::tap::{Call, Reply};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ProvenEffect {
@@ -52,19 +52,15 @@ pub(super) enum ProvenEffect {
 
 /// The facts that this reply proves. Failed entries of a batch prove nothing.
 pub(super) fn of(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<ProvenEffect> {
-    let effects = match reply {
-        Reply::Redis(reply) => &reply.effects,
-        Reply::Postgres(reply) => &reply.effects,
-        Reply::Amqp(reply) => &reply.effects,
-        _ => &Vec::new(),
-    };
+    let effects = reply.effects();
     if !effects.is_empty() {
         let effects = effects.iter();
         return effects
             .map(|effect| of_effect(manifest, call, effect))
             .collect();
     }
-    let (Request::Sqs(request), Reply::Sqs(answer)) = (&call.request, reply) else {
+    let (Some(request), Some(answer)) = (call.request.get::<SqsRequest>(), reply.get::<SqsReply>())
+    else {
         return Vec::new();
     };
     if answer.error.is_some() || answer.status >= 300 {
@@ -145,10 +141,10 @@ fn kept(answer: &SqsReply, place: usize) -> Option<bool> {
 
 /// What one effect on a queue proves.
 pub(super) fn of_effect(manifest: &Manifest, call: &Call, effect: &QueueEffect) -> ProvenEffect {
-    let ids = |item: &Item| match &call.request {
-        Request::Postgres(_) => table::ids_in_item(item),
-        Request::Amqp(_) => amqp::ids_in_item(manifest, &call.dependency, item),
-        _ => subject::ids_in_item(manifest, &call.dependency, item),
+    let ids = |item: &Item| {
+        call.request
+            .asks()
+            .ids_in_item(manifest, &call.dependency, item)
     };
     match effect {
         QueueEffect::Sent(item) => ProvenEffect::Sent {

@@ -8,7 +8,7 @@ use super::aliases::meanings;
 use super::search::{self, Find, Known, Root};
 use crate::ids::DependencyName;
 use crate::place;
-use crate::tap::HttpRequest;
+use crate::protocol::http::HttpRequest;
 
 /// How many contents of one kind are kept.
 const MOST_SAMPLES: usize = 8;

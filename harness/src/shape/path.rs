@@ -3,11 +3,11 @@
 use crate::place;
 
 /// What stands for an id.
-pub(super) const ID: &str = "{}";
+pub(crate) const ID: &str = "{}";
 
 /// A path with `{}` in place of each id: where a route of the manifest takes it, the
 /// segments that the route names; else every segment that looks like an id.
-pub(super) fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
+pub(crate) fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
     let route = routes
         .into_iter()
         .find(|route| route.contains('{') && place::match_path(route, path).is_some());
@@ -33,7 +33,7 @@ fn without_id(segment: &str) -> &str {
 }
 
 /// Whatever holds a digit, unless it is the version of an interface (`v2`).
-pub(super) fn is_id(segment: &str) -> bool {
+pub(crate) fn is_id(segment: &str) -> bool {
     let is_version = segment.strip_prefix(['v', 'V']).is_some_and(|rest| {
         !rest.is_empty() && rest.chars().all(|c| c.is_ascii_digit() || c == '.')
     });

@@ -4,12 +4,12 @@
 use super::sentence::{VALUE, tokens, written};
 
 /// The shape of a statement, as text that reads back to itself.
-pub(super) fn shape(statement: &str) -> String {
+pub(crate) fn shape(statement: &str) -> String {
     written(&canonical(tokens(statement)))
 }
 
 /// Whether a shape ends a transaction durably.
-pub(super) fn commits(shape: &str) -> bool {
+pub(crate) fn commits(shape: &str) -> bool {
     matches!(
         shape,
         "commit" | "end" | "commit transaction" | "commit work" | "end transaction"
@@ -17,7 +17,7 @@ pub(super) fn commits(shape: &str) -> bool {
 }
 
 /// Whether a statement of this shape can change anything for good.
-pub(super) fn may_write(shape: &str) -> bool {
+pub(crate) fn may_write(shape: &str) -> bool {
     let verb = shape.split([' ', '(']).next().unwrap_or_default();
     let reads = [
         "begin",
@@ -42,7 +42,7 @@ pub(super) fn may_write(shape: &str) -> bool {
 }
 
 /// Beginnings by which a person would name a statement: what is done to which table.
-pub(super) fn heads(shape: &str) -> Vec<String> {
+pub(crate) fn heads(shape: &str) -> Vec<String> {
     let tokens = tokens(shape);
     let words: Vec<&str> = tokens.iter().map(String::as_str).collect();
     let length = match words.as_slice() {
@@ -60,7 +60,7 @@ pub(super) fn heads(shape: &str) -> Vec<String> {
 }
 
 /// Tokens with what does not matter taken out.
-pub(super) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
+pub(crate) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
     forget_names(&mut tokens);
     let tokens = short_lists(&tokens);
     let tokens = sort_insert(tokens);

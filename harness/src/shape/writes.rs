@@ -2,7 +2,6 @@
 
 use super::sentence::tokens;
 use super::{Asked, Shape};
-use crate::tap::Statement;
 
 /// Words before a parenthesis that write nothing: keywords, and common functions of
 /// PostgreSQL. One that is missing here costs an exploration a point more, never a point less.
@@ -13,8 +12,8 @@ const READING: &str = "all and any array array_agg as avg bool_and bool_or by ca
     unnest upper using values version when where";
 
 /// Whether a statement calls a function or procedure that may write: no command tag would tell.
-pub(crate) fn calls_function(statement: &Statement) -> bool {
-    has_call(&tokens(statement.sql.written()))
+pub(crate) fn calls_function(statement: &str) -> bool {
+    has_call(&tokens(statement))
 }
 
 fn has_call(tokens: &[String]) -> bool {

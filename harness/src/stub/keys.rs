@@ -6,7 +6,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Mutex, PoisonError};
 
 use super::routes::{Outcome, plain};
-use crate::tap::HttpRequest;
+use crate::protocol::http::HttpRequest;
 
 /// What was performed under which key, by the services of one stub.
 #[derive(Default)]

@@ -27,8 +27,9 @@ use self::performed::Record;
 use self::routes::Routes;
 pub use self::routes::{PlayedRoute, UnplayableRoute};
 pub(crate) use self::witnessed::Witnessed;
+use crate::protocol::http::HttpRequest;
 use crate::protocol::http::client::{Client, Incoming, Parting};
-use crate::tap::{Discard, HttpRequest};
+use crate::tap::Discard;
 
 /// A running stub.
 pub struct Stub {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use super::routes::Outcome;
-use crate::tap::HttpRequest;
+use crate::protocol::http::HttpRequest;
 
 /// One request that a stub got whole.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use super::contents::Contents;
 use super::performed::Performed;
 use super::routes::{PlayedRoute, Routes};
 use crate::protocol::http;
-use crate::tap::HttpRequest;
+use crate::protocol::http::HttpRequest;
 
 /// The routes of a service that somebody else, or a process of the system, plays.
 pub(crate) struct Witnessed {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use super::{Call, Extent, Gate, Reply};
+use crate::call::QueueEffect;
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
-use crate::protocol::queue::QueueEffect;
 
 /// Decides at both boundaries of every call, and is told what became of it.
 ///

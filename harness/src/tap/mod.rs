@@ -13,7 +13,6 @@
 //! and may hold the call for as long as it likes. One upstream connection per
 //! client connection; no pooling, no retries, no redirects.
 
-mod call;
 mod director;
 mod drain;
 mod gate;
@@ -22,15 +21,10 @@ mod listener;
 mod unwatched;
 pub(crate) mod wire;
 
-pub use call::{Call, Reply, Request};
 pub use director::{After, Before, Director, Discard, Side};
 pub use gate::{Extent, Gate};
 pub use line::Line;
 pub use listener::{ConnectionContext, Tap, TapContext};
 pub(crate) use unwatched::Unwatched;
 
-pub use crate::protocol::http::{HttpReply, HttpRequest};
-pub use crate::protocol::postgres::{
-    Bind, Copied, PgError, PgReply, PgRequest, Statement, TransactionStatus,
-};
-pub use crate::protocol::sqs::{Deletion, SqsReply, SqsRequest};
+pub use crate::call::{Call, Reply, Request};

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use rehearsal::checkpoint::Announcement;
 use rehearsal::gherkin::{FeatureText, read};
-use rehearsal::tap::HttpRequest;
+use rehearsal::protocol::http::HttpRequest;
 
 /// Pieces of features that are likely to mean something.
 fn piece() -> impl Strategy<Value = String> {

@@ -11,7 +11,8 @@ mod queue;
 use std::sync::Arc;
 
 use rehearsal::protocol::sqs;
-use rehearsal::tap::{Request, SqsRequest, Tap};
+use rehearsal::protocol::sqs::SqsRequest;
+use rehearsal::tap::Tap;
 
 use crate::tap_http::witness::{Witness, context};
 use queue::Queue;
@@ -52,9 +53,7 @@ impl Stand {
 }
 
 fn requests(witness: &Witness) -> Vec<SqsRequest> {
-    let request = |call: &Arc<rehearsal::tap::Call>| match &call.request {
-        Request::Sqs(request) => request.clone(),
-        other => panic!("no SQS: {other:?}"),
-    };
+    let request =
+        |call: &Arc<rehearsal::tap::Call>| call.request.get::<SqsRequest>().unwrap().clone();
     witness.calls().iter().map(request).collect()
 }

@@ -2,7 +2,8 @@ use super::*;
 use crate::ids::{Author, CallId, ConnectionId};
 use crate::judge::story::MANIFEST;
 use crate::outage::Part;
-use crate::tap::{HttpRequest, Reply, Request};
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::tap::Request;
 
 fn outages() -> (tempfile::TempDir, Outages) {
     let (directory, outages) = outages_before_the_start();
@@ -37,7 +38,7 @@ fn call(number: u64, by: u32) -> Call {
         author: Author::Process(packer(by)),
         dependency: "carrier".into(),
         connection: ConnectionId(number),
-        request: Request::Http(HttpRequest {
+        request: Request::new(HttpRequest {
             method: "POST".to_owned(),
             path: "/parcels".to_owned(),
             query: None,
@@ -58,7 +59,7 @@ fn packer(instance: u32) -> Incarnation {
 
 fn answers(outages: &Outages, call: &Call, message: &str) -> bool {
     let messages = BTreeSet::from([MessageName::new(message)]);
-    matches!(outages.before(call, &messages), Treatment::Answer(Reply::Http(reply)) if reply.status == 503)
+    matches!(outages.before(call, &messages), Treatment::Answer(reply) if reply.get::<HttpReply>().unwrap().status == 503)
 }
 
 fn ill() -> Way {

@@ -1,10 +1,11 @@
 //! What a tap saw of one call and of its outcome.
 
+use bytes::Bytes;
+
 use super::method::{self, CONSUME, PUBLISH};
 use super::refusal::is_error;
+use crate::call::{Answers, Asks, Item, QueueEffect};
 use crate::history::Said;
-use crate::protocol::queue::{Item, QueueEffect};
-use crate::protocol::{Answers, Asks};
 use crate::tap::{Reply, Request};
 
 /// How much of a content is kept for people.
@@ -55,12 +56,6 @@ impl AmqpRequest {
         self.queue().filter(|_| asks)
     }
 
-    /// The bodies, headers and properties of its messages.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &bytes::Bytes> {
-        let items = self.operations.iter().filter_map(|one| one.item.as_ref());
-        items.flat_map(super::subject::values)
-    }
-
     /// The operations that a method and a queue describe.
     pub(super) fn meant<'r>(
         &'r self,
@@ -71,14 +66,6 @@ impl AmqpRequest {
             (one.method == method || self.method == method)
                 && queue.is_none_or(|queue| one.queues.iter().any(|own| own == queue))
         })
-    }
-
-    /// A reply that says that all is done, where that can be said without a broker.
-    pub(crate) fn pretended(&self) -> Result<Reply, String> {
-        if self.method == PUBLISH || method::settles(self.method) {
-            return Ok(Reply::Amqp(AmqpReply::default()));
-        }
-        Err(format!("{} cannot be pretended", self.method))
     }
 }
 
@@ -140,7 +127,20 @@ impl Asks for AmqpRequest {
         if !is_error(code) {
             return Err(format!("`{code}` is no error of AMQP"));
         }
-        Ok(Reply::Amqp(AmqpReply::failed(code)))
+        Ok(Reply::new(AmqpReply::failed(code)))
+    }
+
+    /// The bodies, headers and properties of its messages.
+    fn texts(&self) -> Vec<Bytes> {
+        let items = self.operations.iter().filter_map(|one| one.item.as_ref());
+        items.flat_map(super::subject::values).cloned().collect()
+    }
+
+    fn pretended(&self) -> Result<Reply, String> {
+        if self.method == PUBLISH || method::settles(self.method) {
+            return Ok(Reply::new(AmqpReply::default()));
+        }
+        Err(format!("{} cannot be pretended", self.method))
     }
 }
 
@@ -162,10 +162,14 @@ impl Answers for AmqpReply {
     }
 
     fn wrote(&self, request: &Request) -> bool {
-        let Request::Amqp(request) = request else {
+        let Some(request) = request.get::<AmqpRequest>() else {
             return false;
         };
         let moves = |one: &Operation| one.item.is_some() && !one.queues.is_empty();
         self.took_place() && (!self.effects.is_empty() || request.operations.iter().any(moves))
+    }
+
+    fn effects(&self) -> &[QueueEffect] {
+        &self.effects
     }
 }

@@ -295,7 +295,7 @@ impl Connection {
             author: self.context.tap.author.clone(),
             dependency: self.context.tap.dependency.clone(),
             connection: self.context.id,
-            request: Request::Amqp(request),
+            request: Request::new(request),
         });
         let decision = self.director().before(Arc::clone(&call));
         Held {

@@ -9,7 +9,7 @@ use super::connection::{Connection, Decision, Peer};
 use super::ending::Ending;
 use super::frame::{self, Command, HEARTBEAT};
 use super::method::{DELIVER, Method, Source, id};
-use crate::protocol::queue::QueueEffect;
+use crate::call::QueueEffect;
 use crate::tap::{After, Before, Call, Extent, Reply};
 
 /// Something on its way to the client.
@@ -219,7 +219,7 @@ impl Connection {
                     None => Some(Vec::new()),
                 };
                 let reply = if let Some(effects) = effects {
-                    Reply::Amqp(AmqpReply {
+                    Reply::new(AmqpReply {
                         effects,
                         ..AmqpReply::default()
                     })

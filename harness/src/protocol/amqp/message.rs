@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 
 use super::field::{Reader, Table, Writer};
-use crate::protocol::queue::Item;
+use crate::call::Item;
 
 /// The properties in the order of their flags, from the highest bit.
 const PROPERTIES: [&str; 13] = [

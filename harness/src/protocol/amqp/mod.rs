@@ -48,7 +48,7 @@ pub(crate) use self::method::{ACK, DELIVER, GET, PUBLISH, is_receive, known};
 pub(crate) use self::refusal::is_error;
 pub(crate) use self::server::RabbitServer;
 pub(crate) use self::service::Broker;
-pub(crate) use self::subject::ids_in_item;
+
 pub(crate) use self::view::View;
 use crate::tap::{Tap, TapContext};
 

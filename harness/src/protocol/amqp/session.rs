@@ -6,7 +6,7 @@ use super::call::Operation;
 use super::frame::Command;
 use super::method::{self, Method, Source, id};
 use super::view::Queues;
-use crate::protocol::queue::QueueEffect;
+use crate::call::QueueEffect;
 
 /// An open channel.
 #[derive(Default)]

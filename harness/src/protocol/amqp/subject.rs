@@ -2,14 +2,13 @@
 
 use bytes::Bytes;
 
-use super::call::{AmqpRequest, Operation};
+use super::call::{AmqpReply, AmqpRequest, Operation};
 use super::method::GET;
+use crate::call::{Concerns, Item, Subject, WITHIN, Wire, subjects_of, text_with_ids};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
 use crate::place;
-use crate::protocol::concern::{Concerns, Wire, subjects_of};
-use crate::protocol::queue::Item;
-use crate::stage::{Subject, WITHIN, text_with_ids};
+use crate::shape::Asked;
 use crate::tap::Reply;
 
 impl Concerns for AmqpRequest {
@@ -73,6 +72,26 @@ impl Concerns for AmqpRequest {
         self.passed(wire, stage, pattern, Some(reply))
             .filter(|_| reply.took_place())
     }
+
+    fn ids_in_item(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        item: &Item,
+    ) -> Vec<String> {
+        ids_in_item(manifest, dependency, item)
+    }
+
+    fn asked(&self, _: Wire<'_>) -> Asked {
+        Asked::Action {
+            action: self.method.to_owned(),
+            queue: self.queue().cloned(),
+        }
+    }
+
+    fn wants(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
+        Vec::from_iter(self.asks_of().map(|queue| (queue.clone(), 1)))
+    }
 }
 
 impl AmqpRequest {
@@ -126,8 +145,8 @@ impl AmqpRequest {
 
 /// The message of an operation. That of a `basic.get` stands in its reply.
 fn item<'c>(operation: &'c Operation, reply: Option<&'c Reply>) -> Option<&'c Item> {
-    match reply {
-        Some(Reply::Amqp(reply)) if operation.method == GET => reply.delivered().next(),
+    match reply.and_then(Reply::get::<AmqpReply>) {
+        Some(reply) if operation.method == GET => reply.delivered().next(),
         _ => operation.item.as_ref(),
     }
 }
@@ -140,11 +159,7 @@ fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) ->
 }
 
 /// The ids that stand in a message.
-pub(crate) fn ids_in_item(
-    manifest: &Manifest,
-    dependency: &DependencyName,
-    item: &Item,
-) -> Vec<String> {
+fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<String> {
     match manifest.messages.recognise.get(dependency) {
         Some(Recognise::AnyValue) => values(item).map(|text| text_with_ids(text)).collect(),
         Some(Recognise::Places(places)) => places

@@ -12,8 +12,8 @@ use super::frame::{self, Command};
 use super::method::{self, Method, id};
 use super::refusal::{INTERNAL_ERROR, NACK, Refusal};
 use super::session::Moved;
-use crate::protocol::queue::QueueEffect;
-use crate::protocol::{Answers, ORDERED};
+use crate::call::{Answers, QueueEffect};
+use crate::protocol::ORDERED;
 use crate::tap::{After, Before, Call, Discard, Extent, Reply};
 
 /// The consumer that a barrier cancels.
@@ -183,9 +183,9 @@ impl Connection {
         }
         let Some(reply) = instead else { return Ok(()) };
         let Command { channel, id, .. } = current.command;
-        let outcome = match &reply {
-            Reply::Amqp(AmqpReply { error: None, .. }) => id::ACK,
-            Reply::Amqp(AmqpReply {
+        let outcome = match reply.get() {
+            Some(AmqpReply { error: None, .. }) => id::ACK,
+            Some(AmqpReply {
                 error: Some(error), ..
             }) if error == NACK && id == id::PUBLISH => id::NACK,
             _ => return self.refuse(channel, &reply).await,
@@ -199,9 +199,9 @@ impl Connection {
 
     /// Answers with an error as a broker does: it closes the channel or the connection.
     pub(super) async fn refuse(&mut self, channel: u16, reply: &Reply) -> Result<(), Ending> {
-        let Reply::Amqp(AmqpReply {
+        let Some(AmqpReply {
             error: Some(name), ..
-        }) = reply
+        }) = reply.get()
         else {
             return Err(Ending::Discarded(Discard::Close));
         };
@@ -331,7 +331,7 @@ impl Connection {
                 .effects
                 .extend(self.accepted(&call, asked, answer).into_iter().flatten());
         }
-        self.conclude(Reply::Amqp(reply), bytes);
+        self.conclude(Reply::new(reply), bytes);
         true
     }
 

@@ -14,7 +14,7 @@ use super::field::{get, text};
 use super::message::Message;
 use super::method::Fate;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, Route, Target, Topology};
-use crate::protocol::queue::{Item, QueueEffect};
+use crate::call::{Item, QueueEffect};
 use crate::tap::Call;
 
 /// What the taps of one virtual host share.

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
+use crate::call::{Answers, Asks};
 use crate::history::Said;
 use crate::place;
-use crate::protocol::{Answers, Asks, ORDERED};
+use crate::protocol::ORDERED;
 use crate::tap::{Reply, Request};
 
 /// An HTTP request, whole or as far as it is held.
@@ -57,12 +58,24 @@ impl Asks for HttpRequest {
     }
 
     fn refusal(&self, code: &str) -> Result<Reply, String> {
-        Ok(Reply::Http(HttpReply {
+        Ok(Reply::new(HttpReply {
             status: code
                 .parse()
                 .map_err(|_| format!("`{code}` is no status code"))?,
             headers: vec![("content-type".to_owned(), "text/plain".to_owned())],
             body: Bytes::from(format!("{ORDERED} {code}\n")),
+        }))
+    }
+
+    fn texts(&self) -> Vec<Bytes> {
+        vec![self.path.clone().into(), self.body.clone()]
+    }
+
+    fn pretended(&self) -> Result<Reply, String> {
+        Ok(Reply::new(HttpReply {
+            status: 200,
+            headers: Vec::new(),
+            body: Bytes::new(),
         }))
     }
 }
@@ -89,7 +102,7 @@ impl Answers for HttpReply {
     }
 
     fn wrote(&self, request: &Request) -> bool {
-        let Request::Http(request) = request else {
+        let Some(request) = request.get::<HttpRequest>() else {
             return false;
         };
         self.is_success() && !super::reads(&request.method)

@@ -15,15 +15,16 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use super::HttpRequest;
 use super::body::Rest;
 use super::client::{Client, Incoming, Parting};
 use super::dialect::Dialect;
 use super::message::{RequestMessage, ResponseMessage};
 use super::reader::{BODY_LIMIT, Malformed};
 use super::upstream::{Broken, Forwarded, Hold, Instead, Upstream};
+use crate::protocol::sqs::SqsRequest;
 use crate::tap::{
-    After, Before, Call, ConnectionContext, Director, Discard, Extent, Gate, HttpRequest, Reply,
-    Request, Side, SqsRequest,
+    After, Before, Call, ConnectionContext, Director, Discard, Extent, Gate, Reply, Request, Side,
 };
 use crate::tls::Stream;
 
@@ -180,12 +181,12 @@ impl<D: Dialect> Exchanges<D> {
                     return Ending::close(refusal.reason);
                 }
             };
-            let meaning = match meaning {
-                Request::Http(request) => Request::Http(HttpRequest {
-                    is_cut: rest.is_some(),
-                    ..request
+            let meaning = match meaning.get::<HttpRequest>() {
+                Some(request) if rest.is_some() => Request::new(HttpRequest {
+                    is_cut: true,
+                    ..request.clone()
                 }),
-                other => other,
+                _ => meaning,
             };
             let call = Arc::new(Call {
                 id: self.director().next_call(),
@@ -506,16 +507,18 @@ impl<D: Dialect> Exchanges<D> {
 
 /// The call that its dependency gets: what is told of its effect is told of that one.
 fn instead(call: &Call, body: &Bytes) -> Arc<Call> {
-    let request = match &call.request {
-        Request::Http(request) => Request::Http(HttpRequest {
+    let request = if let Some(request) = call.request.get::<HttpRequest>() {
+        Request::new(HttpRequest {
             body: body.clone(),
             ..request.clone()
-        }),
-        Request::Sqs(request) => Request::Sqs(SqsRequest {
+        })
+    } else if let Some(request) = call.request.get::<SqsRequest>() {
+        Request::new(SqsRequest {
             body: serde_json::from_slice(body).unwrap_or_default(),
             ..request.clone()
-        }),
-        other => other.clone(),
+        })
+    } else {
+        call.request.clone()
     };
     Arc::new(Call {
         request,

@@ -41,21 +41,14 @@ impl Dialect for Plain {
     }
 
     fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal> {
-        Ok(Request::Http(message.recorded()))
+        Ok(Request::new(message.recorded()))
     }
 
     fn reply(&self, _: &Call, message: &mut ResponseMessage) -> Reply {
-        Reply::Http(message.recorded())
+        Reply::new(message.recorded())
     }
 
     fn answer(&self, reply: &Reply) -> Option<ResponseMessage> {
-        match reply {
-            Reply::Http(reply) => Some(ResponseMessage::from_recorded(reply)),
-            Reply::Sqs(_)
-            | Reply::Postgres(_)
-            | Reply::Redis(_)
-            | Reply::Amqp(_)
-            | Reply::Broken { .. } => None,
-        }
+        reply.get().map(ResponseMessage::from_recorded)
     }
 }

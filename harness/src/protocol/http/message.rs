@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::tap::{HttpReply, HttpRequest};
+use super::{HttpReply, HttpRequest};
 
 /// Headers with their names as written, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,13 +1,13 @@
 //! Whom requests concern: ids in their bodies, headers and paths.
 
+use crate::call::{Concerns, Subject, Wire};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage};
 use crate::place;
-use crate::protocol::concern::{Concerns, Wire, subjects_of};
-use crate::stage::Subject;
 use crate::timeless::timeless;
 
 use super::HttpRequest;
+use crate::shape::Asked;
 
 impl Concerns for HttpRequest {
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
@@ -16,14 +16,6 @@ impl Concerns for HttpRequest {
         };
         let found = |place| at_place(manifest, dependency, place, self);
         places.iter().flat_map(found).collect()
-    }
-
-    fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
-        vec![self.ids(manifest, dependency)]
-    }
-
-    fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
-        subjects_of(std::iter::once(self.ids(manifest, dependency)))
     }
 
     fn matches(&self, _wire: Wire<'_>, pattern: &Pattern) -> bool {
@@ -51,6 +43,13 @@ impl Concerns for HttpRequest {
             settles: settles(self),
             ..Subject::default()
         }]
+    }
+
+    fn asked(&self, wire: Wire<'_>) -> Asked {
+        Asked::Request {
+            method: self.method.to_ascii_uppercase(),
+            path: crate::shape::without_ids(wire.manifest, wire.dependency, &self.path),
+        }
     }
 }
 

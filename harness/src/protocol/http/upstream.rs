@@ -7,8 +7,7 @@ use super::chunked;
 use super::client::{AHEAD_OF_STREAM, Client};
 use super::message::ResponseMessage;
 use super::reader::{BODY_LIMIT, End, NoMessage, Reader};
-use crate::tap::TapContext;
-use crate::tap::{Discard, Extent, Gate};
+use crate::tap::{Discard, Extent, Gate, TapContext};
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
 /// The dependency's side. Connected when the first call is passed on, so that a call

@@ -4,9 +4,9 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
+use crate::call::{Answers, Asks, QueueEffect};
 use crate::history::Said;
-use crate::protocol::queue::QueueEffect;
-use crate::protocol::{Answers, Asks, ORDERED, shortened};
+use crate::protocol::{ORDERED, shortened};
 use crate::sql::{Lexer, Sql, Token};
 use crate::tap::{Reply, Request};
 
@@ -176,7 +176,7 @@ impl Asks for PgRequest {
     }
 
     fn refusal(&self, code: &str) -> Result<Reply, String> {
-        Ok(Reply::Postgres(PgReply {
+        Ok(Reply::new(PgReply {
             tags: Vec::new(),
             error: Some(PgError {
                 code: format!("{code:0>5}"),
@@ -186,6 +186,23 @@ impl Asks for PgRequest {
             durable: Vec::new(),
             effects: Vec::new(),
         }))
+    }
+
+    fn texts(&self) -> Vec<Bytes> {
+        let binds = self.statements.iter().flat_map(|one| &one.binds);
+        let binds = binds.filter_map(|bind| match bind {
+            Bind::Text(text) => Some(text.clone()),
+            _ => None,
+        });
+        let texts = self
+            .statements
+            .iter()
+            .map(|one| one.sql.written().to_owned());
+        binds.chain(texts).map(Bytes::from).collect()
+    }
+
+    fn pretended(&self) -> Result<Reply, String> {
+        Err("what a database answers, its tap knows alone".to_owned())
     }
 }
 
@@ -282,6 +299,10 @@ impl Answers for PgReply {
         });
         wrote.then_some(true)
     }
+
+    fn effects(&self) -> &[QueueEffect] {
+        &self.effects
+    }
 }
 
 #[cfg(test)]
@@ -303,7 +324,7 @@ mod tests {
     #[test]
     fn what_no_tag_counts_is_told_by_the_statement() {
         let wrote = |sql: &str, rows| {
-            let nothing = Request::Postgres(PgRequest {
+            let nothing = Request::new(PgRequest {
                 statements: Vec::new(),
                 transaction: Vec::new(),
                 commits: true,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use super::Bind;
 use super::call::ReturnedRow;
 use super::frame::{Body, Malformed, lossy};
 use super::message::{Format, Value};
 use super::value;
-use crate::tap::Bind;
 
 /// The columns of a statement's rows.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,7 +8,8 @@ use super::copy::{CopyIn, Within};
 use super::frame::{self, HEADER, Malformed};
 use super::round_trip::{Progress, RoundTrip, Session};
 use super::segment::{Cutter, End, Segment};
-use crate::protocol::queue::QueueEffect;
+use crate::call::QueueEffect;
+use crate::protocol::postgres::PgReply;
 use crate::protocol::table::Watch;
 use crate::tap::wire::{self, Side, Stopped, ended};
 use crate::tap::{
@@ -178,7 +179,7 @@ impl Connection {
                 author: self.context.tap.author.clone(),
                 dependency: self.context.tap.dependency.clone(),
                 connection: self.context.id,
-                request: Request::Postgres(request),
+                request: Request::new(request),
             })
         });
         if let Some(call) = &call {
@@ -194,9 +195,9 @@ impl Connection {
                 }
                 Before::Spoil => return self.spoil(segment, round_trip, call).await,
                 Before::Discard(discard) => return Err(Ending::Discarded(discard)),
-                Before::Answer(Reply::Postgres(reply)) => {
+                Before::Answer(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     self.session.names.undo_from(0);
-                    return self.answer(round_trip, &reply).await;
+                    return self.answer(round_trip, reply).await;
                 }
                 // Another protocol's reply says nothing that this client would understand.
                 Before::Answer(_) => return Err(Ending::Discarded(Discard::Close)),
@@ -233,12 +234,12 @@ impl Connection {
         if let Some(call) = call {
             let mut reply = round_trip.reply();
             reply.effects = tell(&self.watch, &self.context, &call, &mut round_trip).await;
-            let reply = Reply::Postgres(reply);
+            let reply = Reply::new(reply);
             match self.held_after(&call, reply).await? {
                 After::Deliver => {}
                 After::Discard(discard) => return Err(Ending::Discarded(discard)),
-                After::Replace(Reply::Postgres(reply)) => {
-                    return self.replace(&round_trip, &reply).await;
+                After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+                    return self.replace(&round_trip, reply).await;
                 }
                 After::Replace(_) => return Err(Ending::Discarded(Discard::Close)),
             }
@@ -419,11 +420,11 @@ impl Connection {
                 Ok(After::Discard(discard)) => return Ending::Discarded(discard),
                 Ok(After::Replace(reply)) => {
                     self.upstream.buffer.clear();
-                    if let Reply::Postgres(crate::tap::PgReply {
+                    if let Some(PgReply {
                         error: Some(error), ..
-                    }) = reply
+                    }) = reply.get()
                     {
-                        frame::put_error(&mut self.upstream.buffer, "FATAL", &error);
+                        frame::put_error(&mut self.upstream.buffer, "FATAL", error);
                     }
                 }
                 Err(ending) => return ending,

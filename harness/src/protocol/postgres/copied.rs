@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::message::{Format, Value};
 use super::value;
+use super::{Bind, Copied};
 use crate::sql::CopyFormat;
-use crate::tap::{Bind, Copied};
 
 /// More rows than these are not kept.
 const MOST_ROWS: usize = 10_000;

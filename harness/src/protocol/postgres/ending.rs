@@ -8,11 +8,12 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use futures::FutureExt;
 
+use super::PgError;
 use super::connection::{Connection, Ending, Outstanding, tell};
 use super::frame::{self, HEADER, Malformed};
 use super::round_trip::{Progress, RoundTrip};
 use crate::tap::wire::Side;
-use crate::tap::{Call, Discard, PgError, Reply, Side as Boundary};
+use crate::tap::{Call, Discard, Reply, Side as Boundary};
 
 impl Connection {
     /// Ends both sides, and says why.
@@ -73,7 +74,7 @@ impl Connection {
                 let (call, mut round_trip) = whole;
                 let mut reply = round_trip.reply();
                 reply.effects = tell(&watch, &context, &call, &mut round_trip).await;
-                told = director.after(call, Arc::new(Reply::Postgres(reply)), false);
+                told = director.after(call, Arc::new(Reply::new(reply)), false);
                 telling = true;
             }
             if late.is_none() {

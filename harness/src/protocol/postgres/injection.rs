@@ -10,8 +10,8 @@ use super::connection::{Connection, Ending};
 use super::frame;
 use super::round_trip::RoundTrip;
 use super::segment::{Cutter, End};
+use super::{PgReply, TransactionStatus};
 use crate::sql::Kind;
-use crate::tap::{PgReply, TransactionStatus};
 
 /// A statement that no server can parse. Its name keeps the unnamed statement intact.
 const NAME: &str = "rehearsal_injected_error";

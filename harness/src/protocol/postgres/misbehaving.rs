@@ -16,8 +16,9 @@ use super::connection::{Connection, Ending, Outstanding};
 use super::frame;
 use super::round_trip::RoundTrip;
 use super::segment::{Cutter, End, Segment};
+use super::{PgReply, TransactionStatus};
 use crate::sql::Kind;
-use crate::tap::{After, Call, Discard, PgReply, Reply, TransactionStatus};
+use crate::tap::{After, Call, Discard, Reply};
 
 /// Names that no program takes for its own.
 const NAME: &str = "rehearsal_taken_back";
@@ -97,11 +98,11 @@ impl Connection {
             durable: Vec::new(),
             ..round_trip.reply()
         };
-        match self.held_after(call, Reply::Postgres(reply)).await? {
+        match self.held_after(call, Reply::new(reply)).await? {
             After::Deliver => {}
             After::Discard(discard) => return Err(Ending::Discarded(discard)),
-            After::Replace(Reply::Postgres(reply)) => {
-                return self.replace(&round_trip, &reply).await;
+            After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+                return self.replace(&round_trip, reply).await;
             }
             After::Replace(_) => return Err(Ending::Discarded(Discard::Close)),
         }
@@ -142,7 +143,7 @@ impl Connection {
         let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
             return Ok(());
         };
-        let reply = Arc::new(Reply::Postgres(round_trip.reply()));
+        let reply = Arc::new(Reply::new(round_trip.reply()));
         let director = Arc::clone(&self.context.tap.director);
         director.after(Arc::clone(call), reply, false).await;
         self.deliver_instead(&[]).await

@@ -59,6 +59,7 @@ mod round_trip;
 mod scram;
 mod segment;
 mod settled;
+mod shape;
 mod shared;
 mod spelled;
 mod startup;

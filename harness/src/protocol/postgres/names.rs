@@ -10,8 +10,8 @@ use super::columns::Columns;
 use super::frame::lossy;
 use super::message::{Format, Target, Value};
 use super::value;
+use super::{Bind, Statement};
 use crate::sql::{Cell, Kind, Sql, prepared_text};
-use crate::tap::{Bind, Statement};
 
 /// A statement that was parsed.
 #[derive(Clone, Debug)]

@@ -15,9 +15,9 @@ use super::segment::{End, Segment};
 use super::shared::Prepared;
 use super::transaction::Transaction;
 use super::value;
+use super::{PgError, PgReply, PgRequest, Statement, TransactionStatus};
 use crate::protocol::table::{Returned, Seen};
 use crate::sql::{CopyFormat, Kind, split};
-use crate::tap::{PgError, PgReply, PgRequest, Statement, TransactionStatus};
 
 /// What one connection remembers from round trip to round trip.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::Statement;
 use crate::protocol::table::Watch;
-use crate::tap::Statement;
 
 /// A database as the manifest means it.
 #[derive(Clone, Debug, Default)]

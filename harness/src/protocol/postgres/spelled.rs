@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::{Bind, Statement};
 use crate::sql::Cell;
-use crate::tap::{Bind, Statement};
 
 /// What one row says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -237,7 +237,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::tap::Copied;
+    use crate::protocol::postgres::Copied;
 
     fn statement(sql: &str, binds: &[&str]) -> Statement {
         let binds = binds.iter().map(|bind| Bind::Text((*bind).to_owned()));

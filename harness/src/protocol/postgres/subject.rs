@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use super::call::ReturnedRow;
 use super::settled;
 use super::spelled::{self, Row};
+use super::{PgRequest, Statement};
+use crate::call::{Concerns, Effect, Item, QueueEffect, Subject, Wire, is_telling};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Protocol, Recognise, RowChange, Stage};
-use crate::protocol::concern::{Concerns, Wire};
-use crate::protocol::queue::{Item, QueueEffect};
+use crate::protocol::postgres::PgReply;
 use crate::protocol::table;
+use crate::shape::Asked;
 use crate::sql::{Found, Sql};
-use crate::stage::{Effect, Subject, is_telling};
-use crate::tap::{PgRequest, Reply, Statement};
+use crate::tap::Reply;
 
 /// What the rows of tables that are queues are called which a statement names.
 fn row_copies(
@@ -45,7 +46,7 @@ fn item(effect: &QueueEffect) -> Option<&Item> {
 
 /// The ids of the rows that a call did something to.
 fn affected_ids(reply: &Reply) -> Vec<String> {
-    let Reply::Postgres(reply) = reply else {
+    let Some(reply) = reply.get::<PgReply>() else {
         return Vec::new();
     };
     let items = reply.effects.iter().filter_map(item);
@@ -139,8 +140,8 @@ impl Concerns for PgRequest {
         dependency: &DependencyName,
         reply: &Reply,
     ) -> Vec<String> {
-        match reply {
-            Reply::Postgres(answer) => {
+        match reply.get::<PgReply>() {
+            Some(answer) => {
                 let mut all = ids(manifest, dependency, answer.durable.iter());
                 all.extend(affected_ids(reply));
                 all
@@ -199,15 +200,27 @@ impl Concerns for PgRequest {
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        match (pattern, reply) {
+        match (pattern, reply.get::<PgReply>()) {
             (Pattern::Statement(text), _) => executed(wire, stage, &self.statements, text),
-            (Pattern::Row { .. }, Reply::Postgres(reply)) => became(stage, pattern, &reply.effects),
-            (Pattern::Transaction(text), Reply::Postgres(reply)) => {
+            (Pattern::Row { .. }, Some(reply)) => became(stage, pattern, &reply.effects),
+            (Pattern::Transaction(text), Some(reply)) => {
                 let all: Vec<&Statement> = reply.durable.iter().collect();
                 transaction(wire, stage, &all, text)
             }
             _ => None,
         }
+    }
+
+    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, item: &Item) -> Vec<String> {
+        crate::protocol::table::ids_in_item(item)
+    }
+
+    fn asked(&self, _: Wire<'_>) -> Asked {
+        super::shape::of_round_trip(self)
+    }
+
+    fn is_declared(&self) -> bool {
+        self.elsewhere.is_none()
     }
 }
 

@@ -3,8 +3,8 @@
 use super::names::Executed;
 use super::table_names::TableNames;
 use super::undoing;
+use super::{Statement, TransactionStatus};
 use crate::sql::Kind;
-use crate::tap::{Statement, TransactionStatus};
 
 /// The transaction of one session.
 #[derive(Debug)]

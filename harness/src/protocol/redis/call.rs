@@ -7,8 +7,9 @@ use super::key::KeyPattern;
 use super::value::Value;
 use super::view::QueueEffect;
 use super::{describe, subject};
+use crate::call::{Answers, Asks};
 use crate::history::Said;
-use crate::protocol::{Answers, Asks, ORDERED, shortened};
+use crate::protocol::{ORDERED, shortened};
 use crate::tap::{Reply, Request};
 
 /// One command, or all of a transaction at its EXEC: nothing of it has an effect before.
@@ -89,7 +90,7 @@ impl RedisReply {
 
 /// What a server answers that did what a command asks for, as far as that can be told
 /// without it.
-pub(crate) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
+pub(super) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
     let [command] = request.commands.as_slice() else {
         return Err("a transaction is not pretended".to_owned());
     };
@@ -143,9 +144,20 @@ impl Asks for RedisRequest {
         } else {
             code.to_owned()
         };
-        Ok(Reply::Redis(RedisReply::failed(format!(
+        Ok(Reply::new(RedisReply::failed(format!(
             "{code} {ORDERED} {code}"
         ))))
+    }
+
+    fn texts(&self) -> Vec<Bytes> {
+        let commands = self.commands.iter();
+        commands
+            .flat_map(|command| command.arguments.iter().cloned())
+            .collect()
+    }
+
+    fn pretended(&self) -> Result<Reply, String> {
+        pretended(self).map(Reply::new)
     }
 }
 
@@ -167,10 +179,14 @@ impl Answers for RedisReply {
     }
 
     fn wrote(&self, request: &Request) -> bool {
-        let Request::Redis(request) = request else {
+        let Some(request) = request.get::<RedisRequest>() else {
             return false;
         };
         let mut effective = request.effective(self);
         effective.any(|(command, answer)| command.wrote(answer))
+    }
+
+    fn effects(&self) -> &[QueueEffect] {
+        &self.effects
     }
 }

@@ -177,7 +177,7 @@ impl Connection {
             author: self.context.tap.author.clone(),
             dependency: self.context.tap.dependency.clone(),
             connection: self.context.id,
-            request: Request::Redis(request),
+            request: Request::new(request),
         });
         match self.held_before(&call).await? {
             Before::Forward | Before::ForwardInstead(_) => {}
@@ -187,11 +187,11 @@ impl Connection {
             }
             Before::ForwardTwice => self.first_of_two(&call, sent, transaction).await?,
             Before::Discard(how) => return Err(Ending::Discarded(how)),
-            Before::Answer(Reply::Redis(reply)) => {
+            Before::Answer(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 if transaction {
                     self.drop_transaction().await?;
                 }
-                return self.tell(&reply).await;
+                return self.tell(reply).await;
             }
             // Another protocol's reply says nothing that this client would understand.
             Before::Answer(_) => return Err(Ending::Discarded(Discard::Close)),
@@ -205,7 +205,9 @@ impl Connection {
         match self.held_after(&call, reply).await? {
             After::Deliver => self.deliver(&frame).await,
             After::Discard(how) => Err(Ending::Discarded(how)),
-            After::Replace(Reply::Redis(reply)) => self.tell(&reply).await,
+            After::Replace(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
+                self.tell(reply).await
+            }
             After::Replace(_) => Err(Ending::Discarded(Discard::Close)),
         }
     }
@@ -265,7 +267,7 @@ impl Connection {
         let wrapped = self.wrap(call, sent).await;
         let sent = wrapped.as_deref().unwrap_or(sent);
         self.outstanding = Some(Arc::clone(call));
-        if let Request::Redis(request) = &call.request {
+        if let Some(request) = call.request.get::<RedisRequest>() {
             self.view.sending(&call.author, call.id, request);
         }
         let (extent, ending) = self.pass(sent).await;
@@ -280,7 +282,7 @@ impl Connection {
 
     /// A script between two readings of the queues, where that is needed and can be done.
     async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
-        let Request::Redis(request) = &call.request else {
+        let Some(request) = call.request.get::<RedisRequest>() else {
             return None;
         };
         if request.transaction || self.session.watches || !request.commands[0].is_script() {
@@ -349,8 +351,8 @@ impl Connection {
             Ok(After::Deliver) => {}
             Ok(After::Discard(how)) => return Ending::Discarded(how),
             Ok(After::Replace(reply)) => {
-                if let Reply::Redis(reply) = reply
-                    && let Err(ending) = self.tell(&reply).await
+                if let Some(reply) = reply.get::<RedisReply>()
+                    && let Err(ending) = self.tell(reply).await
                 {
                     return ending;
                 }
@@ -417,14 +419,14 @@ pub(super) async fn reply_to(
     view: &View,
     script: Option<&Script>,
 ) -> Reply {
-    let Request::Redis(request) = &call.request else {
+    let Some(request) = call.request.get::<RedisRequest>() else {
         unreachable!("a tap makes calls of its own protocol");
     };
     let at = (call.id, call.connection);
     if let Some(script) = script {
         let ran = (&request.commands[0], &value);
         let effects = view.scripted(&call.author, at, ran, script.readings.as_ref());
-        return Reply::Redis(RedisReply {
+        return Reply::new(RedisReply {
             effects,
             ..RedisReply::of(request, value)
         });
@@ -432,5 +434,5 @@ pub(super) async fn reply_to(
     let _turn = view.turn().await;
     let mut reply = RedisReply::of(request, value);
     reply.effects = view.answered(&call.author, at, request, &reply);
-    Reply::Redis(reply)
+    Reply::new(reply)
 }

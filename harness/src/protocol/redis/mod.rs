@@ -37,6 +37,7 @@ mod script;
 pub(crate) mod server;
 mod service;
 mod session;
+mod shape;
 pub(crate) mod subject;
 #[cfg(test)]
 mod tests;
@@ -46,7 +47,6 @@ mod view;
 use std::io;
 use std::sync::Arc;
 
-pub(crate) use self::call::pretended;
 pub use self::call::{RedisReply, RedisRequest};
 pub(crate) use self::client::Access;
 pub use self::client::ClientError;

@@ -10,11 +10,11 @@ use super::elements::Part;
 use super::key::KeyPattern;
 use super::value::Value;
 use super::view::Item;
+use crate::call::{Concerns, Subject, WITHIN, Wire, text_with_ids};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Protocol, Recognise, Stage};
 use crate::place;
-use crate::protocol::concern::{Concerns, Wire};
-use crate::stage::{Subject, WITHIN, text_with_ids};
+use crate::shape::Asked;
 use crate::tap::Reply;
 
 impl Concerns for RedisRequest {
@@ -40,7 +40,7 @@ impl Concerns for RedisRequest {
         dependency: &DependencyName,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        let Reply::Redis(reply) = reply else {
+        let Some(reply) = reply.get::<RedisReply>() else {
             return Some(self.concerned(manifest, dependency));
         };
         self.effective(reply).next()?;
@@ -53,8 +53,8 @@ impl Concerns for RedisRequest {
         dependency: &DependencyName,
         reply: &Reply,
     ) -> Vec<String> {
-        match reply {
-            Reply::Redis(reply) => effective_ids(manifest, dependency, self, reply),
+        match reply.get::<RedisReply>() {
+            Some(reply) => effective_ids(manifest, dependency, self, reply),
             _ => self.ids(manifest, dependency),
         }
     }
@@ -100,7 +100,8 @@ impl Concerns for RedisRequest {
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        let (Pattern::Command { command, key }, Reply::Redis(reply)) = (pattern, reply) else {
+        let (Pattern::Command { command, key }, Some(reply)) = (pattern, reply.get::<RedisReply>())
+        else {
             let matches = self.matches(wire, pattern);
             return matches.then(|| self.subjects(wire, stage));
         };
@@ -109,6 +110,23 @@ impl Concerns for RedisRequest {
             return passed.map(|subjects| vec![Subject::of_nobody(subjects)]);
         }
         passed
+    }
+
+    fn ids_in_item(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        item: &Item,
+    ) -> Vec<String> {
+        ids_in_item(manifest, dependency, item)
+    }
+
+    fn asked(&self, _: Wire<'_>) -> Asked {
+        Asked::Commands(super::shape::shapes(self))
+    }
+
+    fn wants(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<(String, u32)> {
+        asks(manifest, dependency, self)
     }
 }
 
@@ -314,7 +332,7 @@ pub(crate) fn as_message(item: &Item) -> serde_json::Value {
 
 /// The queues that a request asks for elements, as they are called at their dependency, and
 /// for how many at most.
-pub(crate) fn asks(
+fn asks(
     manifest: &Manifest,
     dependency: &DependencyName,
     request: &RedisRequest,

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command as Program};
 use super::{RedisReply, describe, open_before};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
 use crate::tap::{
-    After, Before, Call, Director, Discard, Extent, Gate, Reply, Request, Side, Tap, TapContext,
+    After, Before, Call, Director, Discard, Extent, Gate, Reply, Side, Tap, TapContext,
 };
 use crate::tls::Tls;
 
@@ -50,10 +50,7 @@ impl Recorder {
 }
 
 fn told(call: &Call) -> String {
-    match &call.request {
-        Request::Redis(request) => describe::request(request),
-        other => panic!("{other:?}"),
-    }
+    describe::request(call.request.get().unwrap())
 }
 
 impl Director for Recorder {
@@ -83,10 +80,9 @@ impl Director for Recorder {
         }
     }
     fn after(&self, _: Arc<Call>, reply: Arc<Reply>, got: bool) -> BoxFuture<'static, After> {
-        let reply = match &*reply {
-            Reply::Redis(reply) => describe::reply(reply),
-            other => format!("{other:?}"),
-        };
+        let reply = reply
+            .get()
+            .map_or_else(|| format!("{reply:?}"), describe::reply);
         let lost = if got { "" } else { " (lost)" };
         self.note(format!("after {reply}{lost}"));
         let decided = if got {
@@ -252,7 +248,7 @@ async fn a_transaction_is_one_call_at_exec() {
         ["before LPUSH jobs; SET k", "after 1; OK"]
     );
     // It is refused, and the server has forgotten it.
-    bench.decide(Before::Answer(Reply::Redis(RedisReply::failed(
+    bench.decide(Before::Answer(Reply::new(RedisReply::failed(
         "LOADING rehearsal answers LOADING",
     ))));
     let answer = says(&mut client, sent, "LOADING\r\n").await;
@@ -305,7 +301,7 @@ async fn a_lost_reply_took_effect_and_a_lost_request_did_not() {
         ""
     );
     assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
-    bench.decide_after(After::Replace(Reply::Redis(RedisReply::failed(
+    bench.decide_after(After::Replace(Reply::new(RedisReply::failed(
         "OOM rehearsal answers OOM",
     ))));
     let mut client = bench.client().await;

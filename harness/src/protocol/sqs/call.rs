@@ -1,9 +1,11 @@
 //! What a tap saw of one action and of its answer, as plain values.
 
+use bytes::Bytes;
 use serde_json::Value;
 
+use crate::call::{Answers, Asks};
 use crate::history::Said;
-use crate::protocol::{Answers, Asks, ORDERED};
+use crate::protocol::ORDERED;
 use crate::tap::Reply;
 
 /// One SQS action.
@@ -91,12 +93,24 @@ impl Asks for SqsRequest {
             (_, code) if is_the_queues_fault(code) => (500, code),
             (_, code) => (400, code),
         };
-        Ok(Reply::Sqs(SqsReply {
+        Ok(Reply::new(SqsReply {
             status,
             error: Some(error.to_owned()),
             body: serde_json::json!({ "message": format!("{ORDERED} {code}") }),
             deletions: Vec::new(),
         }))
+    }
+
+    fn texts(&self) -> Vec<Bytes> {
+        vec![self.body.to_string().into()]
+    }
+
+    fn invocation(&self) -> Option<&str> {
+        self.invocation.as_deref()
+    }
+
+    fn pretended(&self) -> Result<Reply, String> {
+        super::pretence::pretended(self)
     }
 }
 

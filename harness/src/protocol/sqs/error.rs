@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
+use super::SqsReply;
 use crate::protocol::http::dialect::Refusal;
 use crate::protocol::http::message::ResponseMessage;
-use crate::tap::SqsReply;
 
 /// Errors whose older, dotted name stands in `x-amzn-query-error`. SDKs that knew the
 /// query protocol look there first.

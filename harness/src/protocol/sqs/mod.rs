@@ -16,6 +16,7 @@ mod bodies;
 mod call;
 mod error;
 mod names;
+mod pretence;
 mod signer;
 pub(crate) mod subject;
 
@@ -140,7 +141,7 @@ impl Dialect for Sqs {
                 .map_err(|fault| error::no_json(&action, &fault))?
         };
         let header = |name| message.headers.get(name).map(str::to_owned);
-        Ok(Request::Sqs(SqsRequest {
+        Ok(Request::new(SqsRequest {
             queue: queue_name(&body),
             invocation: header("amz-sdk-invocation-id"),
             attempt: message
@@ -164,7 +165,7 @@ impl Dialect for Sqs {
         if let Some(signer) = self.signer.as_ref().filter(|_| message.status >= 300) {
             message.body = signer.mask(&message.body);
         }
-        let Request::Sqs(request) = &call.request else {
+        let Some(request) = call.request.get::<SqsRequest>() else {
             return Plain.reply(call, message);
         };
         let body = if message.body.is_empty() {
@@ -184,7 +185,7 @@ impl Dialect for Sqs {
         let words = message.headers.words(DELETIONS);
         let deletions = words.filter_map(|word| deletion(&word)).collect();
         message.headers.remove(DELETIONS);
-        Reply::Sqs(SqsReply {
+        Reply::new(SqsReply {
             status: message.status,
             error,
             body,
@@ -193,10 +194,9 @@ impl Dialect for Sqs {
     }
 
     fn answer(&self, reply: &Reply) -> Option<ResponseMessage> {
-        match reply {
-            Reply::Sqs(reply) => Some(self.response(reply)),
-            Reply::Http(reply) => Some(ResponseMessage::from_recorded(reply)),
-            Reply::Postgres(_) | Reply::Redis(_) | Reply::Amqp(_) | Reply::Broken { .. } => None,
+        match reply.get() {
+            Some(reply) => Some(self.response(reply)),
+            None => Plain.answer(reply),
         }
     }
 }

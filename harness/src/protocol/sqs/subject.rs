@@ -3,12 +3,15 @@
 
 use serde_json::Value;
 
+use super::SqsRequest;
+use crate::call::{Concerns, Subject, WITHIN, Wire, subjects_of};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Stage};
 use crate::place;
-use crate::protocol::concern::{Concerns, Wire, subjects_of};
-use crate::stage::{Subject, WITHIN, ids_in_message};
-use crate::tap::{Reply, SqsRequest};
+use crate::protocol::sqs::SqsReply;
+use crate::shape::Asked;
+use crate::stage::ids_in_message;
+use crate::tap::Reply;
 
 impl Concerns for SqsRequest {
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
@@ -37,7 +40,8 @@ impl Concerns for SqsRequest {
         dependency: &DependencyName,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        let (Reply::Sqs(reply), "ReceiveMessage") = (reply, self.action.as_str()) else {
+        let (Some(reply), "ReceiveMessage") = (reply.get::<SqsReply>(), self.action.as_str())
+        else {
             return Some(self.concerned(manifest, dependency));
         };
         let messages = reply.body.get("Messages")?.as_array()?;
@@ -70,7 +74,7 @@ impl Concerns for SqsRequest {
         if !self.matches(wire, pattern) {
             return None;
         }
-        let Reply::Sqs(reply) = reply else {
+        let Some(reply) = reply.get::<SqsReply>() else {
             return Some(subjects(wire, stage, self, None));
         };
         let subjects = subjects(wire, stage, self, Some(&reply.body));
@@ -80,6 +84,19 @@ impl Concerns for SqsRequest {
         } else {
             subjects
         })
+    }
+
+    fn asked(&self, wire: Wire<'_>) -> Asked {
+        let in_manifest = |actual: &String| {
+            let mut queues = wire.queues.iter();
+            let named = queues
+                .find(|((dependency, _), name)| dependency == wire.dependency && *name == actual);
+            named.map_or(actual, |((_, name), _)| name).clone()
+        };
+        Asked::Action {
+            action: self.action.clone(),
+            queue: self.queue.as_ref().map(in_manifest),
+        }
     }
 }
 

@@ -3,8 +3,8 @@
 use super::TableQueue;
 use super::evidence::Evidence;
 use super::state::{At, Copy, Row, Rows};
+use crate::call::QueueEffect;
 use crate::ids::{Author, ConnectionId};
-use crate::protocol::queue::QueueEffect;
 
 /// Who may have done it.
 pub(super) struct By<'a> {

@@ -3,9 +3,8 @@
 use std::collections::HashSet;
 
 use super::TableQueue;
-use crate::shape::calls_function;
+use crate::protocol::postgres::Statement;
 use crate::stage::values_in;
-use crate::tap::Statement;
 
 /// Values of rows that a reply brought, each with its column.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,7 +90,8 @@ impl Evidence {
         self.statements.iter().all(|statement| {
             let word = statement.sql.split_whitespace().next().unwrap_or_default();
             let word = word.trim_end_matches(';').to_lowercase();
-            matches!(word.as_str(), "select" | "begin" | "commit") && !calls_function(statement)
+            matches!(word.as_str(), "select" | "begin" | "commit")
+                && !Statement::calls_function(statement)
         })
     }
 

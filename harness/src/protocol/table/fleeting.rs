@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::state::{At, Row, Rows};
 use super::watch::Told;
+use crate::call::QueueEffect;
 use crate::ids::CallId;
-use crate::protocol::queue::QueueEffect;
 use crate::tap::Call;
 
 /// A reply that named a row which no look has shown.
@@ -63,7 +63,8 @@ impl Fleeting {
 mod tests {
     use super::*;
     use crate::ids::{Author, ConnectionId};
-    use crate::tap::{PgRequest, Request};
+    use crate::protocol::postgres::PgRequest;
+    use crate::tap::Request;
 
     fn mention(id: u64, by_consumer: bool, beside: u64) -> Mention {
         let request = PgRequest {
@@ -77,7 +78,7 @@ mod tests {
             author: Author::Client,
             dependency: "database".into(),
             connection: ConnectionId(id),
-            request: Request::Postgres(request),
+            request: Request::new(request),
         };
         Mention {
             queue: "jobs".to_owned(),

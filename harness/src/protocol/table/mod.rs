@@ -30,9 +30,9 @@ use serde_json::Value;
 
 pub(crate) use self::evidence::Returned;
 pub(crate) use self::watch::{Seen, Watch};
-use super::queue::Item;
-use crate::stage::{is_telling, text_with_telling_ids};
-use crate::tap::Statement;
+use crate::call::Item;
+use crate::call::{is_telling, text_with_telling_ids};
+use crate::protocol::postgres::Statement;
 
 /// A table, or some rows of one, that serve as a queue. All but names are SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::super::queue::{Item, QueueEffect};
 use super::copy_id;
+use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, ConnectionId};
 use crate::tap::Call;
 

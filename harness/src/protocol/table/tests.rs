@@ -2,8 +2,8 @@ use super::change::{By, apply, is_changed};
 use super::evidence::{Evidence, Returned, may_write};
 use super::state::{At, Row, Rows};
 use super::*;
+use crate::call::QueueEffect;
 use crate::ids::{Author, ConnectionId, Incarnation};
-use crate::protocol::queue::QueueEffect;
 
 fn queue() -> TableQueue {
     TableQueue {

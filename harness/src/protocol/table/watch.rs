@@ -12,10 +12,11 @@ use super::change::{self, By};
 use super::evidence::{Evidence, Returned, may_write};
 use super::fleeting::{Fleeting, Mention};
 use super::state::{At, Copy, Row, Rows};
+use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
-use crate::protocol::queue::{Item, QueueEffect};
+use crate::protocol::postgres::PgRequest;
 use crate::protocol::redis::Expiry;
-use crate::tap::{Call, Director, PgRequest, Request};
+use crate::tap::{Call, Director};
 
 /// How long the tables may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -574,10 +575,8 @@ fn by<'a>(call: &'a Call, evidence: &'a Evidence) -> By<'a> {
 }
 
 fn requested(call: &Call) -> Option<&PgRequest> {
-    match &call.request {
-        Request::Postgres(request) if request.elsewhere.is_none() => Some(request),
-        _ => None,
-    }
+    let request = call.request.get::<PgRequest>();
+    request.filter(|request| request.elsewhere.is_none())
 }
 
 /// Whether a call may have changed a row, or ends what did.

@@ -9,14 +9,13 @@ use futures::future::BoxFuture;
 use super::super::queue_effects;
 use super::Coordinator;
 use super::injection::{Held, Misdeed};
+use crate::call::{QueueEffect, text_with_telling_ids};
 use crate::checkpoint;
 use crate::history::{Event, hex};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
-use crate::protocol::queue::QueueEffect;
+use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::stage::{self, StageHit};
-use crate::tap::{
-    After, Before, Call, Director, Discard, Extent, Gate, HttpReply, Reply, Request, Side,
-};
+use crate::tap::{After, Before, Call, Director, Discard, Extent, Gate, Reply, Side};
 
 impl Director for Coordinator {
     fn next_call(&self) -> CallId {
@@ -97,8 +96,8 @@ impl Director for Coordinator {
             if let Some(job) = coordinator.job_served(&call) {
                 coordinator.until_told(&job).await;
             }
-            let passages = match &call.request {
-                Request::Http(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
+            let passages = match call.request.get::<HttpRequest>() {
+                Some(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
                     match coordinator.checkpoint(&call, request) {
                         Ok(passages) => passages,
                         Err(reason) => {
@@ -219,7 +218,7 @@ impl Director for Coordinator {
     }
 
     fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
-        let ids = [stage::text_with_telling_ids(payload)];
+        let ids = [text_with_telling_ids(payload)];
         let messages = self.state().aliases.messages(&ids);
         self.0.history.append(Event::Notified {
             author: author.clone(),
@@ -289,7 +288,7 @@ impl Director for Coordinator {
 }
 
 fn no_such_stage(reason: &str) -> Reply {
-    Reply::Http(HttpReply {
+    Reply::new(HttpReply {
         status: 404,
         headers: vec![("content-type".to_owned(), "text/plain".to_owned())],
         body: Bytes::from(format!("{reason}\n")),

@@ -5,12 +5,14 @@ use std::sync::{MutexGuard, PoisonError};
 
 use super::Coordinator;
 use super::injection::Interfered;
+use crate::call::Subject;
 use crate::checkpoint;
 use crate::fault::Point;
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
-use crate::shape::{Shape, calls_function};
-use crate::stage::Subject;
-use crate::tap::{Call, Reply, Request, Side};
+use crate::protocol::postgres::{PgReply, Statement};
+use crate::protocol::sqs::SqsRequest;
+use crate::shape::Shape;
+use crate::tap::{Call, Reply, Side};
 
 /// A call that a process made.
 #[derive(Clone, Debug)]
@@ -108,7 +110,7 @@ impl Coordinator {
         let kept = Kept {
             call: call.id,
             incarnation,
-            shape: Shape::of(&self.0.manifest, &self.0.queues, call),
+            shape: call.shape(&self.0.manifest, &self.0.queues),
             before: Concerned {
                 subjects: call.concerned(&self.0.manifest),
                 in_hand: self.state().sole_in_hand(&call.author),
@@ -130,7 +132,9 @@ impl Coordinator {
         };
         let in_hand = self.state().sole_in_hand(&call.author);
         let durable = changes(call, reply)
-            || matches!(reply, Reply::Postgres(reply) if reply.durable.iter().any(calls_function));
+            || reply
+                .get::<PgReply>()
+                .is_some_and(|reply| reply.durable.iter().any(Statement::calls_function));
         let mut sites = self.sites();
         let known = sites
             .as_mut()
@@ -221,7 +225,7 @@ impl Coordinator {
         if is_announcement(&call.dependency) || !is_named(None) {
             return None;
         }
-        let shape = Shape::of(&self.0.manifest, &self.0.queues, call);
+        let shape = call.shape(&self.0.manifest, &self.0.queues);
         if !is_named(Some(&shape)) {
             return None;
         }
@@ -240,11 +244,8 @@ pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
 
 /// Whether a call changed something that outlives its author.
 pub(super) fn changes(call: &Call, reply: &Reply) -> bool {
-    match (&call.request, reply) {
-        (Request::Sqs(request), _) => {
-            !request.action.starts_with("Get") && !request.action.starts_with("List")
-        }
-        (_, Reply::Postgres(reply)) if reply.may_have_written() => true,
-        _ => call.wrote(reply),
+    if let Some(request) = call.request.get::<SqsRequest>() {
+        return !request.action.starts_with("Get") && !request.action.starts_with("List");
     }
+    reply.get().is_some_and(PgReply::may_have_written) || call.wrote(reply)
 }

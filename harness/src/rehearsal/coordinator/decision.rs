@@ -20,7 +20,9 @@ use super::{Coordinator, Delivery};
 use crate::fault::{Effect, Until};
 use crate::history::Tally;
 use crate::ids::{CallId, FaultId, MessageName};
-use crate::tap::{Call, Request};
+use crate::protocol::http::HttpRequest;
+use crate::protocol::postgres::PgRequest;
+use crate::tap::Call;
 
 /// The triggered faults of a passage, by what they ask for.
 #[derive(Default)]
@@ -278,11 +280,15 @@ impl Coordinator {
                 Held::Reply(first, reply)
             }
             (Effect::Duplicate, Held::Free) => {
-                if matches!(call.request, Request::Postgres(_)) {
+                if call.request.get::<PgRequest>().is_some() {
                     self.miss(fault, "a database connection repeats no call".to_owned());
                     return Held::Free;
                 }
-                if matches!(&call.request, Request::Http(request) if request.is_cut) {
+                if call
+                    .request
+                    .get::<HttpRequest>()
+                    .is_some_and(|request| request.is_cut)
+                {
                     let reason = "its body is passed on as it comes: of what is not held whole there is no second copy";
                     self.miss(fault, reason.to_owned());
                     return Held::Free;

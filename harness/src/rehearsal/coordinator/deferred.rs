@@ -13,9 +13,9 @@ use super::super::aliases;
 use super::super::company::Company;
 use super::Coordinator;
 use super::state::{DeliveredMessage, State};
+use crate::call::{Subject, WITHIN};
 use crate::history::Event;
 use crate::ids::{CallId, FaultId, Incarnation, MessageName, StageName};
-use crate::stage::{Subject, WITHIN};
 use crate::tap::Call;
 
 /// What passed and may be named later.

@@ -2,11 +2,13 @@
 //! how many rows they wrote, and of others nothing.
 
 use super::Coordinator;
+use crate::call::{Effect, Subject};
 use crate::ids::{MessageName, StageName};
 use crate::manifest::{Binding, Pattern, Stage};
+use crate::protocol::postgres::{PgReply, Statement};
 use crate::sql::{Found, Sql};
-use crate::stage::{self, Effect, Subject};
-use crate::tap::{Call, Reply, Statement};
+use crate::stage;
+use crate::tap::{Call, Reply};
 
 impl Coordinator {
     /// Of the messages of a passage those for which it counts. What cannot be told of an end
@@ -139,7 +141,7 @@ impl Coordinator {
     /// Ends of which the system alone tells whether they stand, where it is not asked: rows that
     /// are deleted again, rows that a condition chose, and rows in a schema that is not told.
     pub(super) fn doubt_unbacked(&self, reply: &Reply) {
-        let Reply::Postgres(reply) = reply else {
+        let Some(reply) = reply.get::<PgReply>() else {
             return;
         };
         let manifest = &self.0.manifest;

@@ -14,7 +14,7 @@ use crate::history::Event;
 use crate::ids::{CallId, FaultId, MessageName, StageName};
 use crate::manifest::Binding;
 use crate::shape::Shape;
-use crate::tap::{Call, Reply, Request, Side};
+use crate::tap::{Call, Reply, Side};
 
 impl Coordinator {
     /// The stages at which faults wait that never came about, though they had to.
@@ -382,10 +382,7 @@ fn whose(whose: &Whose, seen: Option<&MessageName>, in_hand: &BTreeSet<MessageNa
 
 /// What all wire attempts of one call have in common.
 pub(super) fn invocation(call: &Call) -> Option<&str> {
-    match &call.request {
-        Request::Sqs(request) => request.invocation.as_deref(),
-        _ => None,
-    }
+    call.request.asks().invocation()
 }
 
 impl Armed {

@@ -13,13 +13,15 @@ use super::Coordinator;
 use super::deferred::{About, Whom};
 use super::faults::{Place, Triggered};
 use super::stage_hits::{Whose, one_or_nobody};
+use crate::call::Subject;
 use crate::fault::Point;
 use crate::ids::{Author, FaultId, MessageName, RoleName, StageName};
-use crate::protocol::sqs::is_the_queues_fault;
+use crate::protocol::http::HttpRequest;
+use crate::protocol::sqs::{SqsReply, SqsRequest, is_the_queues_fault};
 use crate::rehearsal::Unended;
 use crate::shape::Shape;
-use crate::stage::{self, StageHit, Subject};
-use crate::tap::{Call, Reply, Request, Side, SqsReply};
+use crate::stage::{self, StageHit};
+use crate::tap::{Call, Reply, Side};
 
 /// What becomes of a held call, or of its reply.
 pub(super) enum Held {
@@ -186,7 +188,7 @@ impl Coordinator {
     }
 
     fn submitted_by(&self, call: &Call) -> Option<MessageName> {
-        let Request::Http(request) = &call.request else {
+        let Some(request) = call.request.get::<HttpRequest>() else {
             return None;
         };
         let state = self.state();
@@ -194,7 +196,7 @@ impl Coordinator {
         let values = request.headers.iter().map(|(_, value)| value);
         let named = state
             .aliases
-            .messages(values.filter(|value| crate::stage::is_telling(value)));
+            .messages(values.filter(|value| crate::call::is_telling(value)));
         let mut named = named.into_iter();
         match (named.next(), named.next()) {
             (Some(one), None) => Some(one),
@@ -296,7 +298,7 @@ impl Coordinator {
         code: &str,
         message: Option<&MessageName>,
     ) -> Result<Held, String> {
-        let Request::Sqs(request) = &call.request else {
+        let Some(request) = call.request.get::<SqsRequest>() else {
             return Err("only calls to a queue have entries".to_owned());
         };
         let Some(entries) = request.body.get("Entries").and_then(Value::as_array) else {
@@ -323,7 +325,7 @@ impl Coordinator {
         }
         if kept.is_empty() {
             let body = json!({"Successful": [], "Failed": failed(&refused)});
-            let reply = Reply::Sqs(SqsReply {
+            let reply = Reply::new(SqsReply {
                 status: 200,
                 error: None,
                 body,
@@ -340,7 +342,7 @@ impl Coordinator {
     /// The reply with the entries that never reached the queue.
     pub(super) fn with_refused_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
         let refused = self.state().refused_entries.remove(&call.id)?;
-        let Reply::Sqs(reply) = reply else {
+        let Some(reply) = reply.get::<SqsReply>() else {
             return None;
         };
         let mut reply = reply.clone();
@@ -349,7 +351,7 @@ impl Coordinator {
             all.extend(failed(&refused));
         }
         reply.body["Failed"] = all;
-        Some(Reply::Sqs(reply))
+        Some(Reply::new(reply))
     }
 }
 

@@ -7,19 +7,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use super::Coordinator;
 use super::faults::invocation;
 use super::injection::{Held, Misdeed};
-use crate::embedded::queue::md5_of;
 use crate::fault::{Effect, Point};
 use crate::history::Tally;
 use crate::ids::{FaultId, Incarnation, StageName};
+use crate::protocol::http::HttpRequest;
 use crate::protocol::http::connection::AGAIN;
-use crate::protocol::{redis, spoilt};
+use crate::protocol::postgres::PgRequest;
+use crate::protocol::spoilt;
+use crate::protocol::sqs::SqsRequest;
 use crate::shape::Shape;
-use crate::tap::{Call, HttpReply, Reply, Request, SqsReply};
+use crate::tap::Call;
 
 /// What became of the call, and what was done, in words, if it is done already; or why it
 /// was not.
@@ -44,11 +45,12 @@ impl Coordinator {
         held: Held,
         again: bool,
     ) -> Decided {
-        let misdeed = match (effect, &call.request) {
-            (Effect::Pretend, Request::Postgres(_)) => Some(Misdeed::TakeBack),
-            (Effect::AnswerFirst(later), _) => Some(Misdeed::AnswerFirst(*later)),
-            (Effect::Spoil, Request::Postgres(_)) => Some(Misdeed::Spoil),
-            (Effect::Again(later), Request::Sqs(_)) => {
+        let is_round_trip = call.request.get::<PgRequest>().is_some();
+        let misdeed = match effect {
+            Effect::Pretend if is_round_trip => Some(Misdeed::TakeBack),
+            Effect::AnswerFirst(later) => Some(Misdeed::AnswerFirst(*later)),
+            Effect::Spoil if is_round_trip => Some(Misdeed::Spoil),
+            Effect::Again(later) if call.request.get::<SqsRequest>().is_some() => {
                 if invocation(call).is_some_and(|id| id.starts_with(AGAIN)) {
                     let reason = "it is the repetition itself".to_owned();
                     return Err((held, reason));
@@ -68,7 +70,7 @@ impl Coordinator {
                 state.misbehaving.entry(call.id).or_default().push(fault);
                 Ok((Held::Misbehave(first, misdeed), None))
             }
-            (Effect::Pretend, Held::Free) => match pretended(call) {
+            (Effect::Pretend, Held::Free) => match call.request.asks().pretended() {
                 Ok(reply) => Ok((Held::Reply(fault, reply), Some("was answered as if done"))),
                 Err(reason) => Err((Held::Free, reason)),
             },
@@ -82,16 +84,11 @@ impl Coordinator {
             (Effect::Spoil | Effect::Lengthen, held @ Held::Alter(..)) if again => {
                 Ok((held, Some("got there altered")))
             }
-            (Effect::Again(later), held) => match &call.request {
-                Request::Http(_) => {
-                    self.make_again(call, *later);
-                    Ok((held, Some("is made again later")))
-                }
-                Request::Sqs(_) | Request::Postgres(_) | Request::Redis(_) | Request::Amqp(_) => {
-                    let reason = "no such call is made again later".to_owned();
-                    Err((held, reason))
-                }
-            },
+            (Effect::Again(later), held) if call.request.get::<HttpRequest>().is_some() => {
+                self.make_again(call, *later);
+                Ok((held, Some("is made again later")))
+            }
+            (Effect::Again(_), held) => Err((held, "no such call is made again later".to_owned())),
             (effect, held) => {
                 let reason = format!("no {effect}: another fault decided over {} first", call.id);
                 Err((held, reason))
@@ -134,7 +131,7 @@ impl Coordinator {
         if !self.is_receive(&self.state(), call) {
             return None;
         }
-        wants(Some(&Shape::of(&self.0.manifest, &self.0.queues, call)))
+        wants(Some(&call.shape(&self.0.manifest, &self.0.queues)))
     }
 
     /// Resolves once the author of a receive was told to end, or consumption pauses, unless it
@@ -191,61 +188,21 @@ impl Coordinator {
     }
 }
 
-/// A reply that says that all is done.
-fn pretended(call: &Call) -> Result<Reply, String> {
-    let request = match &call.request {
-        Request::Http(_) => {
-            return Ok(Reply::Http(HttpReply {
-                status: 200,
-                headers: Vec::new(),
-                body: Bytes::new(),
-            }));
-        }
-        Request::Postgres(_) => {
-            return Err("what a database answers, its tap knows alone".to_owned());
-        }
-        Request::Redis(request) => return redis::pretended(request).map(Reply::Redis),
-        Request::Amqp(request) => return request.pretended(),
-        Request::Sqs(request) => request,
-    };
-    let entries = request.body.get("Entries").and_then(Value::as_array);
-    let entries = entries.map_or(&[][..], Vec::as_slice);
-    let body = match request.action.as_str() {
-        "DeleteMessage" | "ChangeMessageVisibility" => json!({}),
-        "SendMessage" => taken(&request.body),
-        "ReceiveMessage" => json!({ "Messages": [] }),
-        "DeleteMessageBatch" | "ChangeMessageVisibilityBatch" | "SendMessageBatch" => {
-            let done = entries.iter().map(|entry| {
-                let mut done = match entry.get("MessageBody") {
-                    Some(_) => taken(entry),
-                    None => json!({}),
-                };
-                done["Id"] = entry.get("Id").cloned().unwrap_or_default();
-                done
-            });
-            json!({ "Successful": done.collect::<Vec<_>>(), "Failed": [] })
-        }
-        other => return Err(format!("{other} cannot be pretended")),
-    };
-    Ok(Reply::Sqs(SqsReply {
-        status: 200,
-        error: None,
-        body,
-        deletions: Vec::new(),
-    }))
-}
-
 /// The body that a dependency gets instead of a call's own.
 fn altered(call: &Call, effect: &Effect) -> Result<Bytes, String> {
-    let request = match (&call.request, effect) {
-        (Request::Http(request), Effect::Spoil) if request.is_cut => {
+    let request = match (
+        call.request.get::<HttpRequest>(),
+        call.request.get::<SqsRequest>(),
+        effect,
+    ) {
+        (Some(request), _, Effect::Spoil) if request.is_cut => {
             return Err("its body is passed on as it comes".to_owned());
         }
-        (Request::Http(request), Effect::Spoil) => {
+        (Some(request), _, Effect::Spoil) => {
             let spoilt = spoilt(&request.body).map(Bytes::from);
             return spoilt.ok_or_else(|| "its body holds no text of any length".to_owned());
         }
-        (Request::Sqs(request), Effect::Lengthen) => request,
+        (_, Some(request), Effect::Lengthen) => request,
         _ => return Err(format!("no {effect} of such a call")),
     };
     let mut body = request.body.clone();
@@ -264,13 +221,4 @@ fn altered(call: &Call, effect: &Effect) -> Result<Bytes, String> {
         other => return Err(format!("{other} hides nothing")),
     }
     Ok(Bytes::from(body.to_string()))
-}
-
-/// What a queue answers that took a message.
-fn taken(entry: &Value) -> Value {
-    let body = entry.get("MessageBody").and_then(Value::as_str);
-    json!({
-        "MessageId": Uuid::new_v4().to_string(),
-        "MD5OfMessageBody": md5_of(body.unwrap_or_default().as_bytes()),
-    })
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::deferred::{About, Deferrals, Open, Whom};
 use super::state::State;
+use crate::call::{Effect, Subject};
 use crate::history::Event;
 use crate::ids::{Author, MessageName};
 use crate::manifest::{ReplyBody, Route};
 use crate::place;
-use crate::stage::{Effect, Subject};
-use crate::tap::{Call, Request};
+use crate::protocol::http::HttpRequest;
+use crate::tap::Call;
 
 impl State {
     /// Messages whose job's id nobody was told yet.
@@ -178,7 +179,7 @@ impl Coordinator {
     /// The job in a request to a service that the harness plays, which answers with what
     /// the job's message carries.
     pub(super) fn job_served(&self, call: &Call) -> Option<String> {
-        let Request::Http(request) = &call.request else {
+        let Some(request) = call.request.get::<HttpRequest>() else {
             return None;
         };
         let service = self.0.manifest.dependencies.get(&call.dependency)?;

@@ -6,10 +6,10 @@ use super::super::unattributed::Kind;
 use super::Coordinator;
 use super::deferred::About;
 use super::state::DeliveredMessage;
+use crate::call::WITHIN;
 use crate::history::Event;
 use crate::ids::MessageName;
 use crate::place;
-use crate::stage::WITHIN;
 use crate::tap::Call;
 
 impl Coordinator {

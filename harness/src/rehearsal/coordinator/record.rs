@@ -7,13 +7,16 @@ use super::super::deliveries::Delivery;
 use super::super::queue_effects;
 use super::Coordinator;
 use super::state::{Receive, State, Tick};
+use crate::call::Answers;
 use crate::checkpoint::{self, Announcement};
 use crate::history::{Attribution, Event};
 use crate::ids::{FaultId, MessageName};
 use crate::manifest::Ready;
-use crate::protocol::{Answers, redis};
-use crate::shape::Shape;
-use crate::tap::{Call, Reply, Request, Side};
+use crate::protocol::amqp::AmqpRequest;
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::protocol::postgres::PgRequest;
+use crate::protocol::sqs::SqsRequest;
+use crate::tap::{Call, Reply, Side};
 
 impl Coordinator {
     pub(super) fn record_call(&self, call: &Call) -> BTreeSet<MessageName> {
@@ -22,8 +25,8 @@ impl Coordinator {
         let summary = asks.describe();
         let (messages, attribution) = {
             let mut state = self.state();
-            let messages = match &call.request {
-                Request::Http(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
+            let messages = match call.request.get::<HttpRequest>() {
+                Some(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
                     let announcement = Announcement::read(request);
                     state
                         .aliases
@@ -65,7 +68,7 @@ impl Coordinator {
             kind: None,
             summary: summary.into(),
             actions: asks.actions().into(),
-            shape: Some(Shape::of(&self.0.manifest, &self.0.queues, call).into()),
+            shape: Some(call.shape(&self.0.manifest, &self.0.queues).into()),
             messages: messages.iter().cloned().collect(),
             attribution,
             receipts: asks.receipts(),
@@ -80,8 +83,8 @@ impl Coordinator {
             state.last_calls.insert(call.author.clone(), Instant::now());
         }
         self.note_ticks(&mut state, call, began);
-        if let (Request::Sqs(request), Some(incarnation)) =
-            (&call.request, call.author.incarnation())
+        if let (Some(request), Some(incarnation)) =
+            (call.request.get::<SqsRequest>(), call.author.incarnation())
             && request.action == "ReceiveMessage"
         {
             let receive = Receive {
@@ -116,7 +119,7 @@ impl Coordinator {
                 });
             }
             for (queue, _) in asked {
-                if let Request::Amqp(_) = call.request {
+                if call.request.get::<AmqpRequest>().is_some() {
                     self.note_taker(&mut state, &incarnation.role, &call.dependency, &queue);
                 }
                 let at = (incarnation.clone(), call.dependency.clone(), queue);
@@ -133,15 +136,11 @@ impl Coordinator {
         messages
     }
 
-    /// The queues that a call to Redis or an AMQP broker wants messages of, and how many.
+    /// The queues that a call wants messages of, and how many.
     fn asked_for(&self, call: &Call) -> Vec<(String, u32)> {
-        match &call.request {
-            Request::Redis(request) => {
-                redis::subject::asks(&self.0.manifest, &call.dependency, request)
-            }
-            Request::Amqp(request) => Vec::from_iter(request.asks_of().map(|it| (it.clone(), 1))),
-            _ => Vec::new(),
-        }
+        call.request
+            .asks()
+            .wants(&self.0.manifest, &call.dependency)
     }
 
     fn note_ticks(&self, state: &mut State, call: &Call, began: u64) {
@@ -219,7 +218,9 @@ impl Coordinator {
 
     /// What a service that the harness does not play performed, as its answer tells.
     fn note_performed(&self, call: &Call, reply: &Reply) {
-        let (Request::Http(request), Reply::Http(answer)) = (&call.request, reply) else {
+        let (Some(request), Some(answer)) =
+            (call.request.get::<HttpRequest>(), reply.get::<HttpReply>())
+        else {
             return;
         };
         let services = self.0.witnessed.get();
@@ -234,15 +235,14 @@ impl Coordinator {
 
     /// Whether a call asks for messages: whoever waits for work makes such calls for ever.
     pub(super) fn is_receive(&self, state: &State, call: &Call) -> bool {
-        match &call.request {
-            Request::Sqs(request) => request.action == "ReceiveMessage",
-            Request::Redis(_) | Request::Amqp(_) => !self.asked_for(call).is_empty(),
-            Request::Postgres(_) => {
-                let mut receives = state.receives.values();
-                receives.any(|receive| receive.call == call.id)
-            }
-            Request::Http(_) => false,
+        if let Some(request) = call.request.get::<SqsRequest>() {
+            return request.action == "ReceiveMessage";
         }
+        if call.request.get::<PgRequest>().is_some() {
+            let mut receives = state.receives.values();
+            return receives.any(|receive| receive.call == call.id);
+        }
+        !self.asked_for(call).is_empty()
     }
 
     pub(super) fn inject(&self, call: &Call, side: Side, what: &str, fault: Option<FaultId>) {

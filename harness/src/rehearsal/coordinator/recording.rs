@@ -55,7 +55,7 @@ impl Coordinator {
         };
         recorded.push(Passed {
             call: Arc::clone(call),
-            shape: Shape::of(&self.0.manifest, &self.0.queues, call),
+            shape: call.shape(&self.0.manifest, &self.0.queues),
             reply: None,
             durable: false,
         });

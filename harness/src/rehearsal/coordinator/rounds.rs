@@ -9,8 +9,9 @@ use super::Coordinator;
 use super::state::{Receive, State};
 use crate::ids::Author;
 use crate::manifest::Protocol;
+use crate::protocol::postgres::PgRequest;
 use crate::sql::Kind;
-use crate::tap::{Call, PgRequest, Request};
+use crate::tap::Call;
 
 /// So many texts are kept: those with values in them would grow for ever.
 const MOST: usize = 4_096;
@@ -18,8 +19,8 @@ const MOST: usize = 4_096;
 impl Coordinator {
     /// A call began that may ask a table for more.
     pub(super) fn note_rounds(&self, state: &mut State, call: &Call, began: u64) {
-        let (Request::Postgres(request), Some(incarnation)) =
-            (&call.request, call.author.incarnation())
+        let (Some(request), Some(incarnation)) =
+            (call.request.get::<PgRequest>(), call.author.incarnation())
         else {
             return;
         };
@@ -69,7 +70,7 @@ impl Coordinator {
 
     /// A call claimed a row.
     pub(super) fn note_claim(state: &mut State, call: &Call) {
-        if let Request::Postgres(request) = &call.request
+        if let Some(request) = call.request.get::<PgRequest>()
             && let Some(text) = text_of(request)
         {
             state.claiming.insert((call.dependency.clone(), text));

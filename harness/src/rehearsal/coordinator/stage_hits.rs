@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::deferred::{self, About, Strike, Whom};
 use super::faults::{Place, Triggered};
+use crate::call::{Effect, Subject};
 use crate::checkpoint::Announcement;
 use crate::history::Event;
 use crate::ids::{Incarnation, MessageName, StageName};
 use crate::manifest::Stage;
-use crate::stage::{self, Effect, JOB, StageHit, Subject};
-use crate::tap::{Call, HttpRequest, Side};
+use crate::protocol::http::HttpRequest;
+use crate::stage::{self, JOB, StageHit};
+use crate::tap::{Call, Side};
 
 impl Coordinator {
     /// Records the passages of a call; finds the faults that act where they are bound.

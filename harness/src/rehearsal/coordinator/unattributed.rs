@@ -7,8 +7,9 @@ use super::state::State;
 use crate::ids::{DependencyName, MessageName};
 use crate::manifest::{Dependency, Place, Recognise};
 use crate::place;
+use crate::protocol::http::HttpRequest;
 use crate::stub::Performed;
-use crate::tap::{Call, Request};
+use crate::tap::Call;
 
 impl Coordinator {
     /// A call over HTTP was recorded, by ids in it or not.
@@ -19,7 +20,7 @@ impl Coordinator {
         ids: &[String],
         by_id: bool,
     ) {
-        let Request::Http(request) = &call.request else {
+        let Some(request) = call.request.get::<HttpRequest>() else {
             return;
         };
         if call.author.incarnation().is_none()

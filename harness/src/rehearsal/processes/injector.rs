@@ -12,7 +12,8 @@ use super::Processes;
 use crate::deployment::{Child, State};
 use crate::history::DeathCause;
 use crate::ids::{FaultId, Incarnation};
-use crate::tap::{Call, Request};
+use crate::protocol::http::HttpRequest;
+use crate::tap::Call;
 
 impl Injector for Processes {
     fn signal(
@@ -88,7 +89,7 @@ impl Injector for Processes {
     fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()> {
         let address = self.0.dependencies.address(&call.dependency);
         Box::pin(async move {
-            let Request::Http(request) = &call.request else {
+            let Some(request) = call.request.get::<HttpRequest>() else {
                 return;
             };
             tokio::time::sleep(later).await;

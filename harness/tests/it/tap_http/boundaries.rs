@@ -1,13 +1,14 @@
 //! What happens before and after, in which order, and what a director can order.
 
 use bytes::Bytes;
-use rehearsal::tap::{After, Before, Discard, HttpReply, Reply};
+use rehearsal::protocol::http::HttpReply;
+use rehearsal::tap::{After, Before, Discard, Reply};
 
 use crate::tap_http::witness::Event;
 use crate::tap_http::{GET, REPLY, Stand};
 
 fn teapot() -> Reply {
-    Reply::Http(HttpReply {
+    Reply::new(HttpReply {
         status: 418,
         headers: vec![("x-made-by".to_owned(), "director".to_owned())],
         body: Bytes::from_static(b"short"),
@@ -55,9 +56,8 @@ async fn a_call_is_recorded_before_it_is_passed_on_and_its_reply_before_it_is_de
     assert_eq!(request.query.as_deref(), Some("b=1"));
     assert_eq!(request.headers[1], ("x-one".to_owned(), "1".to_owned()));
     assert_eq!(&request.body[..], b"xyz");
-    let Reply::Http(reply) = &*stand.witness.replies()[0] else {
-        panic!("no HTTP reply")
-    };
+    let replies = stand.witness.replies();
+    let reply = replies[0].get::<HttpReply>().unwrap();
     assert_eq!((reply.status, &reply.body[..]), (201, &b"ok"[..]));
     assert_eq!(reply.headers[0], ("x-two".to_owned(), "2".to_owned()));
 }

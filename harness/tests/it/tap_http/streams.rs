@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rehearsal::tap::{Before, Discard, Request, Side};
+use rehearsal::protocol::http::HttpRequest;
+use rehearsal::tap::{Before, Discard, Side};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -70,9 +71,8 @@ async fn a_long_request_arrives_before_its_end_was_sent() {
         stand.witness.streams(),
         [(Side::Before, length as u64, digest, true)]
     );
-    let Request::Http(request) = &stand.witness.calls()[0].request else {
-        panic!("no HTTP");
-    };
+    let calls = stand.witness.calls();
+    let request = calls[0].request.get::<HttpRequest>().unwrap();
     assert!(request.is_cut);
     // The connection goes on.
     client.send(GET).await;

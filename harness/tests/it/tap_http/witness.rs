@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName, Incarnation};
-use rehearsal::tap::{
-    After, Before, Call, Director, Extent, Gate, HttpRequest, Reply, Request, Side, TapContext,
-};
+use rehearsal::protocol::http::HttpRequest;
+use rehearsal::tap::{After, Before, Call, Director, Extent, Gate, Reply, Side, TapContext};
 use rehearsal::tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -183,10 +182,7 @@ impl Witness {
     }
 
     pub(crate) fn requests(&self) -> Vec<HttpRequest> {
-        let request = |call: &Arc<Call>| match &call.request {
-            Request::Http(request) => request.clone(),
-            other => panic!("no HTTP: {other:?}"),
-        };
+        let request = |call: &Arc<Call>| call.request.get::<HttpRequest>().unwrap().clone();
         self.calls().iter().map(request).collect()
     }
 

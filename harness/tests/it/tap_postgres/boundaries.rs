@@ -4,7 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use rehearsal::tap::{After, Before, Extent, Gate, Reply, Side};
+use rehearsal::protocol::postgres::PgReply;
+use rehearsal::tap::{After, Before, Extent, Gate, Side};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -183,7 +184,7 @@ async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
             })
         })
         .await;
-    let Reply::Postgres(reply) = &*reply else {
+    let Some(reply) = reply.get::<PgReply>() else {
         panic!("{reply:?}")
     };
     assert_eq!((reply.tags.len(), reply.durable.len()), (2, 2));

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use rehearsal::ids::Author;
-use rehearsal::protocol::postgres::{self, Shared};
-use rehearsal::tap::{Bind, Gate, Statement, TapContext};
+use rehearsal::protocol::postgres::{self, Bind, Shared, Statement};
+use rehearsal::tap::{Gate, TapContext};
 use rehearsal::tls::Tls;
 
 use super::raw::{self, Raw};

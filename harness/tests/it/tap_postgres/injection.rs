@@ -1,14 +1,15 @@
 //! Replies in the dependency's place.
 
 use futures::FutureExt;
-use rehearsal::tap::{After, Before, Discard, PgError, PgReply, Reply, TransactionStatus};
+use rehearsal::protocol::postgres::{PgError, PgReply, TransactionStatus};
+use rehearsal::tap::{After, Before, Discard, Reply};
 use sqlx::{Connection, Executor};
 
 use super::raw;
 use super::stage::Stage;
 
 fn error() -> Reply {
-    Reply::Postgres(PgReply {
+    Reply::new(PgReply {
         tags: Vec::new(),
         error: Some(PgError {
             code: "40001".into(),
@@ -21,7 +22,7 @@ fn error() -> Reply {
 }
 
 fn success(tag: &str) -> Reply {
-    Reply::Postgres(PgReply {
+    Reply::new(PgReply {
         tags: vec![tag.into()],
         error: None,
         status: TransactionStatus::Idle,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use rehearsal::tap::{Before, TransactionStatus};
+use rehearsal::protocol::postgres::TransactionStatus;
+use rehearsal::tap::Before;
 use sqlx::{Connection, Row as _};
 
 use super::stage::Stage;

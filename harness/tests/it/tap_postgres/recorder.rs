@@ -7,9 +7,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName};
-use rehearsal::tap::{
-    After, Before, Call, Director, Extent, PgReply, PgRequest, Reply, Request, Side,
-};
+use rehearsal::protocol::postgres::{PgReply, PgRequest};
+use rehearsal::tap::{After, Before, Call, Director, Extent, Reply, Side};
 use tokio::sync::watch;
 
 /// Far more than anything here takes; reached only when a condition never comes true.
@@ -148,10 +147,7 @@ impl Recorder {
         events
             .iter()
             .filter_map(|event| match event {
-                Event::Before(call) => match &call.request {
-                    Request::Postgres(request) => Some(request.clone()),
-                    _ => None,
-                },
+                Event::Before(call) => call.request.get().cloned(),
                 _ => None,
             })
             .collect()
@@ -174,10 +170,7 @@ impl Recorder {
         events
             .iter()
             .filter_map(|event| match event {
-                Event::After(_, reply, _) => match &**reply {
-                    Reply::Postgres(reply) => Some(reply.clone()),
-                    _ => None,
-                },
+                Event::After(_, reply, _) => reply.get().cloned(),
                 _ => None,
             })
             .collect()
@@ -225,14 +218,13 @@ impl Recorder {
     pub async fn held(&self, text: &str) {
         self.until(|events| {
             events.iter().find_map(|event| match event {
-                Event::Before(call) => match &call.request {
-                    Request::Postgres(request) => request
-                        .statements
-                        .iter()
-                        .any(|statement| statement.sql.contains(text))
-                        .then_some(()),
-                    _ => None,
-                },
+                Event::Before(call) => call
+                    .request
+                    .get::<PgRequest>()?
+                    .statements
+                    .iter()
+                    .any(|statement| statement.sql.contains(text))
+                    .then_some(()),
                 _ => None,
             })
         })
@@ -268,10 +260,7 @@ impl Director for Recorder {
 
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before> {
         let on_before = Arc::clone(&self.on_before.lock().unwrap());
-        let decision = match &call.request {
-            Request::Postgres(request) => on_before(request),
-            other => panic!("not of this tap: {other:?}"),
-        };
+        let decision = on_before(call.request.get().unwrap());
         self.record(Event::Before(call));
         decision
     }
@@ -287,8 +276,8 @@ impl Director for Recorder {
         deliverable: bool,
     ) -> BoxFuture<'static, After> {
         let on_after = Arc::clone(&self.on_after.lock().unwrap());
-        let decision = match &*reply {
-            Reply::Postgres(reply) => on_after(reply),
+        let decision = match reply.get() {
+            Some(reply) => on_after(reply),
             _ => async { After::Deliver }.boxed(),
         };
         self.record(Event::After(call.id, reply, deliverable));

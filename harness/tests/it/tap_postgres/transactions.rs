@@ -1,6 +1,6 @@
 //! What a call executes, and when it is durable.
 
-use rehearsal::tap::{Bind, TransactionStatus};
+use rehearsal::protocol::postgres::{Bind, TransactionStatus};
 use sqlx::{Connection, Executor};
 
 use super::raw;

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use aws_sdk_sqs::types::SendMessageBatchRequestEntry;
+use rehearsal::protocol::http::HttpRequest;
 use rehearsal::protocol::sqs;
-use rehearsal::tap::{After, Before, Discard, Reply, Request, SqsReply};
+use rehearsal::protocol::sqs::SqsReply;
+use rehearsal::tap::{After, Before, Discard, Reply};
 use serde_json::{Value, json};
 
 use crate::tap_http::witness::{Dependency, Peer, Witness, context, soon};
@@ -50,9 +52,8 @@ async fn queue_urls_are_the_taps_for_clients_and_the_dependencys_for_itself() {
         .collect();
     assert_eq!(queues, [Some("jobs"), None, Some("jobs")]);
     assert_eq!(requests[2].body["QueueUrl"], theirs);
-    let Reply::Sqs(reply) = &*stand.witness.replies()[0] else {
-        panic!("no SQS reply")
-    };
+    let replies = stand.witness.replies();
+    let reply = replies[0].get::<SqsReply>().unwrap();
     assert_eq!((reply.status, &reply.error), (200, &None));
     assert_eq!(reply.body["QueueUrl"], theirs);
 }
@@ -123,7 +124,7 @@ async fn wire_attempts_of_one_call_share_its_invocation() {
 async fn an_error_that_a_director_orders_is_understood_by_the_sdk() {
     let stand = Stand::new().await;
     let error = |name: &str, status| {
-        Before::Answer(Reply::Sqs(SqsReply {
+        Before::Answer(Reply::new(SqsReply {
             status,
             error: Some(name.to_owned()),
             body: Value::Null,
@@ -172,9 +173,8 @@ async fn an_error_of_the_queue_is_recorded_by_its_short_name() {
         .unwrap_err()
         .into_service_error();
     assert!(failure.is_queue_does_not_exist(), "{failure:?}");
-    let Reply::Sqs(reply) = &*stand.witness.replies()[0] else {
-        panic!("no SQS reply")
-    };
+    let replies = stand.witness.replies();
+    let reply = replies[0].get::<SqsReply>().unwrap();
     assert_eq!(
         (reply.status, reply.error.as_deref()),
         (400, Some("QueueDoesNotExist"))
@@ -201,12 +201,13 @@ async fn one_entry_of_a_batch_can_be_made_to_fail() {
         .send();
     let deciding = async {
         stand.witness.told("after").await;
-        let Reply::Sqs(mut reply) = (*stand.witness.replies()[0]).clone() else {
-            panic!("no SQS reply")
-        };
+        let mut reply = stand.witness.replies()[0]
+            .get::<SqsReply>()
+            .unwrap()
+            .clone();
         reply.body["Successful"].as_array_mut().unwrap().pop();
         reply.body["Failed"] = json!([{"Id": "b", "Code": "InternalError", "SenderFault": false}]);
-        release.send(After::Replace(Reply::Sqs(reply))).unwrap();
+        release.send(After::Replace(Reply::new(reply))).unwrap();
     };
     let (sent, ()) = soon(futures::future::join(sending, deciding)).await;
     let sent = sent.unwrap();
@@ -237,9 +238,8 @@ async fn a_dead_clients_long_poll_is_ended_and_what_it_took_is_reported() {
     ))
     .await;
     witness.told("after for nobody").await;
-    let Reply::Sqs(reply) = &*witness.replies()[0] else {
-        panic!("no SQS reply")
-    };
+    let replies = witness.replies();
+    let reply = replies[0].get::<SqsReply>().unwrap();
     assert_eq!(reply.body["Messages"][0]["ReceiptHandle"], "r-1");
     // Only the queue's own end of the connection makes the death complete.
     let mut draining = std::pin::pin!(tap.drain());
@@ -302,7 +302,7 @@ async fn a_health_check_passes_as_plain_http() {
     client.send("GET /health HTTP/1.1\r\nhost: h\r\n\r\n").await;
     assert_eq!(client.message().await.1, b"well");
     assert!(
-        matches!(&stand.witness.calls()[0].request, Request::Http(request) if request.path == "/health")
+        matches!(stand.witness.calls()[0].request.get::<HttpRequest>(), Some(request) if request.path == "/health")
     );
 }
 

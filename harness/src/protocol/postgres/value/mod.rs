@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use super::message::{Format, Value};
-use crate::tap::Bind;
+use crate::protocol::postgres::Bind;
 
 /// Type OIDs, which are the same in every server.
 pub(in crate::protocol::postgres) mod oid {

@@ -32,8 +32,8 @@ use self::moves::{Moving, Outrun};
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::queue::{Kind, RedisQueue};
+pub use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId};
-pub use crate::protocol::queue::{Item, QueueEffect};
 
 /// The queues of one rehearsal, element by element.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ fn doubts(bench: &Bench) -> Vec<String> {
 
 async fn refused(bench: &Bench, call: &Arc<Call>) -> String {
     match bench.before(call).await {
-        Before::Answer(Reply::Http(reply)) => {
+        Before::Answer(ref reply) if let Some(reply) = reply.get::<HttpReply>() => {
             assert_eq!(reply.status, 404);
             String::from_utf8(reply.body.to_vec()).unwrap()
         }

@@ -78,7 +78,7 @@ async fn a_transaction_inherits_the_message_of_its_other_statements() {
     ];
     let call = bench.insert("tries", "a number of its own");
     let _ = bench.before(&call).await;
-    let reply = Arc::new(Reply::Postgres(PgReply {
+    let reply = Arc::new(Reply::new(PgReply {
         tags: vec!["COMMIT".to_owned()],
         error: None,
         status: TransactionStatus::Idle,

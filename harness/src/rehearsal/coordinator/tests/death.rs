@@ -85,7 +85,7 @@ async fn an_aborted_transaction_passes_nothing() {
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let call = bench.insert("tries", "job-M1");
     let _ = bench.before(&call).await;
-    let rolled_back = Arc::new(Reply::Postgres(PgReply {
+    let rolled_back = Arc::new(Reply::new(PgReply {
         tags: vec!["ROLLBACK".to_owned()],
         error: None,
         status: TransactionStatus::Idle,
@@ -335,11 +335,11 @@ async fn a_wire_attempt_of_a_known_call_counts_no_further_passage() {
     let attempt = |invocation: &str| {
         let body = json!({ "ReceiptHandle": "receipt-M1" });
         let call = bench.action(&bench.packer, "DeleteMessage", body);
-        let Request::Sqs(request) = call.request.clone() else {
+        let Some(request) = call.request.get::<SqsRequest>().cloned() else {
             unreachable!()
         };
         let invocation = Some(invocation.to_owned());
-        let request = Request::Sqs(SqsRequest {
+        let request = Request::new(SqsRequest {
             invocation,
             ..request
         });

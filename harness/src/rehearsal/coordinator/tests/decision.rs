@@ -130,7 +130,9 @@ async fn only_one_thing_becomes_of_a_call() {
     let before = bench
         .before(&bench.post(&json!({ "order": "job-M1" })))
         .await;
-    assert!(matches!(before, Before::Answer(Reply::Http(reply)) if reply.status == 503));
+    assert!(
+        matches!(before, Before::Answer(reply) if reply.get::<HttpReply>().unwrap().status == 503)
+    );
     assert_eq!(ends(&bench), [(1, true), (2, false), (3, true)]);
 }
 

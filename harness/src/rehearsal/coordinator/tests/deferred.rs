@@ -169,11 +169,9 @@ async fn a_statement_of_several_rows_is_named_row_by_row() {
     let bench = Bench::new().with(&["M1"]).submitting(&["M2", "M3"]);
     let call = bench.statement("insert into tries values ($1), ($2)", &["job-M1", "job-M3"]);
     let _ = bench.before(&call).await;
-    let mut durable = call.request.clone();
-    if let Request::Postgres(request) = &mut durable {
-        request.statements[0].wrote = Some(2);
-    }
-    let call = bench.call(&bench.packer, "database", durable);
+    let mut durable = call.request.get::<PgRequest>().unwrap().clone();
+    durable.statements[0].wrote = Some(2);
+    let call = bench.call(&bench.packer, "database", Request::new(durable));
     let _ = bench.whole(&call).await;
     assert_eq!(bench.passages(), [passed("tried", Some("M1"))]);
     bench.accepted("M2");
@@ -234,7 +232,7 @@ async fn another_id_of_whom_a_passage_named_already_tells_of_no_other_passage() 
         &["job-M1", "another-of-M1"],
     );
     one.wrote = Some(2);
-    let request = Request::Postgres(PgRequest {
+    let request = Request::new(PgRequest {
         statements: vec![one],
         transaction: Vec::new(),
         commits: true,

@@ -6,7 +6,7 @@ use super::*;
 async fn durable(bench: &Bench, sql: &str, binds: &[&str], wrote: Option<u64>) {
     let mut statement = statement(sql, binds);
     statement.wrote = wrote;
-    let request = Request::Postgres(PgRequest {
+    let request = Request::new(PgRequest {
         statements: vec![statement],
         transaction: Vec::new(),
         commits: true,

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use super::*;
 use crate::fault::Until;
-use crate::tap::{Discard, Extent, PgError};
+use crate::protocol::postgres::PgError;
+use crate::tap::{Discard, Extent};
+
+use super::*;
 
 fn once(effect: Effect, stage: &str, message: &str) -> Fault {
     Fault {
@@ -132,18 +134,22 @@ async fn what_a_lost_reply_handed_over_is_given_back_at_once() {
 async fn an_answer_is_an_error_of_the_calls_own_protocol() {
     let bench = armed(Effect::Answer("503".to_owned()), "handing-over");
     match bench.before(&parcel(&bench, "M1")).await {
-        Before::Answer(Reply::Http(reply)) => assert_eq!(reply.status, 503),
+        Before::Answer(ref reply) if let Some(reply) = reply.get::<HttpReply>() => {
+            assert_eq!(reply.status, 503)
+        }
         other => panic!("{other:?}"),
     }
 
     let bench = armed(Effect::Answer("40001".to_owned()), "shipped");
     match bench.before(&bench.insert("shipments", "job-M1")).await {
-        Before::Answer(Reply::Postgres(PgReply {
-            error: Some(PgError { code, .. }),
-            status: TransactionStatus::Failed,
-            durable,
-            ..
-        })) => {
+        Before::Answer(ref reply)
+            if let Some(PgReply {
+                error: Some(PgError { code, .. }),
+                status: TransactionStatus::Failed,
+                durable,
+                ..
+            }) = reply.get() =>
+        {
             assert_eq!(code, "40001");
             assert!(durable.is_empty());
         }
@@ -156,7 +162,7 @@ async fn an_answer_is_an_error_of_the_calls_own_protocol() {
         let body = json!({ "ReceiptHandle": "receipt-M1" });
         let call = bench.action(&bench.packer, "DeleteMessage", body);
         match bench.before(&call).await {
-            Before::Answer(Reply::Sqs(reply)) => {
+            Before::Answer(ref reply) if let Some(reply) = reply.get::<SqsReply>() => {
                 assert_eq!((reply.status, reply.error.as_deref()), (status, Some(code)));
             }
             other => panic!("{other:?}"),
@@ -275,9 +281,10 @@ async fn one_entry_of_a_batch_is_refused_and_the_others_arrive() {
     assert_eq!(body["Entries"].as_array().unwrap().len(), 1);
     assert_eq!(body["Entries"][0]["Id"], "M2");
     let reply = Arc::new(sqs(json!({ "Successful": [{ "Id": "M2" }] })));
-    let After::Replace(Reply::Sqs(reply)) = bench.coordinator.after(call, reply, true).await else {
+    let After::Replace(reply) = bench.coordinator.after(call, reply, true).await else {
         panic!("the caller is told of both");
     };
+    let reply = reply.get::<SqsReply>().unwrap();
     assert_eq!(reply.body["Successful"][0]["Id"], "M2");
     assert_eq!(
         failed_entries(&reply.body),
@@ -300,7 +307,7 @@ async fn a_batch_of_which_nothing_is_left_never_arrives() {
     );
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     match bench.before(&deletion(&bench, &["M1"])).await {
-        Before::Answer(Reply::Sqs(reply)) => {
+        Before::Answer(ref reply) if let Some(reply) = reply.get::<SqsReply>() => {
             assert_eq!((reply.status, &reply.error), (200, &None));
             let sender = ("M1", "InvalidMessageContents", true);
             assert_eq!(failed_entries(&reply.body), [sender]);
@@ -384,7 +391,7 @@ async fn a_submission_is_found_by_its_key_or_because_it_is_the_only_one() {
             author: Author::Client,
             dependency: "shop".into(),
             connection: ConnectionId(1),
-            request: Request::Http(HttpRequest {
+            request: Request::new(HttpRequest {
                 method: "POST".to_owned(),
                 path: "/orders".to_owned(),
                 query: None,

@@ -29,11 +29,11 @@ use crate::fault::{Effect, Fault, Point, Times, Whose};
 use crate::history::{DeathCause, Entry, Event, History};
 use crate::ids::{Author, ConnectionId, FaultId, Incarnation};
 use crate::manifest::Manifest;
+use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::protocol::postgres::{Bind, PgReply, PgRequest, Statement, TransactionStatus};
+use crate::protocol::sqs::{SqsReply, SqsRequest};
 use crate::rehearsal::deliveries::Delivery;
-use crate::tap::{
-    After, Before, Bind, Call, Director as _, HttpReply, HttpRequest, PgReply, PgRequest, Reply,
-    Request, SqsReply, SqsRequest, Statement, TransactionStatus,
-};
+use crate::tap::{After, Before, Call, Director as _, Reply, Request};
 
 /// A coordinator with a packer that runs, and everything that was done in its name.
 struct Bench {
@@ -194,7 +194,7 @@ impl Bench {
     /// A statement of its own transaction.
     fn statement(&self, sql: &str, binds: &[&str]) -> Arc<Call> {
         let statement = statement(sql, binds);
-        let request = Request::Postgres(PgRequest {
+        let request = Request::new(PgRequest {
             statements: vec![statement],
             transaction: Vec::new(),
             commits: true,
@@ -216,7 +216,7 @@ impl Bench {
             body: Bytes::from(body.to_string()),
             is_cut: false,
         };
-        self.call(&self.packer, "carrier", Request::Http(request))
+        self.call(&self.packer, "carrier", Request::new(request))
     }
 
     fn announcement(&self, stage: &str) -> Arc<Call> {
@@ -228,7 +228,7 @@ impl Bench {
             body: Bytes::new(),
             is_cut: false,
         };
-        self.call(&self.packer, checkpoint::DEPENDENCY, Request::Http(request))
+        self.call(&self.packer, checkpoint::DEPENDENCY, Request::new(request))
     }
 
     fn action(&self, by: &Incarnation, action: &str, body: Value) -> Arc<Call> {
@@ -243,7 +243,7 @@ impl Bench {
             invocation: None,
             attempt: 1,
         };
-        self.call(by, "queue", Request::Sqs(request))
+        self.call(by, "queue", Request::new(request))
     }
 
     fn receive(&self, by: &Incarnation) -> Arc<Call> {
@@ -341,27 +341,27 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
 
 /// The reply that a call hopes for.
 fn success(call: &Call) -> Arc<Reply> {
-    Arc::new(match &call.request {
-        Request::Http(_) => Reply::Http(HttpReply {
-            status: 202,
-            headers: Vec::new(),
-            body: Bytes::new(),
-        }),
-        Request::Sqs(_) => sqs(json!({})),
-        Request::Amqp(_) => Reply::Amqp(crate::protocol::amqp::AmqpReply::default()),
-        Request::Redis(_) => Reply::Redis(crate::protocol::redis::RedisReply::default()),
-        Request::Postgres(request) => Reply::Postgres(PgReply {
+    Arc::new(if let Some(request) = call.request.get::<PgRequest>() {
+        Reply::new(PgReply {
             tags: vec!["INSERT 0 1".to_owned()],
             error: None,
             status: TransactionStatus::Idle,
             durable: request.statements.clone(),
             effects: Vec::new(),
-        }),
+        })
+    } else if call.request.get::<SqsRequest>().is_some() {
+        sqs(json!({}))
+    } else {
+        Reply::new(HttpReply {
+            status: 202,
+            headers: Vec::new(),
+            body: Bytes::new(),
+        })
     })
 }
 
 fn sqs(body: Value) -> Reply {
-    Reply::Sqs(SqsReply {
+    Reply::new(SqsReply {
         status: 200,
         error: None,
         body,

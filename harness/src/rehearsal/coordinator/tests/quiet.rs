@@ -163,7 +163,7 @@ async fn a_timer_must_begin_twice_after_the_last_effect() {
     };
     bench.coordinator.register(&shop, &Arc::default());
     let tick = || {
-        let request = Request::Postgres(PgRequest {
+        let request = Request::new(PgRequest {
             statements: vec![statement("select id from unsent", &[])],
             transaction: Vec::new(),
             commits: true,

@@ -17,9 +17,8 @@ impl Bench {
     }
 
     fn performs(&self, body: &Value, job: Option<&str>) {
-        let Request::Http(request) = &self.post(body).request else {
-            unreachable!("a post is HTTP");
-        };
+        let post = self.post(body);
+        let request = post.request.get::<HttpRequest>().unwrap();
         let performed = Performed {
             route: None,
             sequence: 1,

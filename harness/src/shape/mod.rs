@@ -12,11 +12,11 @@
 //! White space, letter case, comments, and the order of columns do not matter. A person
 //! names a shape by a part of it: see [`Wanted`].
 
-mod commands;
+pub(crate) mod commands;
 mod instead;
-mod path;
+pub(crate) mod path;
 mod sentence;
-mod statement;
+pub(crate) mod statement;
 mod wanted;
 mod writes;
 
@@ -26,8 +26,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::DependencyName;
 use crate::manifest::Manifest;
-use crate::stage::QueueNames;
-use crate::tap::{Call, PgRequest, Request};
 
 pub use self::instead::instead;
 pub use self::wanted::{NotAShape, Wanted};
@@ -69,38 +67,6 @@ pub enum Asked {
 }
 
 impl Shape {
-    /// The shape of a call; `queues` tells how queues of the manifest are named at their
-    /// dependency.
-    pub fn of(manifest: &Manifest, queues: QueueNames<'_>, call: &Call) -> Self {
-        let asked = match &call.request {
-            Request::Postgres(request) => of_round_trip(request),
-            Request::Sqs(request) => Asked::Action {
-                action: request.action.clone(),
-                queue: request.queue.as_ref().map(|actual| {
-                    let named = queues.iter().find(|((dependency, _), name)| {
-                        *dependency == call.dependency && *name == actual
-                    });
-                    named.map_or_else(|| actual.clone(), |((_, name), _)| name.clone())
-                }),
-            },
-            Request::Http(request) => Asked::Request {
-                method: request.method.to_ascii_uppercase(),
-                path: without_ids(manifest, &call.dependency, &request.path),
-            },
-            Request::Amqp(request) => Asked::Action {
-                action: request.method.to_owned(),
-                queue: request.queue().cloned(),
-            },
-            Request::Redis(request) => Asked::Commands(commands::shapes(request)),
-        };
-        Self {
-            dependency: call.dependency.clone(),
-            asked,
-        }
-    }
-}
-
-impl Shape {
     /// Method and route of a request to a service.
     pub fn of_request(manifest: &Manifest, dependency: &DependencyName, request: &str) -> String {
         let (method, path) = request.split_once(' ').unwrap_or((request, ""));
@@ -115,29 +81,6 @@ pub(crate) fn without_ids(manifest: &Manifest, dependency: &DependencyName, path
         .get(dependency)
         .map_or(&[][..], |dependency| dependency.routes());
     path::without_ids(path, routes.iter().map(|route| route.path.as_str()))
-}
-
-fn of_round_trip(request: &PgRequest) -> Asked {
-    let shapes = |statements: &[crate::tap::Statement]| -> Vec<String> {
-        statements
-            .iter()
-            .map(|statement| statement.sql.shape(statement::shape).to_owned())
-            .collect()
-    };
-    let own = shapes(&request.statements);
-    let is_commit = matches!(own.as_slice(), [only] if statement::commits(only));
-    if !is_commit {
-        return Asked::Statements(own.join("; "));
-    }
-    let mut written = shapes(&request.transaction);
-    written.retain(|shape| statement::may_write(shape));
-    written.dedup();
-    Asked::Commit(written.join("; "))
-}
-
-/// The shape of one statement.
-pub(crate) fn of_statement(statement: &crate::tap::Statement) -> String {
-    statement.sql.shape(statement::shape).to_owned()
 }
 
 impl Shape {

@@ -1,29 +1,38 @@
 //! Whom calls concern, whatever their protocol: which ids stand in them, and which stages
 //! they pass.
 
+use std::collections::BTreeMap;
+
+use super::{Call, Item, Reply, Subject};
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Pattern, Stage};
-use crate::stage::{QueueNames, Subject};
-use crate::tap::{Call, Reply, Request};
+use crate::shape::{Asked, Shape};
+
+/// How queues of the manifest are named at their dependency.
+pub type QueueNames<'a> = &'a BTreeMap<(DependencyName, String), String>;
 
 /// The wire that a call is made on, as the manifest knows it.
 #[derive(Clone, Copy)]
-pub(crate) struct Wire<'a> {
-    pub(crate) manifest: &'a Manifest,
-    pub(crate) dependency: &'a DependencyName,
-    pub(crate) queues: QueueNames<'a>,
+pub struct Wire<'a> {
+    pub manifest: &'a Manifest,
+    pub dependency: &'a DependencyName,
+    pub queues: QueueNames<'a>,
 }
 
 /// Whom a request concerns.
-pub(crate) trait Concerns {
+pub trait Concerns {
     /// The ids that it carries, whatever stage it belongs to.
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String>;
 
     /// The values that stand together in it: in each row, in each message, in a request.
-    fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>>;
+    fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
+        vec![self.ids(manifest, dependency)]
+    }
 
     /// Whom it concerns before its dependency got it: one subject for each part of it.
-    fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject>;
+    fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
+        subjects_of(std::iter::once(self.ids(manifest, dependency)))
+    }
 
     /// Whom it concerned now that its effect took place; none if it handed nothing over.
     fn concerned_after(
@@ -43,6 +52,24 @@ pub(crate) trait Concerns {
         _reply: &Reply,
     ) -> Vec<String> {
         self.ids(manifest, dependency)
+    }
+
+    /// The ids in an element that it put on a queue, or took from one.
+    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// What it asks for, without what differs from message to message.
+    fn asked(&self, wire: Wire<'_>) -> Asked;
+
+    /// The queues that it wants messages of, by their names at the dependency, and how many.
+    fn wants(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
+        Vec::new()
+    }
+
+    /// Whether it reaches what the manifest declares. If not, it passes no stage.
+    fn is_declared(&self) -> bool {
+        true
     }
 
     /// Whether a pattern of the manifest means it.
@@ -84,35 +111,20 @@ pub(crate) trait Concerns {
     }
 }
 
-impl Request {
-    /// Whom it concerns.
-    pub(crate) fn concerns(&self) -> &dyn Concerns {
-        match self {
-            Self::Http(request) => request,
-            Self::Sqs(request) => request,
-            Self::Postgres(request) => request,
-            Self::Redis(request) => request,
-            Self::Amqp(request) => request,
-        }
-    }
-}
-
 impl Call {
     /// The ids that it carries, whatever stage it belongs to.
     pub(crate) fn ids(&self, manifest: &Manifest) -> Vec<String> {
-        self.request.concerns().ids(manifest, &self.dependency)
+        self.request.asks().ids(manifest, &self.dependency)
     }
 
     /// The values that stand together in it.
     pub(crate) fn together(&self, manifest: &Manifest) -> Vec<Vec<String>> {
-        self.request.concerns().together(manifest, &self.dependency)
+        self.request.asks().together(manifest, &self.dependency)
     }
 
     /// Whom it concerns before its dependency got it.
     pub(crate) fn concerned(&self, manifest: &Manifest) -> Vec<Subject> {
-        self.request
-            .concerns()
-            .concerned(manifest, &self.dependency)
+        self.request.asks().concerned(manifest, &self.dependency)
     }
 
     /// Whom it concerned now that it was answered; none if it had no effect, or handed
@@ -122,14 +134,14 @@ impl Call {
         manifest: &Manifest,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        let concerns = self.request.concerns();
+        let concerns = self.request.asks();
         let concerned = concerns.concerned_after(manifest, &self.dependency, reply);
         concerned.filter(|_| reply.took_place())
     }
 
     /// The ids of all that it made durable: a COMMIT stands for its whole transaction.
     pub(crate) fn durable_ids(&self, manifest: &Manifest, reply: &Reply) -> Vec<String> {
-        let concerns = self.request.concerns();
+        let concerns = self.request.asks();
         concerns.durable_ids(manifest, &self.dependency, reply)
     }
 
@@ -141,7 +153,7 @@ impl Call {
         queues: QueueNames<'_>,
     ) -> bool {
         self.request
-            .concerns()
+            .asks()
             .matches(self.wire(manifest, queues), pattern)
     }
 
@@ -152,10 +164,18 @@ impl Call {
             queues,
         }
     }
+
+    /// What stays the same when the same line of a program makes it again.
+    pub fn shape(&self, manifest: &Manifest, queues: QueueNames<'_>) -> Shape {
+        Shape {
+            dependency: self.dependency.clone(),
+            asked: self.request.asks().asked(self.wire(manifest, queues)),
+        }
+    }
 }
 
 /// A subject for each list of ids.
-pub(crate) fn subjects_of(items: impl Iterator<Item = Vec<String>>) -> Vec<Subject> {
+pub fn subjects_of(items: impl Iterator<Item = Vec<String>>) -> Vec<Subject> {
     let subject = |ids| Subject {
         ids,
         ..Subject::default()

@@ -1,0 +1,45 @@
+//! What a queue would answer, for calls that it never gets.
+
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{SqsReply, SqsRequest};
+use crate::call::Reply;
+use crate::embedded::queue::md5_of;
+
+pub(super) fn pretended(request: &SqsRequest) -> Result<Reply, String> {
+    let entries = request.body.get("Entries").and_then(Value::as_array);
+    let entries = entries.map_or(&[][..], Vec::as_slice);
+    let body = match request.action.as_str() {
+        "DeleteMessage" | "ChangeMessageVisibility" => json!({}),
+        "SendMessage" => taken(&request.body),
+        "ReceiveMessage" => json!({ "Messages": [] }),
+        "DeleteMessageBatch" | "ChangeMessageVisibilityBatch" | "SendMessageBatch" => {
+            let done = entries.iter().map(|entry| {
+                let mut done = match entry.get("MessageBody") {
+                    Some(_) => taken(entry),
+                    None => json!({}),
+                };
+                done["Id"] = entry.get("Id").cloned().unwrap_or_default();
+                done
+            });
+            json!({ "Successful": done.collect::<Vec<_>>(), "Failed": [] })
+        }
+        other => return Err(format!("{other} cannot be pretended")),
+    };
+    Ok(Reply::new(SqsReply {
+        status: 200,
+        error: None,
+        body,
+        deletions: Vec::new(),
+    }))
+}
+
+/// What a queue answers that took a message.
+fn taken(entry: &Value) -> Value {
+    let body = entry.get("MessageBody").and_then(Value::as_str);
+    json!({
+        "MessageId": Uuid::new_v4().to_string(),
+        "MD5OfMessageBody": md5_of(body.unwrap_or_default().as_bytes()),
+    })
+}
