@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rehearsal::dependency::postgres::Search;
 use rehearsal::deployment::{DriverKind, Reexecute, Variables};
-use rehearsal::embedded::database::Search;
 use rehearsal::gherkin::new_run_id;
 use rehearsal::ids::{MessageName, RoleName};
 use rehearsal::manifest::Manifest;
-use rehearsal::rehearsal::{Plan, Rehearsal, Title, Venue, VenueOptions};
+use rehearsal::rehearsal::{Environment, EnvironmentOptions, Plan, Rehearsal, Title};
 
 const ROUNDS: usize = 10;
 const FIGURES: [(&str, Duration); 3] = [
@@ -79,7 +79,7 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
     let directory = tempfile::tempdir().unwrap();
     let ambient: Variables = std::env::vars_os().collect();
     let program = PathBuf::from(env!("CARGO_BIN_EXE_rehearse"));
-    let options = VenueOptions {
+    let options = EnvironmentOptions {
         built: false,
         driver: Some(driver),
         run: new_run_id(),
@@ -93,19 +93,19 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
         },
         program,
     };
-    let opened = Venue::open(manifest, options, Arc::new(|_: &str| {})).await;
-    let venue = Arc::new(opened.map_err(|error| error.to_string())?);
+    let opened = Environment::open(manifest, options, Arc::new(|_: &str| {})).await;
+    let environment = Arc::new(opened.map_err(|error| error.to_string())?);
     let mut figures: [Vec<Duration>; 3] = Default::default();
     // The first round makes what the others find.
     for round in 0..=ROUNDS {
-        let times = rehearse(&venue, &directory.path().join(round.to_string())).await;
+        let times = rehearse(&environment, &directory.path().join(round.to_string())).await;
         if round > 0 {
             for (figure, time) in figures.iter_mut().zip(times) {
                 figure.push(time);
             }
         }
     }
-    let left = venue.close().await;
+    let left = environment.close().await;
     assert!(left.is_empty(), "left behind: {left:?}");
     for figure in &mut figures {
         figure.sort();
@@ -113,7 +113,7 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
     Ok(figures)
 }
 
-async fn rehearse(venue: &Arc<Venue>, directory: &Path) -> [Duration; 3] {
+async fn rehearse(environment: &Arc<Environment>, directory: &Path) -> [Duration; 3] {
     let mut plan = Plan::default();
     let messages: Vec<MessageName> = (1..=5).map(|n| MessageName::new(format!("M{n}"))).collect();
     for message in &messages {
@@ -127,7 +127,7 @@ async fn rehearse(venue: &Arc<Venue>, directory: &Path) -> [Duration; 3] {
         real_time: false,
     };
     let begun = Instant::now();
-    let started = Rehearsal::start(venue, &plan, &title, directory.to_owned()).await;
+    let started = Rehearsal::start(environment, &plan, &title, directory.to_owned()).await;
     let mut rehearsal = started.unwrap();
     let ready = begun.elapsed();
     for message in &messages {

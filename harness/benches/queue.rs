@@ -13,7 +13,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use rehearsal::embedded::queue::{QueueOptions, QueueServer};
+use rehearsal::dependency::queue::{QueueOptions, QueueServer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;

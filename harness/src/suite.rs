@@ -5,11 +5,11 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::dependency::postgres::Search;
 use crate::deployment::{DriverKind, Reexecute, Variables};
-use crate::embedded::database::Search;
 use crate::gherkin::{self, Interrupt, Notes, Project, RunInfo, Shared, StepError, Vocabulary};
 use crate::manifest::Manifest;
-use crate::rehearsal::{Venue, VenueError, VenueOptions};
+use crate::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use crate::steps::{self, ScenarioWorld};
 
 /// The argument that makes the harness's own program a watchdog.
@@ -132,7 +132,7 @@ impl Project for Suite {
     ) -> Result<Shared<Self>, StepError> {
         let notes = notes.clone();
         let tell = Arc::new(move |line: &str| notes.say(line));
-        self.venue(run, tell).await.map(Arc::new)
+        self.environment(run, tell).await.map(Arc::new)
     }
 
     fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
@@ -186,14 +186,14 @@ impl Suite {
     ///
     /// # Errors
     /// When anything of it cannot be had.
-    pub async fn venue(
+    pub async fn environment(
         &self,
         run: &RunInfo,
         tell: Arc<dyn Fn(&str) + Send + Sync>,
-    ) -> Result<Venue, StepError> {
+    ) -> Result<Environment, StepError> {
         let opened = self.open(run, self.driver(run)?, false, tell).await;
         opened.map_err(|error| match &error {
-            VenueError::Queries(_) => StepError::invalid(error.to_string()),
+            EnvironmentError::Queries(_) => StepError::invalid(error.to_string()),
             _ => StepError::broken(error),
         })
     }
@@ -203,7 +203,7 @@ impl Suite {
     ///
     /// # Errors
     /// When they refuse one, or cannot be had.
-    pub async fn examine(&self, directory: PathBuf) -> Result<(), VenueError> {
+    pub async fn examine(&self, directory: PathBuf) -> Result<(), EnvironmentError> {
         let run = RunInfo {
             id: gherkin::new_run_id(),
             system: self.system(),
@@ -213,8 +213,8 @@ impl Suite {
             real_time: false,
             driver: None,
         };
-        let venue = self.open(&run, DriverKind::Processes, true, Arc::new(|_: &str| {}));
-        venue.await?.close().await;
+        let environment = self.open(&run, DriverKind::Processes, true, Arc::new(|_: &str| {}));
+        environment.await?.close().await;
         Ok(())
     }
 
@@ -224,7 +224,7 @@ impl Suite {
         driver: DriverKind,
         strict: bool,
         tell: Arc<dyn Fn(&str) + Send + Sync>,
-    ) -> Result<Venue, VenueError> {
+    ) -> Result<Environment, EnvironmentError> {
         let Surroundings {
             ambient,
             state_root,
@@ -235,7 +235,7 @@ impl Suite {
                 .get(OsStr::new(name))
                 .is_some_and(|it| !it.is_empty())
         };
-        let options = VenueOptions {
+        let options = EnvironmentOptions {
             driver: Some(driver),
             built: set(BUILT),
             run: run.id.clone(),
@@ -246,11 +246,11 @@ impl Suite {
             watchdog: self.surroundings.watchdog(),
             program,
         };
-        let venue = Venue::open(Arc::clone(&self.manifest), options, tell).await?;
-        match venue.check_queries(strict).await {
-            Ok(()) => Ok(venue),
+        let environment = Environment::open(Arc::clone(&self.manifest), options, tell).await?;
+        match environment.check_queries(strict).await {
+            Ok(()) => Ok(environment),
             Err(error) => {
-                venue.close().await;
+                environment.close().await;
                 Err(error)
             }
         }

@@ -106,7 +106,7 @@ pub(super) fn explore<A: Application>(
     scope.keep(&request.directory)?;
     surroundings.say(&defaults(&request, suite.manifest()));
     let suite = Arc::new(suite);
-    let course = on_venue(&suite, &info, &request, surroundings)?;
+    let course = on_environment(&suite, &info, &request, surroundings)?;
     let proving = Instant::now();
     let proven = prove(arguments, &suite, &info, &request, &course, surroundings)?;
     let proving = proving.elapsed();
@@ -244,8 +244,8 @@ fn defaults(request: &Request, manifest: &Manifest) -> String {
     text
 }
 
-/// Explores on a venue of its own, which is closed whatever happens.
-fn on_venue(
+/// Explores on an environment of its own, which is closed whatever happens.
+fn on_environment(
     suite: &Arc<Suite>,
     info: &RunInfo,
     request: &Request,
@@ -257,14 +257,14 @@ fn on_venue(
         .map_err(|error| Halt::broken(miette::miette!("cannot start threads: {error}")))?;
     let interrupt = surroundings.interrupt.clone();
     let explored = runtime.block_on(async {
-        let venue = suite.venue(info, Arc::new(|_: &str| {}));
-        let venue = tokio::select! {
-            venue = venue => Arc::new(venue.map_err(Halt::step)?),
+        let environment = suite.environment(info, Arc::new(|_: &str| {}));
+        let environment = tokio::select! {
+            environment = environment => Arc::new(environment.map_err(Halt::step)?),
             () = interrupt.raised() => return Err(interrupted()),
         };
         let mut tell = |progress: Progress<'_>| surroundings.say(&told(&progress));
-        let explored = run(&venue, request, &interrupt, &mut tell).await;
-        let left = venue.close().await;
+        let explored = run(&environment, request, &interrupt, &mut tell).await;
+        let left = environment.close().await;
         let course = explored.map_err(|error| halt(&error))?;
         if left.is_empty() {
             return Ok(course);

@@ -34,8 +34,8 @@ use miette::Report;
 
 use self::profile::Refused;
 pub use self::surroundings::Surroundings;
+use crate::dependency::postgres::Search;
 use crate::deployment::{RunError, RunGuard};
-use crate::embedded::database::Search;
 use crate::gherkin::{Exit, Interrupt, Project, StepError};
 use crate::manifest::Manifest;
 use crate::suite::Suite;

@@ -151,14 +151,18 @@ pub(super) fn watched<A: Application>(
             directory: info.directory.join(format!("watch-{round}")),
             ..info.clone()
         };
-        let runs = on_venue(&suite, &run, surroundings)?;
+        let runs = on_environment(&suite, &run, surroundings)?;
         if recording.learn(&manifest, &runs) == Step::Done {
             return Ok((recording, manifest, runs));
         }
     }
 }
 
-fn on_venue(suite: &Suite, info: &RunInfo, surroundings: &Surroundings) -> Result<Vec<Seen>, Halt> {
+fn on_environment(
+    suite: &Suite,
+    info: &RunInfo,
+    surroundings: &Surroundings,
+) -> Result<Vec<Seen>, Halt> {
     let watching = Watch {
         run: info.id.as_str().to_owned(),
         directory: info.directory.clone(),
@@ -174,18 +178,18 @@ fn on_venue(suite: &Suite, info: &RunInfo, surroundings: &Surroundings) -> Resul
         report: miette::miette!("interrupted; nothing was written"),
     };
     let watched = runtime.block_on(async {
-        let venue = suite.venue(info, Arc::new(|_: &str| {}));
-        let venue = tokio::select! {
-            venue = venue => Arc::new(venue.map_err(Halt::step)?),
+        let environment = suite.environment(info, Arc::new(|_: &str| {}));
+        let environment = tokio::select! {
+            environment = environment => Arc::new(environment.map_err(Halt::step)?),
             () = interrupt.raised() => return Err(interrupted()),
         };
         let watched = tokio::select! {
-            watched = watch(&venue, &watching) => {
+            watched = watch(&environment, &watching) => {
                 watched.map_err(|error| Halt::broken(miette::miette!("{error}")))
             }
             () = interrupt.raised() => Err(interrupted()),
         };
-        let left = venue.close().await;
+        let left = environment.close().await;
         let watched = watched?;
         if left.is_empty() {
             return Ok(watched);

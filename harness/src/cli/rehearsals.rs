@@ -10,11 +10,11 @@ use miette::Report;
 use nix::unistd::Uid;
 
 use super::{Application, Examination};
+use crate::dependency::postgres::{self, Search};
 use crate::deployment::{self, RunError, RunGuard, RunOptions, guard};
-use crate::embedded::database::{self, Search};
 use crate::gherkin::{Interrupt, StepError, new_run_id};
 use crate::manifest::{Manifest, Protocol, Provide};
-use crate::rehearsal::VenueError;
+use crate::rehearsal::EnvironmentError;
 use crate::suite::{Suite, Surroundings, WATCHDOG};
 
 /// A manifest with as little as one can hold: phrases are the same with any.
@@ -123,7 +123,7 @@ impl Application for Rehearsals {
         match examined {
             None => Ok(Examination::Interrupted),
             Some(Ok(())) => Ok(Examination::Asked(queries.len())),
-            Some(Err(VenueError::Queries(error))) => Err((*error).into()),
+            Some(Err(EnvironmentError::Queries(error))) => Err((*error).into()),
             Some(Err(error)) => refused(&error),
         }
     }
@@ -165,8 +165,8 @@ impl Application for Rehearsals {
         }
         // A live run would only have to make them again.
         if report.alive.is_empty() {
-            for base in database::usual_bases() {
-                match database::remove_templates(&base) {
+            for base in postgres::usual_bases() {
+                match postgres::remove_templates(&base) {
                     Ok(removed) => removed.iter().for_each(|path| {
                         say(&format!("removed {}, a cached database", path.display()));
                     }),

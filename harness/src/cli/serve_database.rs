@@ -4,8 +4,8 @@
 use std::future::Future;
 use std::path::PathBuf;
 
+use crate::dependency::postgres::{DatabaseError, PostgresServer, Search, ServerOptions, Tell};
 use crate::deployment::Registry;
-use crate::embedded::database::{DatabaseError, Search, Server, ServerOptions, Tell};
 
 /// Starts a Postgres server on 127.0.0.1 and stops it at Ctrl-C.
 #[derive(Clone, Debug, clap::Args)]
@@ -35,7 +35,7 @@ pub(super) async fn run(
     };
     tokio::pin!(stopped);
     let server = tokio::select! {
-        server = Server::start(options, registry, say.clone()) => server?,
+        server = PostgresServer::start(options, registry, say.clone()) => server?,
         () = &mut stopped => return Ok(()),
     };
     say(&format!(

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use crate::embedded::queue::{QueueError, QueueOptions, QueueServer};
+use crate::dependency::queue::{QueueError, QueueOptions, QueueServer};
 use clap::Args;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 

@@ -16,13 +16,13 @@ use nix::unistd::Pid;
 use tokio::sync::{oneshot, watch};
 
 use super::deaths;
-use super::environment::{self, Variables};
 use super::exit::ExitOutcome;
-use super::mark::Mark;
 use super::output::Logs;
+use super::process::mark::Mark;
+use super::process::spawn::{Account, Launch, Ties};
 use super::procfs::{self, StartTime, Stat};
 use super::registry::{Leftover, Registry, RegistryError};
-use super::spawn::{Account, Launch, Ties};
+use super::variables::{self, Variables};
 
 /// How long members of a dead process's group may take to die of SIGKILL. Only a
 /// process stuck in the kernel takes longer, and it cannot be helped.
@@ -57,7 +57,7 @@ pub struct Start {
 
 /// What a process is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum ProcessState {
     /// Running, or ready to.
     Running,
     /// Stopped by SIGSTOP or the like.
@@ -96,7 +96,7 @@ pub enum StartError {
         /// Which process.
         name: String,
         /// Why.
-        source: Box<super::containers::EngineError>,
+        source: Box<super::container::EngineError>,
     },
     /// It could not be recorded, so it was killed again.
     #[error("cannot start `{name}`: {source}")]
@@ -167,7 +167,7 @@ pub(super) struct Shared {
     pub(super) started: StartTime,
     pub(super) logs: Logs,
     pub(super) control: Box<dyn Control>,
-    state: watch::Sender<State>,
+    state: watch::Sender<ProcessState>,
     /// Whether the pid was given back. Held while signalling and while reaping, so
     /// that no signal can reach a later process with the same pid.
     reaped: Mutex<bool>,
@@ -207,7 +207,7 @@ impl Child {
         } else {
             Ties::Group
         };
-        let variables = environment::compose(
+        let variables = variables::compose(
             registry.ambient().clone(),
             &start.environment,
             registry.run(),
@@ -288,15 +288,15 @@ impl Child {
     }
 
     /// What it is doing now.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> ProcessState {
         *self.shared.state.borrow()
     }
 
     /// How it ended, if it did.
     pub fn outcome(&self) -> Option<ExitOutcome> {
         match self.state() {
-            State::Exited(outcome) => Some(outcome),
-            State::Running | State::Stopped => None,
+            ProcessState::Exited(outcome) => Some(outcome),
+            ProcessState::Running | ProcessState::Stopped => None,
         }
     }
 
@@ -322,10 +322,10 @@ impl Child {
         let mut state = self.shared.state.subscribe();
         async move {
             let exited = state
-                .wait_for(|state| matches!(state, State::Exited(_)))
+                .wait_for(|state| matches!(state, ProcessState::Exited(_)))
                 .await;
             match exited.as_deref() {
-                Ok(State::Exited(outcome)) => *outcome,
+                Ok(ProcessState::Exited(outcome)) => *outcome,
                 // The watching thread publishes an end before it drops the sender.
                 _ => ExitOutcome::Unknown,
             }
@@ -334,19 +334,19 @@ impl Child {
 
     /// Resolves once the kernel reports the process stopped (true), or dead (false).
     pub async fn stopped(&self) -> bool {
-        self.reached(State::Stopped).await
+        self.reached(ProcessState::Stopped).await
     }
 
     /// Resolves once the kernel reports the process running again (true), or dead
     /// (false).
     pub async fn running(&self) -> bool {
-        self.reached(State::Running).await
+        self.reached(ProcessState::Running).await
     }
 
-    async fn reached(&self, wanted: State) -> bool {
+    async fn reached(&self, wanted: ProcessState) -> bool {
         let mut state = self.shared.state.subscribe();
         let reached = state
-            .wait_for(|state| *state == wanted || matches!(state, State::Exited(_)))
+            .wait_for(|state| *state == wanted || matches!(state, ProcessState::Exited(_)))
             .await;
         reached.is_ok_and(|state| *state == wanted)
     }
@@ -385,16 +385,16 @@ impl Shared {
             started,
             logs,
             control: Box::new(control),
-            state: watch::Sender::new(State::Running),
+            state: watch::Sender::new(ProcessState::Running),
             reaped: Mutex::new(false),
         }
     }
 
     /// Publishes what the process is doing, if that is new.
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
-    pub(super) fn publish(&self, state: State) {
+    pub(super) fn publish(&self, state: ProcessState) {
         self.state.send_if_modified(|known| {
-            let new = !matches!(known, State::Exited(_)) && *known != state;
+            let new = !matches!(known, ProcessState::Exited(_)) && *known != state;
             if new {
                 *known = state;
             }
@@ -406,7 +406,7 @@ impl Shared {
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(super) fn end(&self, outcome: ExitOutcome) {
         *self.reaped.lock().unwrap_or_else(PoisonError::into_inner) = true;
-        self.publish(State::Exited(outcome));
+        self.publish(ProcessState::Exited(outcome));
     }
 
     fn deliver(&self, signal: Signal, group: bool) -> Result<(), SignalError> {
@@ -414,8 +414,8 @@ impl Shared {
         let name = self.name.clone();
         if *reaped {
             let outcome = match *self.state.borrow() {
-                State::Exited(outcome) => outcome,
-                State::Running | State::Stopped => ExitOutcome::Unknown,
+                ProcessState::Exited(outcome) => outcome,
+                ProcessState::Running | ProcessState::Stopped => ExitOutcome::Unknown,
             };
             return Err(SignalError::Gone {
                 name,
@@ -449,14 +449,14 @@ impl Shared {
                     if let Ok(WaitStatus::Stopped(..)) =
                         wait(WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG)
                     {
-                        self.state.send_replace(State::Stopped);
+                        self.state.send_replace(ProcessState::Stopped);
                     }
                 }
                 Ok(WaitStatus::Continued(_)) => {
                     if let Ok(WaitStatus::Continued(_)) =
                         wait(WaitPidFlag::WCONTINUED | WaitPidFlag::WNOHANG)
                     {
-                        self.state.send_replace(State::Running);
+                        self.state.send_replace(ProcessState::Running);
                     }
                 }
                 Err(Errno::EINTR) => {}
@@ -470,7 +470,7 @@ impl Shared {
             .wait()
             .map_or(ExitOutcome::Unknown, ExitOutcome::from);
         *reaped = true;
-        self.state.send_replace(State::Exited(outcome));
+        self.state.send_replace(ProcessState::Exited(outcome));
     }
 
     /// Kills what is left of the group, and what left it: a daemon that goes on would do

@@ -2,8 +2,8 @@
 //! to run a deployment. All of them give the same handle of a started process.
 //!
 //! ```text
-//! Driver ── seat ──▶ Seat: where one instance runs, through all its incarnations
-//!    └───── start ─▶ Child: one incarnation in that seat
+//! Driver ── placement ──▶ Placement: where one instance runs, through all its incarnations
+//!    └───── start ─▶ Child: one incarnation in that placement
 //! ```
 
 use std::fmt;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use super::child::{Child, Start, StartError};
-use super::containers::{EngineError, Holder};
+use super::container::{EngineError, PauseContainer};
 use super::port::free_port;
 use super::registry::Registry;
 
@@ -28,14 +28,14 @@ pub trait Driver: Send + Sync + 'static {
     /// listens with.
     fn near_side(&self) -> IpAddr;
 
-    /// A seat that nobody has.
-    fn seat(&self) -> BoxFuture<'_, Result<Seat, StartError>>;
+    /// A placement that nobody has.
+    fn placement(&self) -> BoxFuture<'_, Result<Placement, StartError>>;
 
-    /// Starts a process in a seat, where no other runs.
+    /// Starts a process in a placement, where no other runs.
     fn start<'a>(
         &'a self,
         start: Start,
-        seat: &'a Seat,
+        placement: &'a Placement,
         room: &'a Room,
     ) -> BoxFuture<'a, Result<Child, StartError>>;
 
@@ -94,19 +94,19 @@ pub struct Room {
 }
 
 /// Where one instance runs, through all its incarnations. It can be reached at the
-/// same address as long as it keeps its seat.
+/// same address as long as it keeps its placement.
 #[derive(Clone, Debug)]
-pub struct Seat(Place);
+pub struct Placement(Site);
 
 #[derive(Clone, Debug)]
-enum Place {
+enum Site {
     Host,
-    Holder(Arc<Holder>),
+    PauseContainer(Arc<PauseContainer>),
 }
 
-/// A seat could not be cut off or joined.
+/// A placement could not be cut off or joined.
 #[derive(Debug, thiserror::Error)]
-pub enum SeatError {
+pub enum PlacementError {
     /// Host processes share the host's network.
     #[error(
         "a process of the host cannot be cut off: run with `--driver containers`, or use an outage of each dependency"
@@ -117,51 +117,51 @@ pub enum SeatError {
     Engine(#[from] EngineError),
 }
 
-impl SeatError {
+impl PlacementError {
     /// Whether the process shares the host's network.
     pub fn is_host(&self) -> bool {
         matches!(self, Self::Host)
     }
 }
 
-impl Seat {
+impl Placement {
     /// The host itself.
     pub fn host() -> Self {
-        Self(Place::Host)
+        Self(Site::Host)
     }
 
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
-    pub(super) fn of(holder: Holder) -> Self {
-        Self(Place::Holder(Arc::new(holder)))
+    pub(super) fn of(pause: PauseContainer) -> Self {
+        Self(Site::PauseContainer(Arc::new(pause)))
     }
 
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
-    pub(super) fn holder(&self) -> Option<&Holder> {
+    pub(super) fn pause(&self) -> Option<&PauseContainer> {
         match &self.0 {
-            Place::Host => None,
-            Place::Holder(holder) => Some(holder),
+            Site::Host => None,
+            Site::PauseContainer(pause) => Some(pause),
         }
     }
 
-    /// Where a process in this seat that is to listen does so, and where it is then
+    /// Where a process in this placement that is to listen does so, and where it is then
     /// reached from here. A new port each time.
     ///
     /// # Errors
     /// When no port can be had.
     pub fn port(&self) -> io::Result<Port> {
         match &self.0 {
-            Place::Host => {
+            Site::Host => {
                 let free = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
                 Ok(Port {
                     listen: free,
                     reached: free,
                 })
             }
-            Place::Holder(holder) => {
-                let port = holder.next_port();
+            Site::PauseContainer(pause) => {
+                let port = pause.next_port();
                 Ok(Port {
                     listen: (Ipv4Addr::UNSPECIFIED, port).into(),
-                    reached: (holder.address(), port).into(),
+                    reached: (pause.address(), port).into(),
                 })
             }
         }
@@ -172,10 +172,10 @@ impl Seat {
     ///
     /// # Errors
     /// When it shares the host's network, or the engine refuses.
-    pub async fn cut_off(&self) -> Result<(), SeatError> {
+    pub async fn cut_off(&self) -> Result<(), PlacementError> {
         match &self.0 {
-            Place::Host => Err(SeatError::Host),
-            Place::Holder(holder) => Ok(holder.cut_off().await?),
+            Site::Host => Err(PlacementError::Host),
+            Site::PauseContainer(pause) => Ok(pause.cut_off().await?),
         }
     }
 
@@ -183,27 +183,27 @@ impl Seat {
     ///
     /// # Errors
     /// When the engine does not tell.
-    pub async fn is_cut_off(&self) -> Result<bool, SeatError> {
+    pub async fn is_cut_off(&self) -> Result<bool, PlacementError> {
         match &self.0 {
-            Place::Host => Ok(false),
-            Place::Holder(holder) => Ok(holder.is_cut_off().await?),
+            Site::Host => Ok(false),
+            Site::PauseContainer(pause) => Ok(pause.is_cut_off().await?),
         }
     }
 
     /// Whether the process shares the host's network.
     pub fn is_host(&self) -> bool {
-        matches!(self.0, Place::Host)
+        matches!(self.0, Site::Host)
     }
 
-    /// Ends [`Seat::cut_off`]. Connections that lived through it go on. Harmless
+    /// Ends [`Placement::cut_off`]. Connections that lived through it go on. Harmless
     /// otherwise.
     ///
     /// # Errors
     /// When the engine refuses.
-    pub async fn join(&self) -> Result<(), SeatError> {
+    pub async fn join(&self) -> Result<(), PlacementError> {
         match &self.0 {
-            Place::Host => Ok(()),
-            Place::Holder(holder) => Ok(holder.join().await?),
+            Site::Host => Ok(()),
+            Site::PauseContainer(pause) => Ok(pause.join().await?),
         }
     }
 }
@@ -238,14 +238,14 @@ impl Driver for HostProcesses {
         Ipv4Addr::LOCALHOST.into()
     }
 
-    fn seat(&self) -> BoxFuture<'_, Result<Seat, StartError>> {
-        Box::pin(async { Ok(Seat::host()) })
+    fn placement(&self) -> BoxFuture<'_, Result<Placement, StartError>> {
+        Box::pin(async { Ok(Placement::host()) })
     }
 
     fn start<'a>(
         &'a self,
         start: Start,
-        _: &'a Seat,
+        _: &'a Placement,
         _: &'a Room,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
         Box::pin(Child::start(start, &self.registry))

@@ -16,40 +16,39 @@
 
 mod child;
 #[cfg(feature = "containers")]
-pub mod containers;
+pub mod container;
 #[cfg(not(feature = "containers"))]
 #[path = "without_containers.rs"]
-pub mod containers;
+pub mod container;
 mod deaths;
 mod driver;
-mod environment;
 mod exit;
 mod log_bound;
-mod mark;
 mod offspring;
 mod output;
 mod port;
+mod process;
 pub mod procfs;
 pub mod readiness;
 mod registry;
 mod run;
 pub mod sockets;
-mod spawn;
 mod sweep;
+mod variables;
 mod watchdog;
 
-pub use child::{Child, SignalError, Start, StartError, State};
-pub use driver::{Driver, DriverKind, HostProcesses, Port, Room, Seat, SeatError};
-pub use environment::{RUN_ID_VARIABLE, Variables, is_allowed};
+pub use child::{Child, ProcessState, SignalError, Start, StartError};
+pub use driver::{Driver, DriverKind, HostProcesses, Placement, PlacementError, Port, Room};
 pub use exit::ExitOutcome;
 pub use nix::sys::signal::Signal;
 pub use nix::unistd::{Gid, Pid, Uid};
 pub use offspring::{Offspring, OffspringError};
 pub use output::Logs;
 pub use port::free_port;
+pub use process::spawn::Account;
 pub use registry::{Leftover, Registry, RegistryError};
 pub use run::{RunError, RunGuard, RunOptions};
-pub use spawn::Account;
 pub(crate) use sweep::end_server;
 pub use sweep::{SweepReport, SweptRun, sweep, unrecorded};
+pub use variables::{RUN_ID_VARIABLE, Variables, is_allowed};
 pub use watchdog::{Reexecute, guard};

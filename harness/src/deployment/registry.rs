@@ -16,9 +16,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use super::environment::Variables;
 use super::log_bound::CutLogs;
 use super::procfs::StartTime;
+use super::variables::Variables;
 use crate::ids::RunId;
 
 /// The file whose lock says that a run is alive.

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use super::environment::Variables;
 use super::procfs::{self, StartTime};
 use super::registry::{HARNESS, Registry, RegistryError};
 use super::sweep::{self, SweptRun};
+use super::variables::Variables;
 use super::watchdog::{Reexecute, Watchdog};
 use crate::ids::RunId;
 
@@ -96,12 +96,12 @@ pub(crate) struct Harness {
 #[derive(Debug)]
 pub struct RunGuard {
     registry: Registry,
-    ending: Option<Ending>,
+    lifeline: Option<Lifeline>,
 }
 
 /// What must live as long as the run.
 #[derive(Debug)]
-struct Ending {
+struct Lifeline {
     directory: PathBuf,
     watchdog: Watchdog,
     /// Its lock tells sweeps that the run is alive.
@@ -161,12 +161,12 @@ impl RunGuard {
                 source,
             }
         })?;
-        let ending = Some(Ending {
+        let lifeline = Some(Lifeline {
             directory,
             watchdog,
             harness,
         });
-        Ok(Self { registry, ending })
+        Ok(Self { registry, lifeline })
     }
 
     /// The run.
@@ -183,10 +183,10 @@ impl RunGuard {
     /// an orderly end nothing but directories.
     pub async fn finish(mut self) -> SweptRun {
         let run = self.registry.run().clone();
-        let ending = self.ending.take();
+        let lifeline = self.lifeline.take();
         let cut_logs = self.registry.cut_logs().clone();
         let cleaning = tokio::task::spawn_blocking(move || {
-            let swept = ending.map(Ending::clean);
+            let swept = lifeline.map(Lifeline::clean);
             cut_logs.close();
             swept
         })
@@ -200,13 +200,13 @@ impl RunGuard {
 
 impl Drop for RunGuard {
     fn drop(&mut self) {
-        if let Some(ending) = self.ending.take() {
-            ending.clean();
+        if let Some(lifeline) = self.lifeline.take() {
+            lifeline.clean();
         }
     }
 }
 
-impl Ending {
+impl Lifeline {
     fn clean(self) -> SweptRun {
         let swept = sweep::clean(&self.directory);
         // If something could not be removed, the watchdog takes the lock and tries again.

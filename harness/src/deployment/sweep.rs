@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-use super::containers;
+use super::container;
 use super::deaths;
-use super::environment::{RUN_ID_VARIABLE, Variables};
-use super::mark::Mark;
+use super::process::mark::Mark;
 use super::procfs;
 use super::registry::{HARNESS, LEFTOVERS, Leftover, is_ours};
 use super::run::Harness;
+use super::variables::{RUN_ID_VARIABLE, Variables};
 use crate::ids::RunId;
 
 /// How long processes may take to die of SIGKILL.
@@ -168,7 +168,7 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
     let records = directory.parent().unwrap_or(directory).to_string_lossy();
     for leftover in leftovers {
         if let Leftover::Engine { host } = leftover {
-            let removed = containers::remove_all(host, swept.run.as_str(), &records);
+            let removed = container::remove_all(host, swept.run.as_str(), &records);
             swept.killed.extend(removed.things);
             swept.problems.extend(removed.problems);
         }
@@ -179,12 +179,12 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
 /// removed it, or the machine forgot it. Nothing is done to it but to say how it is
 /// removed. Empty where there is no engine. Blocks.
 pub fn unrecorded(state_root: &Path, ambient: &Variables) -> Vec<String> {
-    let host = containers::host(ambient);
+    let host = container::host(ambient);
     let socket = host.strip_prefix("unix://");
     if !socket.is_some_and(|socket| Path::new(socket).exists()) {
         return Vec::new();
     }
-    containers::unrecorded(&host, state_root)
+    container::unrecorded(&host, state_root)
 }
 
 fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {

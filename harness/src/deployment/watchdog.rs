@@ -7,10 +7,10 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
-use super::environment::Variables;
+use super::process::spawn::{Launch, Ties};
 use super::registry::HARNESS;
-use super::spawn::{Launch, Ties};
 use super::sweep::{self, SweptRun};
+use super::variables::Variables;
 
 /// How to start the watchdog: the harness's own program with a hidden subcommand that
 /// calls [`guard`]. The run's folder is added as the last argument.

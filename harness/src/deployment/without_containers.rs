@@ -10,10 +10,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::child::{Child, Start, StartError};
-use super::driver::{Driver, DriverKind, Room, Seat};
-use super::environment::Variables;
+use super::driver::{Driver, DriverKind, Placement, Room};
 use super::output::Logs;
 use super::registry::Registry;
+use super::variables::Variables;
 
 /// Containers cannot be had.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -70,14 +70,14 @@ impl Driver for Containers {
         match self.0 {}
     }
 
-    fn seat(&self) -> BoxFuture<'_, Result<Seat, StartError>> {
+    fn placement(&self) -> BoxFuture<'_, Result<Placement, StartError>> {
         match self.0 {}
     }
 
     fn start<'a>(
         &'a self,
         _: Start,
-        _: &'a Seat,
+        _: &'a Placement,
         _: &'a Room,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
         match self.0 {}
@@ -88,11 +88,11 @@ impl Driver for Containers {
     }
 }
 
-/// A seat of a process.
+/// A placement of a process.
 #[derive(Debug)]
-pub struct Holder(Infallible);
+pub struct PauseContainer(Infallible);
 
-impl Holder {
+impl PauseContainer {
     pub(super) fn next_port(&self) -> u16 {
         match self.0 {}
     }

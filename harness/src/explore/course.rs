@@ -17,7 +17,7 @@ use super::point::{Plan, Point};
 use super::results::{Outcome, Results, ResultsError};
 use crate::gherkin::{Interrupt, Shard};
 use crate::ids::{MessageName, RoleName};
-use crate::rehearsal::{RehearsalError, Venue};
+use crate::rehearsal::{Environment, RehearsalError};
 
 /// How many rehearsals may linger for each that runs: each has a deployment of its own.
 const LINGERING: usize = 3;
@@ -142,19 +142,19 @@ pub struct Course {
     pub interrupted: bool,
 }
 
-/// Explores a system on a warm venue.
+/// Explores a system on a warm environment.
 ///
 /// # Errors
 /// When no answer can be had: see [`ExploreError`].
 pub async fn explore(
-    venue: &Arc<Venue>,
+    environment: &Arc<Environment>,
     request: &Request,
     interrupt: &Interrupt,
     tell: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Course, ExploreError> {
     let begun = Instant::now();
     let explorer = Explorer {
-        venue,
+        environment,
         request,
         alone: false,
     };

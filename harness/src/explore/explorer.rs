@@ -19,7 +19,7 @@ use super::trial::{Ends, Order, Trial, rehearse};
 use crate::gherkin::Interrupt;
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::Manifest;
-use crate::rehearsal::{Title, Venue};
+use crate::rehearsal::{Environment, Title};
 use crate::timeline;
 
 /// How often a point is tried at which the fault does not land.
@@ -30,7 +30,7 @@ const OFFSETS: [i64; 2] = [700_000, 810_000];
 
 #[derive(Clone, Copy)]
 pub(super) struct Explorer<'a> {
-    pub(super) venue: &'a Arc<Venue>,
+    pub(super) environment: &'a Arc<Environment>,
     pub(super) request: &'a Request,
     /// Whether only the message that is struck is submitted.
     pub(super) alone: bool,
@@ -69,7 +69,7 @@ impl Explorer<'_> {
 
     /// Two instances at least of everybody who takes messages from a queue.
     fn in_company(&self) -> Vec<(RoleName, u32)> {
-        let processes = self.venue.manifest().processes.iter();
+        let processes = self.environment.manifest().processes.iter();
         let consumers = processes.filter(|(_, process)| !process.consumes.is_empty());
         consumers
             .filter(|(_, process)| process.instances > 0)
@@ -85,7 +85,7 @@ impl Explorer<'_> {
                 roles.insert(part.class.boundary.process);
             }
         }
-        let processes = &self.venue.manifest().processes;
+        let processes = &self.environment.manifest().processes;
         let several = roles.into_iter().filter_map(|role| {
             let instances = processes.get(&role)?.instances;
             Some((role, instances.max(2)))
@@ -95,9 +95,9 @@ impl Explorer<'_> {
 
     /// Two rehearsals without faults: what is durable then, and where faults can strike.
     pub(super) async fn without_faults(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
-        let manifest = self.venue.manifest();
+        let manifest = self.environment.manifest();
         let name = |number: u32| format!("no-fault-{number}-of-{}", self.messages().len());
-        let first = rehearse(self.venue, self.order(&name(1), OFFSETS[0], None));
+        let first = rehearse(self.environment, self.order(&name(1), OFFSETS[0], None));
         let mut company = self.order(&name(2), OFFSETS[1], None);
         if self
             .request
@@ -108,7 +108,7 @@ impl Explorer<'_> {
             // What tells instances apart is not compared.
             company.instances = self.in_company();
         }
-        let second = rehearse(self.venue, company);
+        let second = rehearse(self.environment, company);
         let (first, second) = futures::join!(first, second);
         let (first, second) = (first?, second?);
         for trial in [&first, &second] {
@@ -203,8 +203,10 @@ impl Explorer<'_> {
             if begins_anew && !baseline.is_late {
                 // The dead remember nothing: where all that is durable is as it is without
                 // faults, so is what comes later, and that was watched.
-                let (baseline, manifest) =
-                    (Arc::clone(baseline), Arc::clone(self.venue.manifest()));
+                let (baseline, manifest) = (
+                    Arc::clone(baseline),
+                    Arc::clone(self.environment.manifest()),
+                );
                 order.lingers = Box::new(move |durable, ends| {
                     !baseline
                         .differences(durable, &allowed(&manifest, ends))
@@ -212,7 +214,7 @@ impl Explorer<'_> {
                 });
             }
             let directory = order.directory.clone();
-            let trial = match rehearse(self.venue, order).await {
+            let trial = match rehearse(self.environment, order).await {
                 Ok(trial) => trial,
                 Err(error) => {
                     return Outcome::error(point, &error.to_string(), tries, begun.elapsed());
@@ -258,7 +260,7 @@ impl Explorer<'_> {
     /// Messages with an end that the manifest allows under faults; one that is struck every
     /// time may also be put aside for a person.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
-        let manifest = self.venue.manifest();
+        let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.ends);
         let aside = || {
             let queues = manifest.dead_letter_queues();

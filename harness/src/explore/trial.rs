@@ -14,8 +14,8 @@ use crate::history::Entry;
 use crate::ids::{MessageName, RoleName};
 use crate::judge::Judgement;
 use crate::rehearsal::{
-    Blame, Durable, Passed, Plan, Refusal, Rehearsal, RehearsalError, Site, Submission, Title,
-    Unrest, Venue,
+    Blame, Durable, Environment, Passed, Plan, Refusal, Rehearsal, RehearsalError, Site,
+    Submission, Title, Unrest,
 };
 
 /// How often a client that was not told its job tries again.
@@ -91,8 +91,11 @@ pub(crate) struct Restless {
 
 /// Runs one rehearsal from its fresh deployment to its end, on a thread and a runtime of its
 /// own: what it began and nobody waits for ends with them, and so do its files and sockets.
-pub(crate) async fn rehearse(venue: &Arc<Venue>, order: Order) -> Result<Trial, RehearsalError> {
-    let venue = Arc::clone(venue);
+pub(crate) async fn rehearse(
+    environment: &Arc<Environment>,
+    order: Order,
+) -> Result<Trial, RehearsalError> {
+    let environment = Arc::clone(environment);
     let (to, from) = oneshot::channel();
     let (wanted, unwanted) = oneshot::channel::<()>();
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -104,7 +107,7 @@ pub(crate) async fn rehearse(venue: &Arc<Venue>, order: Order) -> Result<Trial, 
         .spawn(move || {
             let done = runtime.block_on(async {
                 tokio::select! {
-                    done = rehearse_here(&venue, order) => Some(done),
+                    done = rehearse_here(&environment, order) => Some(done),
                     // Only a drop comes this way.
                     _ = unwanted => None,
                 }
@@ -143,9 +146,12 @@ impl Drop for Running {
     }
 }
 
-async fn rehearse_here(venue: &Arc<Venue>, mut order: Order) -> Result<Trial, RehearsalError> {
+async fn rehearse_here(
+    environment: &Arc<Environment>,
+    mut order: Order,
+) -> Result<Trial, RehearsalError> {
     let mut plan = Plan::default();
-    let kinds = &venue.manifest().messages.kinds;
+    let kinds = &environment.manifest().messages.kinds;
     let kind = kinds.keys().next().map_or("plain", String::as_str);
     for message in &order.messages {
         plan.declare(
@@ -170,7 +176,7 @@ async fn rehearse_here(venue: &Arc<Venue>, mut order: Order) -> Result<Trial, Re
             .expect("exploring strikes messages that it declared");
     }
     let directory = order.directory;
-    let mut rehearsal = Rehearsal::start(venue, &plan, &order.title, directory).await?;
+    let mut rehearsal = Rehearsal::start(environment, &plan, &order.title, directory).await?;
     let mut done = drive(&mut rehearsal, &order.messages).await;
     let mut first_quiet = FirstQuiet::default();
     if let Ok((durable, None)) = &mut done

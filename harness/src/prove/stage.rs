@@ -108,7 +108,7 @@ impl Stage<'_> {
         Plan::new(alone, &self.vocabulary, self.info.seed).is_ok()
     }
 
-    /// Runs scenarios on a venue of their own.
+    /// Runs scenarios on an environment of their own.
     pub(super) fn run(
         &mut self,
         name: &str,

@@ -10,7 +10,7 @@ use super::writing;
 use crate::explore::{Mark, Order, rehearse};
 use crate::ids::MessageName;
 use crate::manifest::{Editor, Manifest, ManifestError};
-use crate::rehearsal::{RehearsalError, Title, Venue};
+use crate::rehearsal::{Environment, RehearsalError, Title};
 
 /// How often it is watched at most.
 const MOST_ROUNDS: u32 = 8;
@@ -181,7 +181,10 @@ impl Recording {
 ///
 /// # Errors
 /// When the system cannot be run at all.
-pub async fn watch(venue: &Arc<Venue>, watch: &Watch) -> Result<Vec<Seen>, RehearsalError> {
+pub async fn watch(
+    environment: &Arc<Environment>,
+    watch: &Watch,
+) -> Result<Vec<Seen>, RehearsalError> {
     let order = |number: usize| Order {
         title: Title {
             run: watch.run.clone(),
@@ -190,8 +193,8 @@ pub async fn watch(venue: &Arc<Venue>, watch: &Watch) -> Result<Vec<Seen>, Rehea
             seed: watch.seed,
             real_time: false,
         },
-        messages: Recording::submitted(venue.manifest()),
-        kinds: Recording::of_other_kinds(venue.manifest()),
+        messages: Recording::submitted(environment.manifest()),
+        kinds: Recording::of_other_kinds(environment.manifest()),
         lingers: Box::new(|_, _| false),
         turn: None,
         faults: Vec::new(),
@@ -201,7 +204,10 @@ pub async fn watch(venue: &Arc<Venue>, watch: &Watch) -> Result<Vec<Seen>, Rehea
         recorded: true,
         rest: None,
     };
-    let (first, second) = futures::join!(rehearse(venue, order(0)), rehearse(venue, order(1)));
+    let (first, second) = futures::join!(
+        rehearse(environment, order(0)),
+        rehearse(environment, order(1))
+    );
     let seen = [first?, second?].map(|trial| {
         let (mark, reasons) = Mark::of(&trial, &[]);
         let (calls, known) = trial.recording;

@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use uuid::Uuid;
 
 use super::{DependencyError, Rehearsal, RehearsalError};
-use crate::embedded::queue::admin;
+use crate::dependency::queue::admin;
 use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
 
@@ -79,7 +79,10 @@ impl Rehearsal {
         let (Some((dependency, service)), Ok(message_id)) = (found, Uuid::parse_str(copy)) else {
             return Ok(false);
         };
-        if !self.venue.keeps_callers(dependency, &self.dependencies) {
+        if !self
+            .environment
+            .keeps_callers(dependency, &self.dependencies)
+        {
             let reason = "only the queue server of the harness can be told so".to_owned();
             return Err(refused(dependency, queue, reason));
         }
@@ -101,7 +104,9 @@ impl Rehearsal {
             return Ok(());
         };
         if self.processes.is_real_time()
-            || !self.venue.keeps_callers(dependency, &self.dependencies)
+            || !self
+                .environment
+                .keeps_callers(dependency, &self.dependencies)
         {
             return Ok(());
         }

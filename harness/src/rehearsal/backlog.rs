@@ -110,7 +110,7 @@ impl Rehearsal {
             memory: None,
             namespace: false,
         };
-        let child = Child::start(start, self.venue.registry())
+        let child = Child::start(start, self.environment.registry())
             .await
             .map_err(ProcessError::from)?;
         let within = self.manifest.limits.quiet;

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use super::environment::own_session;
 use super::own::OwnServer;
-use super::venue::own_session;
 use super::{Rehearsal, dependencies};
-use crate::embedded::queue::admin;
+use crate::dependency::queue::admin;
 use crate::history::Event;
 use crate::ids::DependencyName;
 use crate::protocol::sqs::Undeclared;
@@ -46,7 +46,7 @@ impl Rehearsal {
     /// trouble where messages were taken whose fate was not judged.
     pub(super) fn note_undeclared(&self) {
         for warning in self.coordinator.note_consumers() {
-            self.venue.note_inferred(&warning);
+            self.environment.note_inferred(&warning);
             self.coordinator.history().append(Event::Warned { warning });
         }
         for (dependency, broker) in &self.dependencies.brokers {
@@ -92,7 +92,7 @@ impl Rehearsal {
             return Ok(Some(stub.callers()));
         }
         if dependencies.databases.contains_key(name) {
-            let visitors = self.venue.visitors(name, dependencies).await?;
+            let visitors = self.environment.visitors(name, dependencies).await?;
             return Ok(visitors.map(|visitors| {
                 visitors
                     .into_iter()
@@ -114,7 +114,7 @@ impl Rehearsal {
             return Ok(Some(callers.difference(&own).copied().collect()));
         }
         if let Some(service) = dependencies.queues.get(name)
-            && self.venue.keeps_callers(name, dependencies)
+            && self.environment.keeps_callers(name, dependencies)
         {
             let mut callers = BTreeSet::new();
             for own in service.queues.values() {

@@ -11,9 +11,10 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 use sqlx::postgres::PgPool;
 
+use super::environment::Encryption;
 use super::own::OwnServer;
 use super::refused::{why, why_of_database};
-use super::venue::Encryption;
+use crate::dependency::stub::Stub;
 use crate::ids::DependencyName;
 use crate::manifest::{FIFO_NAME, Manifest};
 use crate::place::encode;
@@ -22,7 +23,6 @@ use crate::protocol::amqp::{Broker, BrokerError};
 use crate::protocol::redis::{Expiry, RedisService, View};
 use crate::protocol::sqs::Names;
 use crate::protocol::table::Watch;
-use crate::stub::Stub;
 
 /// Quoted names of all tables that are the system's own.
 const TABLES: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \

@@ -11,9 +11,9 @@ use uuid::Builder;
 use super::coordinator::Late;
 use super::plan::PlannedMessage;
 use super::{Rehearsal, RehearsalError};
+use crate::dependency::stub::{self, Content};
 use crate::history::Event;
 use crate::ids::MessageName;
-use crate::stub::{self, Content};
 
 /// What the messages of a rehearsal carry, for the services that the harness plays.
 #[derive(Default)]

@@ -22,6 +22,7 @@ mod deliveries;
 mod dependencies;
 mod doors;
 mod durable;
+mod environment;
 mod exhausted;
 mod expected_death;
 mod foreign;
@@ -45,11 +46,10 @@ pub(crate) mod search;
 mod services;
 mod settling;
 mod snapshot;
-mod surroundings;
 mod told;
 mod unattributed;
 mod unrest;
-mod venue;
+mod wiring;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -62,6 +62,7 @@ pub use control::Unended;
 pub use coordinator::{Passed, Site};
 pub use dependencies::DependencyError;
 pub use durable::{Durable, Row, Write};
+pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
 pub use expected_death::ExpectedDeath;
 pub use operator::{OperatorAnswer, OperatorError};
 pub use overrides::Overrides;
@@ -70,7 +71,6 @@ pub use processes::ProcessError;
 pub use refusal::Refusal;
 pub use snapshot::Snapshot;
 pub use unrest::{Blame, NotQuiet, Pace, Reason, Told, Unrest};
-pub use venue::{Venue, VenueError, VenueOptions};
 
 use self::coordinator::{Coordinator, Late};
 use self::dependencies::Dependencies;
@@ -89,7 +89,7 @@ use crate::outage::{Injection, RealServer};
 pub enum RehearsalError {
     /// The run's servers, or its own database and queues, could not be had.
     #[error(transparent)]
-    Venue(#[from] VenueError),
+    Environment(#[from] EnvironmentError),
     /// The history could not be begun.
     #[error(transparent)]
     History(#[from] HistoryError),
@@ -146,7 +146,7 @@ pub struct Title {
 /// One scenario against one fresh deployment, under way.
 pub struct Rehearsal {
     manifest: Arc<Manifest>,
-    venue: Arc<Venue>,
+    environment: Arc<Environment>,
     coordinator: Coordinator,
     contents: Arc<Contents>,
     dependencies: Arc<Dependencies>,
@@ -179,14 +179,14 @@ impl Rehearsal {
     /// # Errors
     /// When anything of it cannot be had. Nothing is left running then.
     pub async fn start(
-        venue: &Arc<Venue>,
+        environment: &Arc<Environment>,
         plan: &Plan,
         title: &Title,
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
-        let manifest = Arc::clone(venue.manifest());
-        let number = venue.next_rehearsal();
-        let history = Arc::new(History::begin(&directory, venue.secrets())?);
+        let manifest = Arc::clone(environment.manifest());
+        let number = environment.next_rehearsal();
+        let history = Arc::new(History::begin(&directory, environment.secrets())?);
         history.append(Event::Began {
             system: manifest.name.clone(),
             schema: SCHEMA,
@@ -194,18 +194,18 @@ impl Rehearsal {
             scenario: title.scenario.clone(),
             place: title.place.clone(),
             seed: title.seed,
-            versions: venue.versions().clone(),
+            versions: environment.versions().clone(),
         });
         let contents = Arc::new(Contents::default());
         let late = Late::default();
-        let doors = Doors::build(&manifest, venue.driver().near_side()).await;
+        let doors = Doors::build(&manifest, environment.driver().near_side()).await;
         let doors = doors.map_err(RehearsalError::Door)?;
         let mut settings = plan.settings(&manifest);
         settings.extend(doors.values().map_err(RehearsalError::Door)?);
         let stubs = services::start_stubs(&manifest, &settings, &contents, &late).await?;
         let witnessed = services::witnessed(&manifest, &settings, &contents, &late)
             .map_err(|(dependency, source)| RehearsalError::Stub { dependency, source })?;
-        let dependencies = venue
+        let dependencies = environment
             .provide(&manifest, number, settings, stubs, plan.owned())
             .await?;
         if let Some(offset) = plan.surveyed() {
@@ -224,7 +224,7 @@ impl Rehearsal {
         let processes = Processes::new(
             coordinator.clone(),
             Arc::clone(&dependencies),
-            Arc::clone(venue.driver()),
+            Arc::clone(environment.driver()),
             directory.join("processes"),
             title.real_time,
             plan.own_values(),
@@ -232,7 +232,7 @@ impl Rehearsal {
         coordinator.set_injector(Arc::new(processes.clone()));
         let mut rehearsal = Self {
             manifest,
-            venue: Arc::clone(venue),
+            environment: Arc::clone(environment),
             coordinator,
             contents,
             dependencies,
@@ -359,7 +359,7 @@ impl Rehearsal {
         self.coordinator.doubt_deferred();
         self.note_bypasses().await;
         self.note_undeclared();
-        for reason in self.venue.withdraw(&self.dependencies).await {
+        for reason in self.environment.withdraw(&self.dependencies).await {
             self.coordinator.history().append(Event::Trouble { reason });
         }
         if let Some(reason) = self.coordinator.history().trouble() {

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use serde_json::Value;
 
 use super::messages::names_of;
-use super::surroundings::Surroundings;
+use super::wiring::Wiring;
 use super::{ProcessError, Rehearsal, RehearsalError};
 use crate::deployment::{ExitOutcome, Logs, Room};
 use crate::history::{DeathCause, Event};
@@ -92,7 +92,7 @@ impl Rehearsal {
         let command = self.manifest.operator[name].command.clone();
         let driver = self.processes.driver();
         let near_side = driver.near_side();
-        let mut around = Surroundings::open(
+        let mut around = Wiring::open(
             &self.coordinator,
             &self.dependencies,
             &incarnation,
@@ -126,11 +126,11 @@ impl Rehearsal {
             .collect::<Vec<_>>()
             .join(" ");
         self.coordinator.register(&incarnation, &around.gate);
-        let started = match driver.seat().await {
-            Ok(seat) => driver
-                .start(start, &seat, &Room::default())
+        let started = match driver.placement().await {
+            Ok(placement) => driver
+                .start(start, &placement, &Room::default())
                 .await
-                .map(|child| (child, seat)),
+                .map(|child| (child, placement)),
             Err(error) => Err(error),
         };
         let (child, _seat) = match started {

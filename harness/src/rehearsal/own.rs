@@ -9,14 +9,14 @@ use futures::future::BoxFuture;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::environment::{EnvironmentError, start_queue_server};
 use super::provided::CONTAINER_START;
-use super::venue::{VenueError, start_queue_server};
-use crate::deployment::containers::DependencyContainer;
+use crate::dependency::amqp::RabbitServer;
+use crate::dependency::postgres::PostgresServer;
+use crate::dependency::redis::server::RedisServer;
+use crate::deployment::container::DependencyContainer;
 use crate::deployment::{Child, Registry, procfs};
-use crate::embedded::database::Server;
 use crate::outage::RealServer;
-use crate::protocol::amqp::RabbitServer;
-use crate::protocol::redis::server::RedisServer;
 
 /// Between two looks at whether a process is stopped, which tells nobody.
 const TICK: Duration = Duration::from_millis(1);
@@ -24,7 +24,7 @@ const TICK: Duration = Duration::from_millis(1);
 /// A server of one rehearsal's own.
 #[derive(Clone)]
 pub(super) enum OwnServer {
-    Database(Arc<Server>),
+    Database(Arc<PostgresServer>),
     Queue(OwnQueueServer),
     Redis(RedisServer),
     Rabbit(RabbitServer),
@@ -49,7 +49,7 @@ impl OwnQueueServer {
         program: PathBuf,
         directory: PathBuf,
         registry: Registry,
-    ) -> Result<(Self, std::net::SocketAddr), VenueError> {
+    ) -> Result<(Self, std::net::SocketAddr), EnvironmentError> {
         let journal = directory.join("journal");
         let (child, address) =
             start_queue_server(&program, &directory, &registry, 0, Some(&journal)).await?;

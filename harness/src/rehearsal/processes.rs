@@ -25,7 +25,7 @@ use self::slot::{Current, Now, Slot};
 use super::coordinator::{Coordinator, Injector as _, Lifecycle};
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
-use crate::deployment::{Driver, Seat};
+use crate::deployment::{Driver, Placement};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, FaultId, Incarnation, RoleName};
 use crate::manifest::Process;
@@ -87,7 +87,7 @@ impl Processes {
                     wanted: watch::Sender::new(true),
                     now: watch::Sender::new(Now::Starting),
                     current: watch::Sender::new(None),
-                    seat: Mutex::default(),
+                    placement: Mutex::default(),
                 });
                 locked(&self.0.slots).insert((role, instance), Arc::clone(&slot));
                 tokio::spawn(self.clone().supervise(Arc::clone(&slot)));
@@ -321,19 +321,19 @@ impl Processes {
             .map(|slot| self.bring_down(slot, DeathCause::Shutdown));
         futures::future::join_all(ending).await;
         for slot in &slots {
-            locked(&slot.seat).take();
+            locked(&slot.placement).take();
         }
     }
 
     /// Cuts every instance of a role off from everything.
     pub(super) async fn cut_off(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
-            let seat = locked(&slot.seat).clone();
-            let (Some(seat), Some(current)) = (seat, slot.now()) else {
+            let placement = locked(&slot.placement).clone();
+            let (Some(placement), Some(current)) = (placement, slot.now()) else {
                 let process = slot.name();
                 return Err(ProcessError::NotRunning { process });
             };
-            self.cut_off_one(&seat, &current.incarnation).await?;
+            self.cut_off_one(&placement, &current.incarnation).await?;
         }
         Ok(())
     }
@@ -341,18 +341,18 @@ impl Processes {
     /// A cut is a fault like any other: it is armed, and has to be seen.
     async fn cut_off_one(
         &self,
-        seat: &Seat,
+        placement: &Placement,
         incarnation: &Incarnation,
     ) -> Result<(), ProcessError> {
-        if seat.is_host() {
-            seat.cut_off().await?;
+        if placement.is_host() {
+            placement.cut_off().await?;
         }
         let fault = self.0.coordinator.begin_cut(incarnation);
-        if let Err(error) = seat.cut_off().await {
+        if let Err(error) = placement.cut_off().await {
             self.0.coordinator.miss(fault, error.to_string());
             return Err(error.into());
         }
-        if seat.is_cut_off().await? {
+        if placement.is_cut_off().await? {
             self.0.coordinator.cut(fault, incarnation);
         } else {
             let reason = format!("the engine still tells of a network of {incarnation}");
@@ -364,9 +364,9 @@ impl Processes {
     /// Ends [`Processes::cut_off`].
     pub(super) async fn join(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
-            let seat = locked(&slot.seat).clone();
-            if let Some(seat) = seat {
-                seat.join().await?;
+            let placement = locked(&slot.placement).clone();
+            if let Some(placement) = placement {
+                placement.join().await?;
                 self.0.coordinator.reached(&slot.role, slot.instance);
             }
         }

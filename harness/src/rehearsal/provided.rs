@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::dependency::redis::server::container_arguments;
 use crate::deployment::Logs;
-use crate::deployment::containers::{
+use crate::deployment::container::{
     ContainerOptions, DependencyContainer, Engine, EngineError, Image,
 };
 use crate::ids::DependencyName;
 use crate::manifest::{Dependency, Protocol, Provide};
 use crate::protocol::amqp::Access;
-use crate::protocol::redis::server::container_arguments;
 
 /// How long a dependency in a container may take to start.
 pub(super) const CONTAINER_START: Duration = Duration::from_mins(1);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use super::RehearsalError;
 use super::coordinator::Late;
 use super::messages::{Contents, Served};
+use crate::dependency::stub::{Performed, PlayedRoute, Stub, Witnessed};
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Protocol, Provide, Route};
-use crate::stub::{Performed, PlayedRoute, Stub, Witnessed};
 
 pub(super) async fn start_stubs(
     manifest: &Manifest,

@@ -36,8 +36,8 @@ pub(super) fn pack() -> Vec<Step<ScenarioWorld>> {
 /// A driver that cannot do it was chosen by the user.
 fn refused(error: RehearsalError) -> StepError {
     match error {
-        RehearsalError::Process(ProcessError::Seat(seat)) if seat.is_host() => {
-            StepError::invalid(seat.to_string())
+        RehearsalError::Process(ProcessError::Placement(placement)) if placement.is_host() => {
+            StepError::invalid(placement.to_string())
         }
         other => StepError::broken(other),
     }

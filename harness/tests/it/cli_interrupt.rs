@@ -12,8 +12,8 @@ use crate::gherkin_toy::{Diary, ToyProject};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal::cli::{self, Application, Surroundings};
+use rehearsal::dependency::postgres::Search;
 use rehearsal::deployment::{RunError, RunGuard};
-use rehearsal::embedded::database::Search;
 use rehearsal::gherkin::{Limits, StepError};
 
 const DIRECTORY: &str = "REHEARSAL_TOY_DIRECTORY";

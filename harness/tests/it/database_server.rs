@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::driver_support::{LIMIT, ambient, begin, gone, within};
-use rehearsal::deployment::{ExitOutcome, RunGuard, Signal, procfs};
-use rehearsal::embedded::database::{
-    DatabaseError, Search, Server, ServerOptions, remove_templates,
+use rehearsal::dependency::postgres::{
+    DatabaseError, PostgresServer, Search, ServerOptions, remove_templates,
 };
+use rehearsal::deployment::{ExitOutcome, RunGuard, Signal, procfs};
 use sqlx::{Connection, Executor, PgConnection, Row};
 
 struct Fixture {
@@ -39,12 +39,12 @@ impl Fixture {
         ServerOptions::new(search, self.directory.path().join("postgres.log"))
     }
 
-    async fn start(&self) -> Server {
+    async fn start(&self) -> PostgresServer {
         self.try_start(self.options()).await.unwrap()
     }
 
-    async fn try_start(&self, options: ServerOptions) -> Result<Server, DatabaseError> {
-        within(Server::start(
+    async fn try_start(&self, options: ServerOptions) -> Result<PostgresServer, DatabaseError> {
+        within(PostgresServer::start(
             options,
             self.run.registry(),
             Arc::new(|line| eprintln!("{line}")),
@@ -53,7 +53,7 @@ impl Fixture {
     }
 }
 
-async fn connect(server: &Server, database: &str) -> PgConnection {
+async fn connect(server: &PostgresServer, database: &str) -> PgConnection {
     within(PgConnection::connect(&server.url_for(database)))
         .await
         .unwrap()
@@ -391,7 +391,7 @@ async fn role_harness() {
     let run = begin(&root.join("state"), "fakedb");
     let search = Search::from_variables(&ambient());
     let options = ServerOptions::new(search, root.join("postgres.log"));
-    let server = Server::start(options, run.registry(), Arc::new(|_| ()))
+    let server = PostgresServer::start(options, run.registry(), Arc::new(|_| ()))
         .await
         .unwrap();
     let _session = connect(&server, "postgres").await;

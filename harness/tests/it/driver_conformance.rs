@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use crate::driver_support::{self, begin, end_orderly, within};
 use crate::needs;
-use rehearsal::deployment::containers::{Containers, Engine};
+use rehearsal::deployment::container::{Containers, Engine};
 use rehearsal::deployment::readiness::{output, ready};
 use rehearsal::deployment::{
-    Child, Driver, DriverKind, ExitOutcome, HostProcesses, Logs, Offspring, OffspringError, Room,
-    RunGuard, Seat, Signal, SignalError, Start, StartError, State, procfs,
+    Child, Driver, DriverKind, ExitOutcome, HostProcesses, Logs, Offspring, OffspringError,
+    Placement, ProcessState, Room, RunGuard, Signal, SignalError, Start, StartError, procfs,
 };
 
 struct Fixture {
@@ -57,9 +57,9 @@ impl Fixture {
         }
     }
 
-    async fn start(&self, seat: &Seat, name: &str, script: &str) -> Child {
+    async fn start(&self, placement: &Placement, name: &str, script: &str) -> Child {
         let start = self.shell(name, script);
-        within(self.driver.start(start, seat, &Room::default()))
+        within(self.driver.start(start, placement, &Room::default()))
             .await
             .unwrap()
     }
@@ -110,7 +110,7 @@ conformance! {
 /// A process that needs more memory than it may have dies of that, and one that does not
 /// is none the worse for the limit.
 async fn memory(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let script = |doublings: u32| {
         format!(
             "text=x; left={doublings}; \
@@ -122,24 +122,24 @@ async fn memory(fixture: Fixture) {
             memory: Some(32 << 20),
             ..fixture.shell(name, &script(doublings))
         };
-        let child = within(fixture.driver.start(start, &seat, &Room::default()))
+        let child = within(fixture.driver.start(start, &placement, &Room::default()))
             .await
             .unwrap();
         let outcome = within(child.exited()).await;
         assert_eq!(outcome != ExitOutcome::Code(7), dies, "{name} {outcome}");
     }
-    let child = fixture.start(&seat, "free-1#1", &script(26)).await;
+    let child = fixture.start(&placement, "free-1#1", &script(26)).await;
     assert_eq!(within(child.exited()).await, ExitOutcome::Code(7));
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// An exit code is told to every waiter, and the output is whole by then.
 async fn codes(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let child = fixture
         .start(
-            &seat,
+            &placement,
             "probe-1#1",
             "echo to one; echo to the other >&2; exit 7",
         )
@@ -149,19 +149,19 @@ async fn codes(fixture: Fixture) {
         within(both).await,
         (ExitOutcome::Code(7), ExitOutcome::Code(7))
     );
-    assert_eq!(child.state(), State::Exited(ExitOutcome::Code(7)));
+    assert_eq!(child.state(), ProcessState::Exited(ExitOutcome::Code(7)));
     let mut lines = child.logs().last_lines(10);
     lines.sort();
     assert_eq!(lines, ["to one", "to the other"]);
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// A kill is witnessed as one, and takes children along.
 async fn deaths(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let script = "sleep 1000 & echo started; wait";
-    let child = fixture.start(&seat, "probe-1#1", script).await;
+    let child = fixture.start(&placement, "probe-1#1", script).await;
     within(child.logs().line_containing("started"))
         .await
         .unwrap();
@@ -169,17 +169,17 @@ async fn deaths(fixture: Fixture) {
     assert!(within(child.exited()).await.is_signal(Signal::SIGKILL));
     let refused = child.signal(Signal::SIGTERM).unwrap_err();
     assert!(matches!(refused, SignalError::Gone { .. }), "{refused}");
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// What came of a process and is nobody's child any more is dead when its death is told.
 async fn offspring(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let kind = fixture.driver.kind();
     let length = format!("98765.{}{}", std::process::id(), kind as u8);
     let script = format!("(sleep {length} &); echo started; sleep 1000");
-    let child = fixture.start(&seat, "probe-1#1", &script).await;
+    let child = fixture.start(&placement, "probe-1#1", &script).await;
     within(child.logs().line_containing("started"))
         .await
         .unwrap();
@@ -199,20 +199,20 @@ async fn offspring(fixture: Fixture) {
     child.signal(Signal::SIGKILL).unwrap();
     within(child.exited()).await;
     assert!(!alive());
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// Stop and continue are witnessed; a stopped process can be killed.
 async fn stops(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let script = "while :; do echo tick; sleep 0.01; done";
-    let child = fixture.start(&seat, "probe-1#1", script).await;
+    let child = fixture.start(&placement, "probe-1#1", script).await;
     within(child.logs().line_containing("tick")).await.unwrap();
     for _ in 0..2 {
         child.signal(Signal::SIGSTOP).unwrap();
         assert!(within(child.stopped()).await);
-        assert_eq!(child.state(), State::Stopped);
+        assert_eq!(child.state(), ProcessState::Stopped);
         child.signal(Signal::SIGCONT).unwrap();
         assert!(within(child.running()).await);
     }
@@ -223,33 +223,33 @@ async fn stops(fixture: Fixture) {
         !within(child.stopped()).await,
         "a dead process is not stopped"
     );
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// SIGTERM reaches the process itself; one that ignores it is killed after its grace.
 async fn requests(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let script = "trap 'echo bye; exit 0' TERM; echo set; while :; do sleep 0.01; done";
-    let obeying = fixture.start(&seat, "probe-1#1", script).await;
+    let obeying = fixture.start(&placement, "probe-1#1", script).await;
     within(obeying.logs().line_containing("set")).await.unwrap();
     let outcome = within(obeying.stop(Duration::from_secs(10))).await;
     assert_eq!(outcome, ExitOutcome::Code(0));
     assert_eq!(obeying.logs().last_lines(1), ["bye"]);
     let script = "trap '' TERM; echo set; while :; do sleep 0.01; done";
-    let ignoring = fixture.start(&seat, "probe-1#2", script).await;
+    let ignoring = fixture.start(&placement, "probe-1#2", script).await;
     within(ignoring.logs().line_containing("set"))
         .await
         .unwrap();
     let outcome = within(ignoring.stop(Duration::from_millis(50))).await;
     assert!(outcome.is_signal(Signal::SIGKILL), "{outcome}");
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
-/// One incarnation follows the other in the same seat, and their output in one log.
+/// One incarnation follows the other in the same placement, and their output in one log.
 async fn restarts(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let log = Logs::together(fixture.path().join("all.log"));
     for number in 1..=3 {
         let mut start = fixture.shell(
@@ -260,7 +260,7 @@ async fn restarts(fixture: Fixture) {
             .environment
             .insert("NUMBER".into(), number.to_string().into());
         start.logs = log.clone();
-        let child = within(fixture.driver.start(start, &seat, &Room::default()))
+        let child = within(fixture.driver.start(start, &placement, &Room::default()))
             .await
             .unwrap();
         let expected = format!("up {number}");
@@ -276,17 +276,17 @@ async fn restarts(fixture: Fixture) {
         within(child.exited()).await;
     }
     assert_eq!(log.last_lines(10), ["up 1", "up 2", "up 3"]);
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// A program that does not exist is an error that names the process; nothing is left.
 async fn starts_that_fail(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     for program in ["target/debug/no-such-worker", "no-such-worker"] {
         let mut start = fixture.shell("probe-1#1", "");
         start.program = program.into();
-        let error = within(fixture.driver.start(start, &seat, &Room::default()))
+        let error = within(fixture.driver.start(start, &placement, &Room::default()))
             .await
             .unwrap_err();
         assert!(
@@ -299,49 +299,51 @@ async fn starts_that_fail(fixture: Fixture) {
             "{said}"
         );
     }
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// The last handle takes the process along.
 async fn handles(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
-    let child = fixture.start(&seat, "probe-1#1", "exec sleep 1000").await;
+    let placement = within(fixture.driver.placement()).await.unwrap();
+    let child = fixture
+        .start(&placement, "probe-1#1", "exec sleep 1000")
+        .await;
     let exited = child.exited();
     drop(child);
     assert!(within(exited).await.is_signal(Signal::SIGKILL));
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// A process gets what it was given and the run's id, and nothing that it could use to
 /// reach somebody else.
 async fn environments(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let script =
         "echo listen=$LISTEN run=$REHEARSE_RUN_ID proxy=$HTTP_PROXY$http_proxy cargo=$CARGO";
     let mut start = fixture.shell("probe-1#1", script);
     start
         .environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
-    let child = within(fixture.driver.start(start, &seat, &Room::default()))
+    let child = within(fixture.driver.start(start, &placement, &Room::default()))
         .await
         .unwrap();
     within(child.exited()).await;
     let expected = format!("listen=127.0.0.1:1 run={} proxy= cargo=", fixture.run.id());
     assert_eq!(child.logs().last_lines(1), [expected]);
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// What listens on the near side is reached by the process, and sees the end of its
 /// connections when it is killed.
 async fn taps(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let listener = TcpListener::bind((fixture.driver.near_side(), 0)).unwrap();
     let address = listener.local_addr().unwrap();
     let child = fixture
-        .program(&seat, "probe-1#1", &["connect", &address.to_string()])
+        .program(&placement, "probe-1#1", &["connect", &address.to_string()])
         .await;
     let accepted = tokio::task::spawn_blocking(move || listener.accept().unwrap());
     let (mut connection, _) = within(accepted).await.unwrap();
@@ -358,20 +360,20 @@ async fn taps(fixture: Fixture) {
         matches!(end, Ok(0))
             || end.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset)
     );
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
-/// A process that listens where it is told to is reached where the seat says, again
+/// A process that listens where it is told to is reached where the placement says, again
 /// and again, and by the same address.
 async fn ports(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let mut addresses = Vec::new();
     for number in 1..=2 {
-        let port = seat.port().unwrap();
+        let port = placement.port().unwrap();
         let name = format!("probe-1#{number}");
         let child = fixture
-            .program(&seat, &name, &["serve", &port.listen.to_string()])
+            .program(&placement, &name, &["serve", &port.listen.to_string()])
             .await;
         within(ready(
             &child,
@@ -387,18 +389,18 @@ async fn ports(fixture: Fixture) {
         within(child.exited()).await;
     }
     assert_eq!(addresses[0], addresses[1]);
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 /// The child that holds a connection dies alone, and a parent is never taken for a child.
 async fn children(fixture: Fixture) {
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let listener = tokio::net::TcpListener::bind((fixture.driver.near_side(), 0));
     let listener = listener.await.unwrap();
     let to = listener.local_addr().unwrap();
     let words = ["pool", &to.to_string()];
-    let parent = fixture.program(&seat, "pool-1#1", &words).await;
+    let parent = fixture.program(&placement, "pool-1#1", &words).await;
     let (_own, of_parent) = within(listener.accept()).await.unwrap();
     let (_first, of_first) = within(listener.accept()).await.unwrap();
     let (_second, of_second) = within(listener.accept()).await.unwrap();
@@ -410,9 +412,9 @@ async fn children(fixture: Fixture) {
     assert!(procfs::stat(first.pid).is_none_or(|stat| stat.is_dead()));
     assert_eq!(holding(of_first).unwrap_err(), OffspringError::Unseen);
     assert_ne!(holding(of_second).unwrap().pid, first.pid);
-    assert_eq!(parent.state(), State::Running);
+    assert_eq!(parent.state(), ProcessState::Running);
     within(parent.kill()).await;
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
@@ -430,7 +432,7 @@ fn ask(address: SocketAddr) -> String {
 
 impl Fixture {
     /// Starts this test executable in the part of a process: see [`role_process`].
-    async fn program(&self, seat: &Seat, name: &str, words: &[&str]) -> Child {
+    async fn program(&self, placement: &Placement, name: &str, words: &[&str]) -> Child {
         let mut start = self.shell(name, "");
         start.program = std::env::current_exe().unwrap();
         start.arguments = [
@@ -444,7 +446,7 @@ impl Fixture {
         start
             .environment
             .insert("PART".into(), words.join(" ").into());
-        within(self.driver.start(start, seat, &Room::default()))
+        within(self.driver.start(start, placement, &Room::default()))
             .await
             .unwrap()
     }

@@ -12,11 +12,11 @@ use nix::unistd::Pid;
 
 use crate::driver_support::{LIMIT, begin, end_orderly, shell, within};
 use crate::needs;
-use rehearsal::deployment::containers::{
+use rehearsal::deployment::container::{
     ContainerOptions, Containers, DependencyContainer, Engine, Image,
 };
 use rehearsal::deployment::{
-    Child, Driver as _, Logs, Room, RunGuard, Seat, Signal, Start, Variables, sweep,
+    Child, Driver as _, Logs, Placement, Room, RunGuard, Signal, Start, Variables, sweep,
 };
 
 struct Fixture {
@@ -42,13 +42,15 @@ async fn fixture(label: &str) -> Option<Fixture> {
 }
 
 impl Fixture {
-    async fn shell(&self, seat: &Seat, room: &Room, script: &str) -> Child {
+    async fn shell(&self, placement: &Placement, room: &Room, script: &str) -> Child {
         let start = shell(script, self.directory.path());
-        within(self.driver.start(start, seat, room)).await.unwrap()
+        within(self.driver.start(start, placement, room))
+            .await
+            .unwrap()
     }
 
     /// Starts this test executable in the part of a process: see [`role_process`].
-    async fn program(&self, seat: &Seat, part: &str) -> Child {
+    async fn program(&self, placement: &Placement, part: &str) -> Child {
         let start = Start {
             program: std::env::current_exe().unwrap(),
             arguments: [
@@ -62,7 +64,7 @@ impl Fixture {
             environment: Variables::from([("PART".into(), part.into())]),
             ..shell("", self.directory.path())
         };
-        within(self.driver.start(start, seat, &Room::default()))
+        within(self.driver.start(start, placement, &Room::default()))
             .await
             .unwrap()
     }
@@ -103,10 +105,10 @@ async fn a_process_that_is_cut_off_is_silent_and_goes_on_afterwards() {
     let Some(fixture) = fixture("cut-off").await else {
         return;
     };
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let listener = TcpListener::bind((fixture.driver.near_side(), 0)).unwrap();
     let part = format!("echo {}", listener.local_addr().unwrap());
-    let child = fixture.program(&seat, &part).await;
+    let child = fixture.program(&placement, &part).await;
     let accepted = tokio::task::spawn_blocking(move || listener.accept().unwrap());
     let (mut connection, peer) = within(accepted).await.unwrap();
     let echoed = |connection: &mut TcpStream, limit| {
@@ -117,7 +119,7 @@ async fn a_process_that_is_cut_off_is_silent_and_goes_on_afterwards() {
     connection.write_all(b"1").unwrap();
     assert_eq!(echoed(&mut connection, LIMIT).unwrap(), b'1');
 
-    within(seat.cut_off()).await.unwrap();
+    within(placement.cut_off()).await.unwrap();
     connection.write_all(b"2").unwrap();
     let silence = echoed(&mut connection, Duration::from_millis(300)).unwrap_err();
     assert!(
@@ -125,12 +127,12 @@ async fn a_process_that_is_cut_off_is_silent_and_goes_on_afterwards() {
         "{silence}"
     );
 
-    within(seat.join()).await.unwrap();
+    within(placement.join()).await.unwrap();
     assert_eq!(echoed(&mut connection, LIMIT).unwrap(), b'2');
     assert_eq!(connection.peer_addr().unwrap(), peer);
     child.signal(Signal::SIGKILL).unwrap();
     within(child.exited()).await;
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
@@ -140,13 +142,13 @@ async fn a_process_that_is_dead_at_once_blocks_nobody() {
     let Some(fixture) = fixture("dead-at-once").await else {
         return;
     };
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     for _ in 0..4 {
-        let child = fixture.shell(&seat, &Room::default(), "exit 0").await;
+        let child = fixture.shell(&placement, &Room::default(), "exit 0").await;
         let _ = child.signal(Signal::SIGKILL);
         within(child.exited()).await;
     }
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
@@ -161,10 +163,10 @@ async fn a_network_that_many_enter_and_leave_can_be_removed() {
     };
     let come_and_go = async |_| {
         for _ in 0..EACH {
-            let seat = within(fixture.driver.seat()).await.unwrap();
+            let placement = within(fixture.driver.placement()).await.unwrap();
             // One that was cut off is not used again.
-            within(seat.cut_off()).await.unwrap();
-            within(seat.join()).await.unwrap();
+            within(placement.cut_off()).await.unwrap();
+            within(placement.join()).await.unwrap();
         }
     };
     futures::future::join_all((0..AT_ONCE).map(come_and_go)).await;
@@ -176,7 +178,7 @@ async fn a_process_reaches_the_taps_and_nothing_else() {
     let Some(fixture) = fixture("isolation").await else {
         return;
     };
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let tap = TcpListener::bind((fixture.driver.near_side(), 0))
         .unwrap()
         .local_addr()
@@ -191,7 +193,7 @@ async fn a_process_reaches_the_taps_and_nothing_else() {
     ];
     let tried: Vec<String> = places.iter().map(|(place, _)| place.to_string()).collect();
     let child = fixture
-        .program(&seat, &format!("try {}", tried.join(" ")))
+        .program(&placement, &format!("try {}", tried.join(" ")))
         .await;
     within(child.exited()).await;
     let said = child.logs().last_lines(30);
@@ -200,7 +202,7 @@ async fn a_process_reaches_the_taps_and_nothing_else() {
         assert!(said.contains(&line), "no `{line}` in {said:?}");
     }
     within(dependency.remove()).await;
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
@@ -209,7 +211,7 @@ async fn a_process_that_takes_more_memory_than_it_may_is_killed() {
     let Some(fixture) = fixture("memory").await else {
         return;
     };
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let room = Room {
         cpus: Some(0.5),
         ..Room::default()
@@ -219,7 +221,7 @@ async fn a_process_that_takes_more_memory_than_it_may_is_killed() {
         memory: Some(16 << 20),
         ..shell(script, fixture.directory.path())
     };
-    let child = within(fixture.driver.start(start, &seat, &room))
+    let child = within(fixture.driver.start(start, &placement, &room))
         .await
         .unwrap();
     let outcome = within(child.exited()).await;
@@ -228,17 +230,17 @@ async fn a_process_that_takes_more_memory_than_it_may_is_killed() {
         "{outcome}: {:?}",
         child.logs().last_lines(5)
     );
-    drop(seat);
+    drop(placement);
     fixture.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seat_that_is_kept_is_an_address_and_another_is_another() {
-    let Some(fixture) = fixture("seats").await else {
+async fn a_placement_that_is_kept_is_an_address_and_another_is_another() {
+    let Some(fixture) = fixture("placements").await else {
         return;
     };
-    let one = within(fixture.driver.seat()).await.unwrap();
-    let other = within(fixture.driver.seat()).await.unwrap();
+    let one = within(fixture.driver.placement()).await.unwrap();
+    let other = within(fixture.driver.placement()).await.unwrap();
     let (first, second) = (one.port().unwrap(), one.port().unwrap());
     assert_eq!(first.reached.ip(), second.reached.ip());
     assert_ne!(
@@ -284,9 +286,9 @@ async fn what_a_run_leaves_is_found_by_its_label() {
     let Some(fixture) = fixture("leftovers").await else {
         return;
     };
-    let seat = within(fixture.driver.seat()).await.unwrap();
+    let placement = within(fixture.driver.placement()).await.unwrap();
     let child = fixture
-        .shell(&seat, &Room::default(), "exec sleep 1000")
+        .shell(&placement, &Room::default(), "exec sleep 1000")
         .await;
     let dependency = postgres(&fixture, "forgotten").await;
     let run = fixture.run.id().to_string();
@@ -301,7 +303,7 @@ async fn what_a_run_leaves_is_found_by_its_label() {
         assert!(found, "no {kind} of {run} in {:?}", swept.killed);
     }
     within(child.exited()).await;
-    drop((seat, dependency));
+    drop((placement, dependency));
     let report = sweep(&fixture.directory.path().join("state")).unwrap();
     assert_eq!((report.swept.len(), report.alive.len()), (0, 0));
 }
@@ -316,9 +318,9 @@ fn role_harness() {
         let Some(fixture) = fixture("mid-run").await else {
             return;
         };
-        let seat = within(fixture.driver.seat()).await.unwrap();
+        let placement = within(fixture.driver.placement()).await.unwrap();
         let _process = fixture
-            .shell(&seat, &Room::default(), "exec sleep 1000")
+            .shell(&placement, &Room::default(), "exec sleep 1000")
             .await;
         let _dependency = postgres(&fixture, "held").await;
         println!("in mid-run {}", fixture.run.id());

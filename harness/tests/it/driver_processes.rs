@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use crate::driver_support::{self, begin, gone, shell, start_telling, within};
 use rehearsal::deployment::readiness::{Cause, Condition, http, output, ready};
 use rehearsal::deployment::{
-    Child, ExitOutcome, RunGuard, Signal, SignalError, StartError, State, procfs,
+    Child, ExitOutcome, ProcessState, RunGuard, Signal, SignalError, StartError, procfs,
 };
 
 struct Fixture {
@@ -48,7 +48,7 @@ async fn an_exit_code_is_told_to_every_waiter() {
     ))
     .await;
     assert_eq!((one, other), (ExitOutcome::Code(7), ExitOutcome::Code(7)));
-    assert_eq!(child.state(), State::Exited(ExitOutcome::Code(7)));
+    assert_eq!(child.state(), ProcessState::Exited(ExitOutcome::Code(7)));
     within(fixture.run.finish()).await;
 }
 

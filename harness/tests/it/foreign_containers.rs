@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use rehearsal::deployment::containers::{Engine, Image};
+use rehearsal::deployment::container::{Engine, Image};
 use rehearsal::deployment::sweep;
 
 use crate::driver_support::{begin, within};

@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
+use rehearsal::dependency::postgres::Search;
 use rehearsal::deployment::Reexecute;
-use rehearsal::embedded::database::Search;
 use rehearsal::ids::RunId;
 use rehearsal::judge::{Judgement, Verdict};
 use rehearsal::manifest::Manifest;
-use rehearsal::rehearsal::{Plan, Rehearsal, Title, Venue, VenueError, VenueOptions};
+use rehearsal::rehearsal::{
+    Environment, EnvironmentError, EnvironmentOptions, Plan, Rehearsal, Title,
+};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{Connection as _, Executor as _};
 
@@ -30,7 +32,7 @@ async fn rehearse(
     let directory = tempfile::tempdir().unwrap();
     let program = PathBuf::from(env!("CARGO_BIN_EXE_rehearse"));
     let ambient = std::env::vars_os().collect();
-    let options = VenueOptions {
+    let options = EnvironmentOptions {
         built: false,
         driver: None,
         run: RunId::new(run),
@@ -45,10 +47,10 @@ async fn rehearse(
         program,
     };
     let manifest = Arc::new(Manifest::load(manifest).unwrap());
-    let opened = Venue::open(manifest, options, Arc::new(|_: &str| {})).await;
-    let venue = match opened {
-        Ok(venue) => Arc::new(venue),
-        Err(VenueError::Engine(reason)) => {
+    let opened = Environment::open(manifest, options, Arc::new(|_: &str| {})).await;
+    let environment = match opened {
+        Ok(environment) => Arc::new(environment),
+        Err(EnvironmentError::Engine(reason)) => {
             needs::of_engine::<()>(Err(reason));
             return None;
         }
@@ -62,12 +64,12 @@ async fn rehearse(
         real_time: false,
     };
     let place = directory.path().join("scenario");
-    let rehearsal = Rehearsal::start(&venue, &Plan::default(), &title, place).await;
+    let rehearsal = Rehearsal::start(&environment, &Plan::default(), &title, place).await;
     let mut rehearsal = rehearsal.unwrap();
     meanwhile(&directory.path().join("reports/logs")).await;
     rehearsal.end().await;
     let judgement = rehearsal.judgement();
-    venue.close().await;
+    environment.close().await;
     Some(judgement)
 }
 

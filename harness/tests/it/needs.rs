@@ -5,7 +5,7 @@
 use std::io::Write as _;
 use std::process::Command;
 
-use rehearsal::deployment::containers::EngineError;
+use rehearsal::deployment::container::EngineError;
 
 /// Something that not every machine has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

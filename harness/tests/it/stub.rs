@@ -8,10 +8,10 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use rehearsal::dependency::stub::{Content, Contents, Performed, PlayedRoute, Stub};
 use rehearsal::manifest::{
     PathStep, Pipeline, Place, Reading, ReplyBody, Route, RouteReply, Template,
 };
-use rehearsal::stub::{Content, Contents, Performed, PlayedRoute, Stub};
 
 struct Library;
 

@@ -28,7 +28,6 @@ mod message;
 mod method;
 mod refusal;
 mod routing;
-mod server;
 mod service;
 mod session;
 mod subject;
@@ -46,7 +45,6 @@ pub use self::client::BrokerError;
 pub(crate) use self::management::Management;
 pub(crate) use self::method::{ACK, DELIVER, GET, PUBLISH, is_receive, known};
 pub(crate) use self::refusal::is_error;
-pub(crate) use self::server::RabbitServer;
 pub(crate) use self::service::Broker;
 
 pub(crate) use self::view::View;

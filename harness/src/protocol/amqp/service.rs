@@ -14,8 +14,8 @@ use super::client::{Access, BrokerError, Client};
 use super::management::{Management, escaped};
 use super::message::Message;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
-use super::server::RabbitServer;
 use super::view::View;
+use crate::dependency::amqp::RabbitServer;
 
 /// A broker counts no message that is on its way between queues or to a consumer. One that
 /// stays away for so long while nothing else happens is gone.

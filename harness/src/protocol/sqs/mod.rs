@@ -34,7 +34,7 @@ pub(crate) use self::signer::Signer;
 use super::http::connection::serve;
 use super::http::dialect::{Dialect, Plain, Refusal};
 use super::http::message::{RequestMessage, ResponseMessage};
-use crate::embedded::queue::admin::DELETIONS;
+use crate::dependency::queue::admin::DELETIONS;
 use crate::tap::{Call, Reply, Request, Tap, TapContext};
 
 /// Opens a tap in front of a queue server.

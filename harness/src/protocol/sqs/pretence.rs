@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::{SqsReply, SqsRequest};
 use crate::call::Reply;
-use crate::embedded::queue::md5_of;
+use crate::dependency::queue::md5_of;
 
 pub(super) fn pretended(request: &SqsRequest) -> Result<Reply, String> {
     let entries = request.body.get("Entries").and_then(Value::as_array);

@@ -3,9 +3,9 @@
 use super::Coordinator;
 use super::deferred::About;
 use super::state::DeliveredMessage;
+use crate::dependency::stub::Performed;
 use crate::history::{Event, Other};
 use crate::ids::{Author, CallId, DependencyName, MessageName, RoleName};
-use crate::stub::Performed;
 
 impl Coordinator {
     pub(in crate::rehearsal) fn declare(

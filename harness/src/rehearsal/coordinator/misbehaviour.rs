@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::Coordinator;
 use super::faults::invocation;
 use super::injection::{Held, Misdeed};
+use crate::dependency::queue::md5_of;
 use crate::fault::{Effect, Point};
 use crate::history::Tally;
 use crate::ids::{FaultId, Incarnation, StageName};

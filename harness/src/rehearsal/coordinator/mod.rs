@@ -47,12 +47,12 @@ pub use self::recording::Passed;
 pub(super) use self::state::Lifecycle;
 use self::state::State;
 use super::deliveries::Delivery;
+use crate::dependency::stub::Witnessed;
 use crate::deployment::Child;
 use crate::history::History;
 use crate::ids::{DependencyName, FaultId, Incarnation};
 use crate::manifest::Manifest;
 use crate::outage::Outages;
-use crate::stub::Witnessed;
 use crate::tap::Call;
 
 /// Who carries out what the coordinator decides.

@@ -4,11 +4,11 @@
 use super::super::unattributed::{Content, Kind, Telling};
 use super::Coordinator;
 use super::state::State;
+use crate::dependency::stub::Performed;
 use crate::ids::{DependencyName, MessageName};
 use crate::manifest::{Dependency, Place, Recognise};
 use crate::place;
 use crate::protocol::http::HttpRequest;
-use crate::stub::Performed;
 use crate::tap::Call;
 
 impl Coordinator {

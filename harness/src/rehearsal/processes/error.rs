@@ -5,7 +5,7 @@ use std::sync::Arc;
 use nix::sys::signal::Signal;
 
 use crate::deployment::readiness::NotReady;
-use crate::deployment::{ExitOutcome, SeatError, StartError};
+use crate::deployment::{ExitOutcome, PlacementError, StartError};
 use crate::ids::{DependencyName, Incarnation, RoleName};
 use crate::manifest::UnknownPlaceholder;
 
@@ -60,7 +60,7 @@ pub enum ProcessError {
     },
     /// It could not be cut off, or joined again.
     #[error(transparent)]
-    Seat(#[from] SeatError),
+    Placement(#[from] PlacementError),
     /// A signal had no effect.
     #[error("{signal} to {process}: {reason}")]
     Signal {

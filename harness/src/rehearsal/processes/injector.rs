@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use super::super::coordinator::{Injector, Lifecycle};
 use super::super::deliveries::Delivery;
 use super::Processes;
-use crate::deployment::{Child, State};
+use crate::deployment::{Child, ProcessState};
 use crate::history::DeathCause;
 use crate::ids::{FaultId, Incarnation};
 use crate::protocol::http::HttpRequest;
@@ -76,8 +76,10 @@ impl Injector for Processes {
                 _ => {
                     current.signal_for(signal, DeathCause::Ordered)?;
                     Ok(match current.child.state() {
-                        State::Exited(outcome) => format!("{incarnation} (pid {pid}) {outcome}"),
-                        State::Running | State::Stopped => {
+                        ProcessState::Exited(outcome) => {
+                            format!("{incarnation} (pid {pid}) {outcome}")
+                        }
+                        ProcessState::Running | ProcessState::Stopped => {
                             format!("{signal} was delivered to {incarnation} (pid {pid})")
                         }
                     })

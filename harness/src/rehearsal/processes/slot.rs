@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
-use super::super::surroundings::Surroundings;
+use super::super::wiring::Wiring;
 use super::{ProcessError, locked};
-use crate::deployment::{Child, Seat};
+use crate::deployment::{Child, Placement};
 use crate::history::DeathCause;
 use crate::ids::{Incarnation, RoleName};
 use crate::tap::Gate;
@@ -22,7 +22,7 @@ pub(super) struct Slot {
     pub(super) now: watch::Sender<Now>,
     pub(super) current: watch::Sender<Option<Current>>,
     /// Where it runs; taken at its first start.
-    pub(super) seat: Mutex<Option<Seat>>,
+    pub(super) placement: Mutex<Option<Placement>>,
 }
 
 /// What an instance is doing.
@@ -70,8 +70,8 @@ impl Current {
 pub(super) struct Running {
     pub(super) current: Current,
     pub(super) ended: watch::Sender<bool>,
-    pub(super) around: Surroundings,
-    pub(super) seat: Seat,
+    pub(super) around: Wiring,
+    pub(super) placement: Placement,
 }
 
 impl Slot {

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
 use super::super::deliveries::Delivery;
-use super::super::surroundings::Surroundings;
+use super::super::wiring::Wiring;
 use super::slot::{Current, Now, Running, Slot};
 use super::{ProcessError, Processes, locked, signal_name};
 use crate::deployment::readiness::{self, Cause, Condition};
@@ -214,18 +214,18 @@ impl Processes {
     ) -> Result<Running, ProcessError> {
         let coordinator = &self.0.coordinator;
         let driver = &self.0.driver;
-        let kept = locked(&slot.seat).take();
-        let seat = match kept.filter(|_| process.container.address == Address::Kept) {
-            Some(seat) => seat,
-            None => driver.seat().await?,
+        let kept = locked(&slot.placement).take();
+        let placement = match kept.filter(|_| process.container.address == Address::Kept) {
+            Some(placement) => placement,
+            None => driver.placement().await?,
         };
-        *locked(&slot.seat) = Some(seat.clone());
-        let (mut around, reached) = Surroundings::of_process(
+        *locked(&slot.placement) = Some(placement.clone());
+        let (mut around, reached) = Wiring::of_process(
             coordinator,
             &self.0.dependencies,
             &incarnation,
             process.listens,
-            &seat,
+            &placement,
             driver.near_side(),
         )
         .await?;
@@ -237,7 +237,7 @@ impl Processes {
         };
         coordinator.register(&incarnation, &around.gate);
         let room = &process.container.room;
-        let child = match driver.start(start, &seat, room).await {
+        let child = match driver.start(start, &placement, room).await {
             Ok(child) => child,
             Err(error) => {
                 coordinator.unregister(&incarnation);
@@ -259,7 +259,7 @@ impl Processes {
             current,
             ended,
             around,
-            seat,
+            placement,
         })
     }
 
@@ -307,7 +307,7 @@ impl Processes {
             current,
             ended,
             around,
-            seat,
+            placement,
             ..
         } = running;
         let coordinator = &self.0.coordinator;
@@ -332,7 +332,7 @@ impl Processes {
         ended.send_replace(true);
         slot.current.send_replace(None);
         // Else nobody would hear of the end of its connections.
-        if let Err(reason) = seat.join().await {
+        if let Err(reason) = placement.join().await {
             let reason = reason.to_string();
             coordinator.history().append(Event::Trouble { reason });
         }

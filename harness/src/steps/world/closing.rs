@@ -79,7 +79,7 @@ impl ScenarioWorld {
             .history()
             .read(|entries| convicting(entries, outcome, &closing.evidence));
         let passed = outcome.verdict == Exit::Passed && closing.evidence.is_empty();
-        self.venue.note_passed(rehearsal.history());
+        self.environment.note_passed(rehearsal.history());
         if let Err(error) = self.keep_record(rehearsal, passed) {
             let told = format!("cannot keep what the report draws: {error}");
             closing = closing.with_evidence(Evidence::new(Exit::Broken, told));

@@ -25,13 +25,13 @@ use crate::judge;
 use crate::manifest::Manifest;
 use crate::outage::{Outage, Way};
 use crate::rehearsal::{
-    Blame, ClientAnswer, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot, Title, Unrest,
-    Venue,
+    Blame, ClientAnswer, Environment, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot,
+    Title, Unrest,
 };
 
 /// The world of a scenario.
 pub struct ScenarioWorld {
-    venue: Arc<Venue>,
+    environment: Arc<Environment>,
     title: Title,
     directory: PathBuf,
     notes: Notes,
@@ -47,7 +47,7 @@ pub struct ScenarioWorld {
 impl ScenarioWorld {
     /// The manifest.
     pub(super) fn manifest(&self) -> &Arc<Manifest> {
-        self.venue.manifest()
+        self.environment.manifest()
     }
 
     /// The plan, while nothing runs yet.
@@ -185,8 +185,12 @@ impl ScenarioWorld {
     pub(super) async fn running(&mut self) -> Result<&mut Rehearsal, StepError> {
         if self.rehearsal.is_none() {
             self.notes.say("starting the system");
-            let started =
-                Rehearsal::start(&self.venue, &self.plan, &self.title, self.directory.clone());
+            let started = Rehearsal::start(
+                &self.environment,
+                &self.plan,
+                &self.title,
+                self.directory.clone(),
+            );
             let rehearsal = started.await.map_err(StepError::broken)?;
             for warning in rehearsal.warnings() {
                 self.notes.say(format!("warning: {warning}"));
@@ -304,7 +308,7 @@ fn restless(unrest: &Unrest) -> StepError {
 }
 
 impl World for ScenarioWorld {
-    type Shared = Arc<Venue>;
+    type Shared = Arc<Environment>;
 
     async fn open(
         context: &Context<Self::Shared>,
@@ -318,7 +322,7 @@ impl World for ScenarioWorld {
             real_time: context.run.real_time,
         };
         Ok(Self {
-            venue: Arc::clone(&context.shared),
+            environment: Arc::clone(&context.shared),
             title,
             directory: context.directory.clone(),
             notes: context.notes.clone(),

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use rehearsal::cli::{self, Application, Surroundings};
+use rehearsal::dependency::postgres::Search;
 use rehearsal::deployment::{RunError, RunGuard};
-use rehearsal::embedded::database::Search;
 use rehearsal::gherkin::{Exit, Interrupt, StepError};
 
 use rehearsal::report::Ci;

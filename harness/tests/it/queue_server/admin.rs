@@ -1,7 +1,7 @@
 //! What the harness may ask and no SQS offers.
 
-use rehearsal::embedded::queue::QueueServer;
-use rehearsal::embedded::queue::admin::{
+use rehearsal::dependency::queue::QueueServer;
+use rehearsal::dependency::queue::admin::{
     Duplicate, DuplicateWhen, Expire, Expired, ExpiryOutcome, Health, Log, Snapshot,
 };
 use serde::Serialize;
@@ -142,7 +142,7 @@ async fn a_wrong_request_says_what_is_wrong() {
 #[tokio::test]
 async fn callers_are_told_by_queue_and_without_the_harness_itself() {
     use aws_sdk_sqs::config::AppName;
-    use rehearsal::embedded::queue::{OWN_APPLICATION, admin::Ports};
+    use rehearsal::dependency::queue::{OWN_APPLICATION, admin::Ports};
 
     let server = server().await;
     let stranger = sdk(&server.endpoint());

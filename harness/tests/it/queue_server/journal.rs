@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use rehearsal::embedded::queue::{QueueError, QueueOptions, QueueServer};
+use rehearsal::dependency::queue::{QueueError, QueueOptions, QueueServer};
 
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use aws_sdk_sqs::types::{
     SendMessageBatchRequestEntry,
 };
 
-use rehearsal::embedded::queue::{QueueOptions, QueueServer};
+use rehearsal::dependency::queue::{QueueOptions, QueueServer};
 
 use super::client::{counts, queue, sdk, server};
 

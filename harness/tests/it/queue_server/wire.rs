@@ -1,6 +1,6 @@
 //! Requests that no SDK sends.
 
-use rehearsal::embedded::queue::{QueueError, QueueOptions, QueueServer};
+use rehearsal::dependency::queue::{QueueError, QueueOptions, QueueServer};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;

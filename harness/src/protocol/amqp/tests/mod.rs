@@ -12,5 +12,8 @@ fn a_server_s_log_says_who_came_to_a_virtual_host() {
         )
     };
     let log = line(7, "run-1") + &line(8, "run-10");
-    assert_eq!(super::server::admitted(&log, "run-1"), [7].into());
+    assert_eq!(
+        crate::dependency::amqp::server::admitted(&log, "run-1"),
+        [7].into()
+    );
 }

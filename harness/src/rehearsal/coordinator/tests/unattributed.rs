@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::stub::Performed;
+use crate::dependency::stub::Performed;
 
 impl Bench {
     /// The packer is handed this body under a `MessageId` of its own.

@@ -1,0 +1,5 @@
+//! `RabbitMQ`.
+
+pub(crate) mod server;
+
+pub(crate) use self::server::RabbitServer;

@@ -1,0 +1,266 @@
+//! A `rabbitmq-server` that the harness starts, with a port mapper (`epmd`) of its own. Erlang
+//! would start one as a daemon, which outlives the run.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, io};
+
+use nix::unistd::Pid;
+
+use crate::deployment::readiness;
+use crate::deployment::{Child, Logs, Registry, Start, Variables, free_port, procfs};
+use crate::protocol::amqp::Management;
+use crate::protocol::amqp::{Access, BrokerError};
+
+/// Where distributions keep the real script. What they put into `/usr/sbin` changes the user.
+const PACKAGED: &str = "/usr/lib/rabbitmq/bin";
+const WRAPPERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
+const START: Duration = Duration::from_mins(2);
+/// Two schedulers that do not spin, and no port beyond loopback.
+const ERLANG: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
+    -kernel inet_dist_use_interface {127,0,0,1}";
+/// How long the helpers of a killed node may take to notice.
+const HELPERS: Duration = Duration::from_secs(5);
+
+/// A running server.
+#[derive(Clone)]
+pub(crate) struct RabbitServer(Arc<Running>);
+
+struct Running {
+    setup: Setup,
+    mapper: Child,
+    node: Mutex<Child>,
+}
+
+struct Setup {
+    program: PathBuf,
+    /// Its configuration, its cookie and its data.
+    home: PathBuf,
+    log: PathBuf,
+    registry: Registry,
+    access: Access,
+    port: u16,
+    mapper_port: u16,
+    distribution_port: u16,
+    management_port: Option<u16>,
+}
+
+fn local(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+impl RabbitServer {
+    /// Starts one. Only one that is `shared` by rehearsals has a management API.
+    pub(crate) async fn start(
+        path: Option<&OsStr>,
+        log: PathBuf,
+        registry: &Registry,
+        access: Access,
+        shared: bool,
+    ) -> Result<Self, BrokerError> {
+        let (program, epmd) = (find(path, "rabbitmq-server")?, find(path, "epmd")?);
+        let port = free_port()?;
+        let setup = Setup {
+            program,
+            home: registry.make_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
+            log,
+            registry: registry.clone(),
+            access,
+            port,
+            mapper_port: free_port()?,
+            distribution_port: free_port()?,
+            management_port: shared.then(free_port).transpose()?,
+        };
+        setup.configure()?;
+        let mapper = setup.launch("epmd", &epmd, setup.mapper_port).await?;
+        match setup.launch_node().await {
+            Ok(node) => Ok(Self(Arc::new(Running {
+                setup,
+                mapper,
+                node: Mutex::new(node),
+            }))),
+            Err(error) => {
+                mapper.kill().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Starts it again where it was, with what it kept.
+    pub(crate) async fn restart(&self) -> Result<(), BrokerError> {
+        let again = self.0.setup.launch_node().await?;
+        *self.0.node.lock().unwrap_or_else(PoisonError::into_inner) = again;
+        Ok(())
+    }
+
+    fn node(&self) -> Child {
+        self.0
+            .node
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Where it listens, and how one logs in.
+    pub(crate) fn door(&self) -> (SocketAddr, Access) {
+        (local(self.0.setup.port), self.0.setup.access.clone())
+    }
+
+    pub(crate) fn management(&self) -> Option<Management> {
+        let Setup {
+            management_port,
+            access,
+            ..
+        } = &self.0.setup;
+        management_port.map(|port| Management {
+            address: local(port),
+            access: access.clone(),
+        })
+    }
+
+    pub(crate) fn processes(&self) -> Vec<Pid> {
+        let node = self.node();
+        if node.outcome().is_some() {
+            Vec::new()
+        } else {
+            procfs::tree(node.pid())
+        }
+    }
+
+    /// Kills it; says how it ended.
+    pub(crate) async fn kill(&self) -> String {
+        // Its helpers have sessions of their own, and end when their pipes do.
+        let pids = self.processes().into_iter();
+        let all: Vec<_> = pids
+            .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
+            .collect();
+        let outcome = self.node().kill().await;
+        let ended = async {
+            while all
+                .iter()
+                .any(|(pid, started)| procfs::is_running(*pid, *started))
+            {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        // What stays, the sweep at the end of the run kills and reports.
+        let _ = tokio::time::timeout(HELPERS, ended).await;
+        outcome.to_string()
+    }
+
+    /// Kills it and removes what it kept.
+    pub(crate) async fn stop(&self) {
+        self.kill().await;
+        self.0.mapper.kill().await;
+        let _ = fs::remove_dir_all(&self.0.setup.home);
+    }
+
+    /// The ports that connections to a virtual host came from, by its own log.
+    pub(crate) fn callers(&self, vhost: &str) -> io::Result<BTreeSet<u16>> {
+        let log = fs::read(&self.0.setup.log)?;
+        Ok(admitted(&String::from_utf8_lossy(&log), vhost))
+    }
+}
+
+pub(crate) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
+    let granted = format!("granted access to vhost '{vhost}'");
+    let lines = log.lines().filter(|line| line.contains(&granted));
+    lines
+        .filter_map(|line| line.split_once(" -> ")?.0.rsplit_once(':')?.1.parse().ok())
+        .collect()
+}
+
+fn find(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, BrokerError> {
+    let wrappers = WRAPPERS.map(PathBuf::from);
+    let own = path
+        .into_iter()
+        .flat_map(std::env::split_paths)
+        .filter(|it| !wrappers.contains(it));
+    let directories = own.chain([PACKAGED.into()]).chain(wrappers.clone());
+    let mut programs = directories.map(|directory| directory.join(name));
+    programs
+        .find(|program| program.is_file())
+        .ok_or(BrokerError::NoProgram(name))
+}
+
+impl Setup {
+    fn configure(&self) -> io::Result<()> {
+        let Access { user, password } = &self.access;
+        let (plugins, management) = match self.management_port {
+            None => ("[].", String::new()),
+            Some(port) => (
+                "[rabbitmq_management].",
+                format!(
+                    r#",{{rabbitmq_management, [{{tcp_config, [{{ip, "127.0.0.1"}}, {{port, {port}}}]}}]}}"#
+                ),
+            ),
+        };
+        // Erlang terms: the newer format takes seconds to translate at each start.
+        let config = format!(
+            r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
+                {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}}{management}]."#,
+            self.port
+        );
+        fs::write(self.home.join("rabbitmq.config"), config)?;
+        fs::write(self.home.join("plugins"), plugins)
+    }
+
+    /// Nothing of the machine's own configuration and data is read.
+    fn environment(&self) -> Variables {
+        let file = |name: &str| self.home.join(name).into_os_string();
+        let variables: [(&str, OsString); 15] = [
+            ("HOME", self.home.clone().into()),
+            ("ERL_EPMD_ADDRESS", "127.0.0.1".into()),
+            ("ERL_EPMD_PORT", self.mapper_port.to_string().into()),
+            (
+                "RABBITMQ_DIST_PORT",
+                self.distribution_port.to_string().into(),
+            ),
+            ("RABBITMQ_NODENAME", "rehearsal@localhost".into()),
+            ("RABBITMQ_CONF_ENV_FILE", file("none")),
+            ("RABBITMQ_CONFIG_FILE", file("rabbitmq.config")),
+            ("RABBITMQ_CONFIG_FILES", file("none")),
+            ("RABBITMQ_ADVANCED_CONFIG_FILE", file("none.config")),
+            ("RABBITMQ_ENABLED_PLUGINS_FILE", file("plugins")),
+            ("RABBITMQ_MNESIA_BASE", file("data")),
+            ("RABBITMQ_LOG_BASE", file("log")),
+            ("RABBITMQ_LOGS", "-".into()),
+            ("RABBITMQ_SERVER_ERL_ARGS", ERLANG.into()),
+            // The script then becomes the node, instead of starting it as a child.
+            ("RUNNING_UNDER_SYSTEMD", "true".into()),
+        ];
+        variables.map(|(name, value)| (name.into(), value)).into()
+    }
+
+    /// The node opens its port for clients last of all.
+    async fn launch_node(&self) -> Result<Child, BrokerError> {
+        self.launch("RabbitMQ", &self.program, self.port).await
+    }
+
+    async fn launch(&self, name: &str, program: &Path, port: u16) -> Result<Child, BrokerError> {
+        let start = Start {
+            name: name.to_owned(),
+            program: program.to_owned(),
+            arguments: Vec::new(),
+            environment: self.environment(),
+            directory: self.home.clone(),
+            logs: Logs::together(self.log.clone()),
+            account: None,
+            memory: None,
+            namespace: false,
+        };
+        let child = Child::start(start, &self.registry).await?;
+        let listens = readiness::listening(local(port));
+        if let Err(error) =
+            readiness::ready(&child, START, readiness::at_most(START), listens).await
+        {
+            child.kill().await;
+            return Err(Box::new(error).into());
+        }
+        Ok(child)
+    }
+}

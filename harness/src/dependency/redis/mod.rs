@@ -1,0 +1,5 @@
+//! Redis and Valkey.
+
+pub(crate) mod server;
+
+pub use self::server::ServerError;

@@ -1,0 +1,4 @@
+//! Processes of this machine.
+
+pub(super) mod mark;
+pub(super) mod spawn;

@@ -1,0 +1,261 @@
+//! The TLS of one run: its authority, and the dependencies that are reached over TLS.
+//!
+//! The harness's own clients speak in the clear. They reach such a dependency through a *relay*:
+//! a tap on loopback that nobody watches. So verifying, logging in and signing exist once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use super::{EnvironmentError, address_of};
+use crate::deployment::{Registry, Variables};
+use crate::ids::{Author, DependencyName};
+use crate::manifest::{Dependency, Manifest, Protocol, Provide};
+use crate::protocol;
+use crate::protocol::sqs::{Names, Signer};
+use crate::tap::{Tap, TapContext, Unwatched};
+use crate::tls::{Authority, Remote, Tls, Verification};
+
+/// See the module.
+#[derive(Default)]
+pub(in crate::rehearsal) struct Encryption {
+    authority: Option<Arc<Authority>>,
+    /// The dependencies whose taps offer TLS to the system.
+    offered: BTreeSet<DependencyName>,
+    secured: BTreeMap<DependencyName, Secured>,
+}
+
+/// A dependency that is reached over TLS.
+struct Secured {
+    remote: Arc<Remote>,
+    signer: Option<Arc<Signer>>,
+    relay: Tap,
+    /// The relay to the management API of an AMQP broker.
+    management: Option<Tap>,
+}
+
+impl Encryption {
+    /// Verifies each dependency that is reached over TLS, and opens its relay.
+    pub(super) async fn open(
+        manifest: &Manifest,
+        registry: &Registry,
+    ) -> Result<Self, EnvironmentError> {
+        let mut encryption = Self::default();
+        for (name, dependency) in &manifest.dependencies {
+            if dependency.tls.offered {
+                encryption.offered.insert(name.clone());
+            }
+            if let Some(secured) = Secured::open(name, dependency, registry).await? {
+                encryption.secured.insert(name.clone(), secured);
+            }
+        }
+        Ok(encryption)
+    }
+
+    /// Makes the run's authority, if any tap needs one.
+    pub(super) fn certify(&mut self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
+        if !self.offered.is_empty() {
+            let authority = Authority::new(near_side, &registry.certificates())?;
+            self.authority = Some(Arc::new(authority));
+        }
+        Ok(())
+    }
+
+    /// What the taps before a dependency speak.
+    pub(in crate::rehearsal) fn of(&self, name: &DependencyName) -> Tls {
+        Tls {
+            authority: self
+                .authority
+                .clone()
+                .filter(|_| self.offered.contains(name)),
+            remote: self.secured.get(name).map(|it| Arc::clone(&it.remote)),
+        }
+    }
+
+    pub(in crate::rehearsal) fn signer(&self, name: &DependencyName) -> Option<Arc<Signer>> {
+        self.secured.get(name)?.signer.clone()
+    }
+
+    /// Where the harness itself reaches an external dependency.
+    pub(super) fn address(
+        &self,
+        name: &DependencyName,
+        url: &str,
+    ) -> Result<SocketAddr, EnvironmentError> {
+        match self.secured.get(name) {
+            Some(secured) => Ok(secured.relay.address()),
+            None => address_of(name, url),
+        }
+    }
+
+    /// Where the harness reaches the management API of an AMQP broker that speaks TLS.
+    pub(super) fn management(&self, name: &DependencyName) -> Option<SocketAddr> {
+        self.secured
+            .get(name)?
+            .management
+            .as_ref()
+            .map(Tap::address)
+    }
+
+    /// Where the server is that the harness itself reaches at `address`.
+    pub(in crate::rehearsal) fn behind(&self, address: SocketAddr) -> SocketAddr {
+        let found = self
+            .secured
+            .values()
+            .find(|it| it.relay.address() == address);
+        found.map_or(address, |secured| secured.remote.address)
+    }
+
+    /// An error that names the server, not its relay.
+    pub(super) fn located(&self, mut error: EnvironmentError) -> EnvironmentError {
+        if let EnvironmentError::Sql { address, .. } | EnvironmentError::Queue { address, .. } =
+            &mut error
+        {
+            *address = self.behind(*address);
+        }
+        error
+    }
+
+    /// A relay that offers TLS to the commands of `prepare`, if the database's taps do.
+    pub(super) async fn for_prepare(
+        &self,
+        name: &DependencyName,
+        database: SocketAddr,
+    ) -> io::Result<Option<Tap>> {
+        if !self.offered.contains(name) {
+            return Ok(None);
+        }
+        let context = unwatched(name, self.behind(database), self.of(name));
+        protocol::postgres::open(context).await.map(Some)
+    }
+
+    /// The placeholders of a dependency as they read where its taps offer TLS.
+    pub(in crate::rehearsal) fn values(
+        &self,
+        name: &DependencyName,
+        mut values: Vec<(String, String)>,
+    ) -> Vec<(String, String)> {
+        let Some(authority) = self.of(name).authority else {
+            return values;
+        };
+        for (placeholder, value) in &mut values {
+            if placeholder.rsplit('.').next() == Some("url")
+                && let Some((scheme @ ("http" | "redis" | "amqp"), rest)) = value.split_once("://")
+            {
+                *value = format!("{scheme}s://{rest}");
+            }
+        }
+        values.push((format!("{name}.ca"), authority.file().display().to_string()));
+        values
+    }
+
+    /// The variables that make processes trust the taps.
+    pub(in crate::rehearsal) fn variables(&self) -> Variables {
+        let variables = self.authority.iter().flat_map(|it| it.variables());
+        variables
+            .map(|(name, file)| (name.into(), file.into()))
+            .collect()
+    }
+
+    pub(super) fn secrets(&self) -> impl Iterator<Item = String> {
+        let signers = self.secured.values().filter_map(|it| it.signer.as_deref());
+        signers.flat_map(Signer::secrets)
+    }
+}
+
+impl Secured {
+    async fn open(
+        name: &DependencyName,
+        dependency: &Dependency,
+        registry: &Registry,
+    ) -> Result<Option<Self>, EnvironmentError> {
+        let (Provide::External { url }, Some(verification)) =
+            (&dependency.provide, &dependency.tls.verification)
+        else {
+            return Ok(None);
+        };
+        let region = dependency.tls.region.as_deref();
+        let signer = region.map(|region| Signer::new(region, registry.ambient()).map(Arc::new));
+        let signer = signer
+            .transpose()
+            .map_err(|variable| EnvironmentError::Credentials {
+                dependency: name.clone(),
+                variable,
+            })?;
+        let address = address_of(name, url)?;
+        let failed = |cause| EnvironmentError::Tls {
+            dependency: name.clone(),
+            address,
+            cause,
+        };
+        let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
+        remote.probe().await.map_err(failed)?;
+        let tls = Tls {
+            authority: None,
+            remote: Some(Arc::clone(&remote)),
+        };
+        let context = unwatched(name, address, tls);
+        let relay = match dependency.protocol {
+            Protocol::Postgres { .. } => protocol::postgres::open(context).await,
+            Protocol::Http { .. } => protocol::http::open(context).await,
+            Protocol::Redis { .. } => protocol::redis::open(context).await,
+            Protocol::Amqp { .. } => protocol::amqp::open(context).await,
+            Protocol::Sqs { .. } => {
+                // Like a tap of the system, it leads to the queues of this run only.
+                let names = Arc::new(Names::beginning_with(registry.run().as_str()));
+                protocol::sqs::open_signing(context, names, signer.clone()).await
+            }
+        };
+        let relay = relay.map_err(EnvironmentError::Encryption)?;
+        let mut management = None;
+        if let Protocol::Amqp {
+            management_port, ..
+        } = dependency.protocol
+        {
+            let port = management_port.unwrap_or(protocol::amqp::TLS_MANAGEMENT_PORT);
+            let address = SocketAddr::new(address.ip(), port);
+            management = Some(https_relay(name, url, address, verification).await?);
+        }
+        Ok(Some(Self {
+            remote,
+            signer,
+            relay,
+            management,
+        }))
+    }
+}
+
+/// A relay to an HTTPS service at another port of the host of `url`.
+async fn https_relay(
+    name: &DependencyName,
+    url: &str,
+    address: SocketAddr,
+    verification: &Verification,
+) -> Result<Tap, EnvironmentError> {
+    let failed = |cause| EnvironmentError::Tls {
+        dependency: name.clone(),
+        address,
+        cause,
+    };
+    let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
+    remote.probe().await.map_err(failed)?;
+    let tls = Tls {
+        authority: None,
+        remote: Some(remote),
+    };
+    let relay = protocol::http::open(unwatched(name, address, tls)).await;
+    relay.map_err(EnvironmentError::Encryption)
+}
+
+fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContext {
+    TapContext {
+        author: Author::Client,
+        dependency: name.clone(),
+        upstream,
+        near_side: Ipv4Addr::LOCALHOST.into(),
+        director: Arc::new(Unwatched::default()),
+        gate: Arc::default(),
+        tls,
+    }
+}
