@@ -16,7 +16,7 @@ pub mod init;
 pub mod judge;
 mod kernel;
 pub mod manifest;
-pub mod outage;
+pub mod model;
 pub mod place;
 pub mod protocol;
 pub mod prove;

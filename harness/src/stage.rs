@@ -28,81 +28,28 @@ pub struct StageHit {
     pub subjects: Vec<Subject>,
 }
 
-/// The stages that this call passes before it reaches its dependency.
-pub fn passed_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -> Vec<StageHit> {
-    before(
-        manifest,
-        call,
-        bound(manifest, call, Some(Side::Before)),
-        queues,
-    )
-}
-
-/// The stages that this call will pass, wherever they are bound: it has not reached its
-/// dependency yet.
-pub fn reached_before(manifest: &Manifest, call: &Call, queues: QueueNames<'_>) -> Vec<StageHit> {
-    before(manifest, call, bound(manifest, call, None), queues)
-}
-
-fn before<'m>(
-    manifest: &'m Manifest,
-    call: &'m Call,
-    bound: impl Iterator<Item = Bound<'m>>,
-    queues: QueueNames<'_>,
-) -> Vec<StageHit> {
-    let (wire, concerns) = (call.wire(manifest, queues), call.request.asks());
-    bound
-        .filter_map(|(name, stage, pattern)| {
-            Some(StageHit {
-                stage: name.clone(),
-                subjects: chosen(stage, concerns.passes_before(wire, stage, pattern)?)?,
-            })
-        })
-        .collect()
-}
-
-/// The stages that this call passes now that its effect took place.
-pub fn passed_after(
+/// The hits of a call at the wanted stages, at whichever boundary they are bound: before it
+/// reaches its dependency, or with its reply.
+pub fn hits(
     manifest: &Manifest,
     call: &Call,
-    reply: &Reply,
+    reply: Option<&Reply>,
     queues: QueueNames<'_>,
+    wanted: impl Fn(&StageName) -> bool,
 ) -> Vec<StageHit> {
-    after(
-        manifest,
-        call,
-        reply,
-        bound(manifest, call, Some(Side::After)),
-        queues,
-    )
-}
-
-/// The stages that this call passed, wherever they are bound, now that its effect took
-/// place.
-pub fn reached_after(
-    manifest: &Manifest,
-    call: &Call,
-    reply: &Reply,
-    queues: QueueNames<'_>,
-) -> Vec<StageHit> {
-    after(manifest, call, reply, bound(manifest, call, None), queues)
-}
-
-fn after<'m>(
-    manifest: &'m Manifest,
-    call: &'m Call,
-    reply: &Reply,
-    bound: impl Iterator<Item = Bound<'m>>,
-    queues: QueueNames<'_>,
-) -> Vec<StageHit> {
-    if !reply.took_place() {
+    if reply.is_some_and(|reply| !reply.took_place()) {
         return Vec::new();
     }
-    let (wire, concerns) = (call.wire(manifest, queues), call.request.asks());
-    bound
+    let (wire, request) = (call.wire(manifest, queues), call.request.asks());
+    bound(manifest, call, None)
+        .filter(|(name, ..)| wanted(name))
         .filter_map(|(name, stage, pattern)| {
-            let subjects = chosen(stage, concerns.passes_after(wire, stage, pattern, reply)?)?;
-            let nothing_received = pattern.is_receive() && subjects.is_empty();
+            let subjects = match reply {
+                None => request.passes_before(wire, stage, pattern),
+                Some(reply) => request.passes_after(wire, stage, pattern, reply),
+            };
+            let subjects = chosen(stage, subjects?)?;
+            let nothing_received = reply.is_some() && pattern.is_receive() && subjects.is_empty();
             (!nothing_received).then(|| StageHit {
                 stage: name.clone(),
                 subjects,

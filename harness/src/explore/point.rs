@@ -152,19 +152,21 @@ impl Point {
         let boundary = &self.class.boundary;
         let effects = self.strike.effects(self.protocol()).into_iter();
         effects
-            .map(|effect| Fault {
-                effect,
-                point: boundary.fault_point(),
-                whose: match &boundary.message {
-                    Some(message) => Whose::These(vec![message.clone()]),
-                    None => Whose::Any,
-                },
-                times: match boundary.nth {
-                    _ if self.every => Times::Every,
-                    1 => Times::First(1),
-                    nth => Times::Nth(nth),
-                },
-                may,
+            .map(|effect| {
+                Fault::new(
+                    effect,
+                    boundary.fault_point(),
+                    match &boundary.message {
+                        Some(message) => Whose::These(vec![message.clone()]),
+                        None => Whose::Any,
+                    },
+                    match boundary.nth {
+                        _ if self.every => Times::Every,
+                        1 => Times::First(1),
+                        nth => Times::Nth(nth),
+                    },
+                )
+                .optional(may)
             })
             .collect()
     }

@@ -163,7 +163,10 @@ async fn rehearse_here(
     for (role, instances) in order.instances {
         plan.run(role, instances);
     }
-    let for_ever = order.faults.iter().any(|fault| fault.times == Times::Every);
+    let for_ever = order
+        .faults
+        .iter()
+        .any(|fault| fault.scope.times == Times::Every);
     let struck = !order.faults.is_empty();
     if let Some(rest) = order.rest {
         plan.rest_after(rest);

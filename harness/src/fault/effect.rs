@@ -54,14 +54,33 @@ pub enum Effect {
     /// One entry of a batch never reaches the queue, and is reported as failed with
     /// this code; the others take effect.
     RefuseEntry(String),
+    /// The call takes effect; its caller gets an error with this code.
+    ReplaceReply(String),
+    /// The call takes effect; its reply comes when the outage is over.
+    HoldReply,
+    /// Connections are refused. A connection that was there carries on the call it has
+    /// and is reset at its next one; one without any call yet carries one.
+    Refuse,
+    /// Connections are reset, those that are there at once.
+    Reset,
+    /// Nothing gets through and nothing comes back until the outage is over; then all goes on.
+    Hang,
+    /// Nothing gets through, and no answer ever comes.
+    Swallow,
+    /// What writes is refused (SQLSTATE 25006); what reads is answered.
+    ReadOnly,
+    /// The dependency's processes are stopped (SIGSTOP): connections are made, nothing is answered.
+    Freeze,
+    /// The dependency's processes are killed (SIGKILL), and started again when it is over.
+    Die,
+    /// The process is in no network.
+    CutOff,
 }
 
 /// What a held process waits for: a message passed a stage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Until {
-    /// The message.
     pub message: MessageName,
-    /// The stage.
     pub stage: StageName,
     /// Whether a passage before the hold began counts too.
     pub ever: bool,
@@ -77,8 +96,9 @@ impl Effect {
             | Self::Hold(_)
             | Self::Pause(_)
             | Self::Reappear
-            | Self::AskOn => None,
-            Self::LoseReply => Some(Side::After),
+            | Self::AskOn
+            | Self::CutOff => None,
+            Self::LoseReply | Self::ReplaceReply(_) | Self::HoldReply => Some(Side::After),
             Self::LoseRequest
             | Self::Answer(_)
             | Self::Delay(_)
@@ -88,7 +108,28 @@ impl Effect {
             | Self::Spoil
             | Self::Lengthen
             | Self::Again(_)
-            | Self::RefuseEntry(_) => Some(Side::Before),
+            | Self::RefuseEntry(_)
+            | Self::Refuse
+            | Self::Reset
+            | Self::Hang
+            | Self::Swallow
+            | Self::ReadOnly
+            | Self::Freeze
+            | Self::Die => Some(Side::Before),
+        }
+    }
+
+    /// Whether it needs a server that no other rehearsal uses.
+    pub fn is_real(&self) -> bool {
+        matches!(self, Self::Freeze | Self::Die)
+    }
+
+    /// In words, as what a dependency does: `answers 503`.
+    pub fn as_outage(&self) -> String {
+        match self {
+            Self::Answer(code) => format!("answers {code}"),
+            Self::LoseReply => "performs and closes".to_owned(),
+            other => other.to_string(),
         }
     }
 }
@@ -116,6 +157,16 @@ impl fmt::Display for Effect {
             Self::Lengthen => write!(f, "lengthened visibility"),
             Self::Again(later) => write!(f, "repetition {later:?} later"),
             Self::RefuseEntry(code) => write!(f, "entry refused with {code}"),
+            Self::ReplaceReply(code) => write!(f, "performs and answers {code}"),
+            Self::HoldReply => write!(f, "performs and hangs"),
+            Self::Refuse => write!(f, "refuses connections"),
+            Self::Reset => write!(f, "resets connections"),
+            Self::Hang => write!(f, "hangs"),
+            Self::Swallow => write!(f, "swallows everything"),
+            Self::ReadOnly => write!(f, "is read-only"),
+            Self::Freeze => write!(f, "freezes"),
+            Self::Die => write!(f, "dies"),
+            Self::CutOff => write!(f, "is cut off from everything"),
         }
     }
 }

@@ -1,63 +1,121 @@
-//! Faults as values: they can be printed, compared and repeated. Something else
-//! injects them.
+//! Everything that is done to a deployment is a [`Fault`]: a signal at a stage, a call that
+//! is lost or altered, an outage of a dependency, a partition. Faults are values that can be
+//! printed, compared and repeated.
 //!
-//! A fault has an [`Effect`], a [`Point`] at which it acts, the messages it waits for
-//! ([`Whose`]), and says on which of the matching passages it acts ([`Times`]).
+//! ```text
+//! armed ── trigger ──▶ on: its effect hits what is in its scope ── until ──▶ over
+//! ```
+//!
+//! `armed` keeps how far each fault has come, and `inject` turns an effect into what a tap
+//! does. The coordinator of a rehearsal drives both.
 
+pub(crate) mod armed;
 mod effect;
-mod point;
+pub(crate) mod inject;
+mod scope;
+mod server;
 mod times;
+mod trigger;
 mod whose;
 
 use std::fmt;
 
 pub use effect::{Effect, Until};
-pub use point::Point;
+pub use scope::{Calls, Point, Scope};
+pub use server::RealServer;
 pub use times::Times;
+pub use trigger::{Trigger, TriggerError, TriggerNames};
 pub use whose::Whose;
 
-/// Something done to the deployment when its trigger is met.
+/// Something done to the deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// What is done.
+    pub scope: Scope,
+    /// What switches it on; none for at once.
+    pub trigger: Option<Trigger>,
+    /// What ends it, whichever comes first; none for when a step says so.
+    pub until: Vec<Trigger>,
     pub effect: Effect,
-    /// Where.
-    pub point: Point,
-    /// With which messages.
-    pub whose: Whose,
-    /// How often.
-    pub times: Times,
-    /// Whether it need not come to it: the scenario is proven also where its point is
-    /// never reached.
+    /// Whether the scenario is proven also where it never strikes.
     pub may: bool,
 }
 
 impl Fault {
+    /// A fault that is on until it is taken back, and has to land.
+    pub fn new(effect: Effect, point: Point, whose: Whose, times: Times) -> Self {
+        Self {
+            scope: Scope {
+                point,
+                whose,
+                times,
+            },
+            trigger: None,
+            until: Vec::new(),
+            effect,
+            may: false,
+        }
+    }
+
+    /// The same, where `may` says whether it need not land.
+    #[must_use]
+    pub fn optional(self, may: bool) -> Self {
+        Self { may, ..self }
+    }
+
+    /// The calls to a dependency that it hits, if it is an outage.
+    pub fn outage(&self) -> Option<&Calls> {
+        match &self.scope.point {
+            Point::Dependency(calls) => Some(calls),
+            _ => None,
+        }
+    }
+
+    /// Whether it is a state that lasts (an outage, a partition), which is triggered once, when
+    /// it begins. Any other fault is triggered anew by each hit in its scope.
+    pub fn lasts(&self) -> bool {
+        matches!(self.scope.point, Point::Dependency(_) | Point::Network(_))
+    }
+
     /// How many times it must have landed for a scenario to be proven, if so many
     /// messages were declared.
     pub fn expected(&self, declared: usize) -> u32 {
-        if self.may {
-            return 0;
+        if self.may || self.lasts() {
+            return u32::from(!self.may);
         }
-        let messages = match &self.whose {
+        let messages = match &self.scope.whose {
             Whose::Any => 1,
-            Whose::Each => u32::try_from(declared).unwrap_or(u32::MAX),
-            Whose::These(messages) => u32::try_from(messages.len()).unwrap_or(u32::MAX),
+            Whose::Each => declared,
+            Whose::These(messages) => messages.len(),
         };
-        self.times.expected().saturating_mul(messages)
+        let messages = u32::try_from(messages).unwrap_or(u32::MAX);
+        self.scope.times.expected().saturating_mul(messages)
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.point {
-            Point::Call { .. } => write!(f, "{} {}", self.effect, self.point)?,
-            _ => write!(f, "{} at {}", self.effect, self.point)?,
+        let Self { scope, effect, .. } = self;
+        let Scope {
+            point,
+            whose,
+            times,
+        } = scope;
+        match point {
+            Point::Dependency(calls) => {
+                write!(f, "{point} {}", effect.as_outage())?;
+                calls.describe(whose, f)?;
+            }
+            Point::Network(_) => write!(f, "{point} {effect}")?,
+            Point::Call { .. } => write!(f, "{effect} {point} of {whose}, {times}")?,
+            Point::Submission if *whose == Whose::Any => write!(f, "{effect} at {point}, {times}")?,
+            _ => write!(f, "{effect} at {point} of {whose}, {times}")?,
         }
-        if self.point != Point::Submission || self.whose != Whose::Any {
-            write!(f, " of {}", self.whose)?;
+        if let Some(trigger) = &self.trigger {
+            write!(f, ", from {trigger}")?;
         }
-        write!(f, ", {}", self.times)?;
+        for until in &self.until {
+            write!(f, ", until {until}")?;
+        }
         if self.may {
             write!(f, ", if it gets there")?;
         }
@@ -73,24 +131,16 @@ mod tests {
 
     #[test]
     fn a_fault_reads_like_a_sentence() {
-        let fault = Fault {
-            effect: Effect::Signal(Signal::SIGKILL),
-            point: Point::stage("processing"),
-            whose: Whose::These(vec!["M3".into()]),
-            times: Times::Every,
-            may: false,
-        };
+        let (kill, third) = (Effect::Signal(Signal::SIGKILL), vec!["M3".into()]);
+        let point = Point::stage("processing");
+        let fault = Fault::new(kill, point, Whose::These(third), Times::Every);
         assert_eq!(fault.to_string(), "SIGKILL at processing of M3, every time");
-        let fault = Fault {
-            effect: Effect::Answer("503".to_owned()),
-            point: Point::Stage {
-                stage: "outside-sent".into(),
-                instance: Some(2),
-            },
-            whose: Whose::Each,
-            times: Times::First(2),
-            may: true,
+        let point = Point::Stage {
+            stage: "outside-sent".into(),
+            instance: Some(2),
         };
+        let answer = Effect::Answer("503".to_owned());
+        let fault = Fault::new(answer, point, Whose::Each, Times::First(2)).optional(true);
         assert_eq!(
             fault.to_string(),
             "answer 503 at outside-sent by instance 2 of each message, the first 2 times, if it gets there"
@@ -98,20 +148,37 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_for_each_message_must_land_for_each() {
-        let fault = |whose| Fault {
-            effect: Effect::LoseReply,
-            point: Point::stage("accepted"),
-            whose,
-            times: Times::First(2),
-            may: false,
+    fn an_outage_reads_like_a_sentence() {
+        let point = Point::Dependency(Calls {
+            only: Some("POST /parcels".to_owned()),
+            one_in: Some(3),
+            ..Calls::to("outside")
+        });
+        let answer = Effect::Answer("503".to_owned());
+        let outage = Fault {
+            trigger: Some(Trigger::Total {
+                total: "completed".to_owned(),
+                label: None,
+                value: 20,
+            }),
+            until: vec![Trigger::Calls(5)],
+            ..Fault::new(answer, point, Whose::Any, Times::Every)
         };
+        assert_eq!(
+            outage.to_string(),
+            "outside answers 503 for `POST /parcels` for one message in 3, from 20 completed, until 5 calls"
+        );
+    }
+
+    #[test]
+    fn a_fault_for_each_message_must_land_for_each() {
+        let point = Point::stage("accepted");
+        let fault = |whose| Fault::new(Effect::LoseReply, point.clone(), whose, Times::First(2));
         assert_eq!(fault(Whose::Any).expected(10), 2);
         assert_eq!(fault(Whose::Each).expected(10), 20);
         let these = Whose::These(vec!["M1".into(), "M2".into()]);
         assert_eq!(fault(these).expected(10), 4);
-        let mut may = fault(Whose::Each);
-        may.may = true;
+        let may = fault(Whose::Each).optional(true);
         assert_eq!(may.expected(10), 0, "it need not come to it");
     }
 }

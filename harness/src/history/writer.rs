@@ -38,6 +38,8 @@ pub struct History {
     last: watch::Sender<u64>,
 }
 
+type Observer = Box<dyn Fn(&Event) + Send>;
+
 struct Inner {
     file: File,
     count: u64,
@@ -48,6 +50,7 @@ struct Inner {
     look: usize,
     kinds: Kinds,
     tally: Tally,
+    observers: Vec<Observer>,
     /// The names of the contents that are on the shelf.
     shelved: HashSet<String>,
     trouble: Option<io::Error>,
@@ -104,6 +107,7 @@ impl History {
                 look: LOOK,
                 kinds: Kinds::default(),
                 tally: Tally::default(),
+                observers: Vec::new(),
                 shelved: HashSet::new(),
                 trouble: None,
             }),
@@ -187,6 +191,9 @@ impl History {
         }
         taken.give_back(&mut entry.event);
         entry.event.forget_content();
+        for observer in &inner.observers {
+            observer(&entry.event);
+        }
         let Inner { tally, entries, .. } = inner;
         match naming::heed(entries, &entry) {
             naming::Heeded::Nothing => {}
@@ -238,6 +245,11 @@ impl History {
                 .put(long.sha256.clone(), self.masking.content(content));
         }
         blob
+    }
+
+    /// Shows every further event to somebody, in order and before anybody else can append.
+    pub(crate) fn observe(&self, observer: impl Fn(&Event) + Send + 'static) {
+        self.inner().observers.push(Box::new(observer));
     }
 
     /// The last place in the order so far, and its changes.

@@ -14,7 +14,7 @@ impl Rehearsal {
             return Ok(None);
         };
         let claim = &consumption.mode;
-        self.coordinator.outages().usable(&claim.dependency).await;
+        self.coordinator.usable(&claim.dependency).await;
         Ok(self
             .dependencies
             .value(&claim.dependency, &claim.query, None)
@@ -47,7 +47,7 @@ impl Rehearsal {
             return Ok(false);
         };
         let waits_for_outage = mode != consumption.normal
-            && self.coordinator.outages().any_lasting()
+            && self.coordinator.has_lasting_outage()
             && self.paused(consumption.paused.as_ref(), &consumption.resumed);
         Ok(consumption.rests.contains(&mode) || waits_for_outage)
     }

@@ -125,7 +125,7 @@ impl Rehearsal {
         self.contents.declare(name, &message.kind, content);
         let (key, uuid) = (key_of(name), uuid_of(name));
         self.coordinator
-            .declare(name, kind.kills.clone(), &[name.as_str(), &key, &uuid]);
+            .declare(name, &[name.as_str(), &key, &uuid]);
         Ok(())
     }
 

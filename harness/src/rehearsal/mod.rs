@@ -78,11 +78,11 @@ use self::doors::Doors;
 use self::messages::Contents;
 use self::processes::Processes;
 use crate::fault::Fault;
+use crate::fault::RealServer;
 use crate::history::{Event, History, HistoryError, SCHEMA};
 use crate::ids::{DependencyName, FaultId, MessageName, RoleName};
 use crate::judge::{Judgement, Ledger, judge_by};
 use crate::manifest::Manifest;
-use crate::outage::{Injection, RealServer};
 
 /// A rehearsal could not go on, through no fault of the system.
 #[derive(Debug, thiserror::Error)]
@@ -159,7 +159,6 @@ pub struct Rehearsal {
     ledger: Mutex<Ledger>,
     operators: u32,
     directory: PathBuf,
-    injections: Vec<Injection>,
     stop_expected: bool,
     /// How long the client waits for an answer.
     patience: Option<Duration>,
@@ -169,6 +168,9 @@ pub struct Rehearsal {
 
 impl Drop for Rehearsal {
     fn drop(&mut self) {
+        // Where it was never ended, no server stays frozen.
+        self.coordinator
+            .switch_off_all(|fault| fault.outage().is_some());
         self.coordinator.dismiss_injector();
     }
 }
@@ -219,7 +221,7 @@ impl Rehearsal {
         coordinator.set_witnessed(witnessed);
         for (name, server) in &dependencies.servers {
             let server: Arc<dyn RealServer> = Arc::new(server.clone());
-            coordinator.outages().provide(name.clone(), server);
+            coordinator.provide(name.clone(), server);
         }
         let processes = Processes::new(
             coordinator.clone(),
@@ -242,7 +244,6 @@ impl Rehearsal {
             ledger: Mutex::default(),
             operators: 0,
             directory,
-            injections: Vec::new(),
             stop_expected: plan.stop_expected(),
             patience: plan.patience(),
             rest: plan.rest().unwrap_or(quiet::LONG_REST),
@@ -273,10 +274,7 @@ impl Rehearsal {
             rehearsal.declare(message)?;
         }
         for fault in plan.faults() {
-            rehearsal.coordinator.arm(fault.clone());
-        }
-        for outage in plan.outages() {
-            rehearsal.strike(outage.clone()).await;
+            rehearsal.strike(fault.clone()).await;
         }
         let instances: Vec<(RoleName, u32)> = rehearsal
             .manifest
@@ -352,8 +350,8 @@ impl Rehearsal {
     pub async fn end(&mut self) {
         self.coordinator.note_unmet();
         self.coordinator.disarm_all();
-        self.coordinator.outages().heal_all().await;
-        self.injections.clear();
+        self.coordinator.heal(None).await;
+
         self.processes.shut_down().await;
         self.coordinator.doubt_unattributed();
         self.coordinator.doubt_deferred();

@@ -146,7 +146,7 @@ impl Rehearsal {
             Err(_) => child.kill().await,
         };
         around.gate.close().await;
-        self.coordinator.outages().detach(&incarnation);
+        self.coordinator.detach(&incarnation);
         let code = match outcome {
             ExitOutcome::Code(code) => Some(code),
             ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
@@ -186,7 +186,7 @@ impl Rehearsal {
         let observation = self.manifest.observations[name].clone();
         match observation {
             Observation::Query { claim, base64 } => {
-                self.coordinator.outages().usable(&claim.dependency).await;
+                self.coordinator.usable(&claim.dependency).await;
                 let value = self
                     .dependencies
                     .value(&claim.dependency, &claim.query, Some(&job))

@@ -1,8 +1,8 @@
 //! Outages in a running rehearsal.
 
 use super::Rehearsal;
+use crate::fault::Fault;
 use crate::ids::DependencyName;
-use crate::outage::Outage;
 
 impl Rehearsal {
     /// Awaits the start of the system; the clocks of outages that were ordered before run
@@ -13,23 +13,22 @@ impl Rehearsal {
         let shortest = processes.map(|process| process.ready_within).min();
         let mut starting = std::pin::pin!(starting);
         let in_time = tokio::time::timeout(shortest.unwrap_or_default() / 2, &mut starting).await;
-        self.coordinator.outages().start_clocks();
+        self.coordinator.start_clocks();
         match in_time {
             Ok(started) => started,
             Err(_) => starting.await,
         }
     }
 
-    /// Arms an outage in the running deployment; one without `from` begins now.
-    pub async fn strike(&mut self, outage: Outage) {
-        let id = self.coordinator.next_fault();
-        let injection = self.coordinator.outages().arm(id, outage).await;
-        self.injections.push(injection);
+    /// Arms a fault in the running deployment. Unless it waits for a trigger, it is in force
+    /// on return.
+    pub async fn strike(&mut self, fault: Fault) {
+        self.coordinator.inject(fault).await;
     }
 
     /// Ends every outage of a dependency; says how many there were.
     pub async fn heal(&mut self, dependency: &DependencyName) -> usize {
-        self.coordinator.outages().heal(dependency).await
+        self.coordinator.heal(Some(dependency)).await
     }
 
     /// Whether a dependency has a server that no other rehearsal uses.

@@ -16,7 +16,7 @@ use crate::dependency::postgres::PostgresServer;
 use crate::dependency::redis::server::RedisServer;
 use crate::deployment::container::DependencyContainer;
 use crate::deployment::{Child, Registry, procfs};
-use crate::outage::RealServer;
+use crate::fault::RealServer;
 
 /// Between two looks at whether a process is stopped, which tells nobody.
 const TICK: Duration = Duration::from_millis(1);

@@ -8,7 +8,6 @@ use indexmap::IndexMap;
 use crate::fault::Fault;
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Manifest, Process};
-use crate::outage::Outage;
 
 use super::{ExpectedDeath, Overrides};
 
@@ -39,7 +38,6 @@ pub struct Plan {
     instances: BTreeMap<RoleName, u32>,
     messages: IndexMap<MessageName, PlannedMessage>,
     faults: Vec<Fault>,
-    outages: Vec<Outage>,
     own: BTreeSet<DependencyName>,
     stop_expected: bool,
     /// Messages that the harness itself puts on a queue.
@@ -74,31 +72,20 @@ impl Plan {
         self.messages.insert(name.clone(), planned);
     }
 
-    /// Arms a fault before anything runs.
+    /// Arms a fault before anything runs. A real outage gets its dependency a server of its own.
     ///
     /// # Errors
     /// When it waits for a message that was not declared.
     pub fn arm(&mut self, fault: Fault) -> Result<(), PlanError> {
-        for message in fault.whose.named() {
+        for message in fault.scope.whose.named() {
             self.knows(message)?;
+        }
+        if let Some(calls) = fault.outage().filter(|_| fault.effect.is_real()) {
+            self.own(calls.dependency.clone());
         }
         self.faults.push(fault);
-        Ok(())
-    }
-
-    /// Arms an outage before anything runs. One that is real gets its dependency a server
-    /// of its own.
-    ///
-    /// # Errors
-    /// When it concerns a message that was not declared.
-    pub fn arm_outage(&mut self, outage: Outage) -> Result<(), PlanError> {
-        for message in &outage.part.messages {
-            self.knows(message)?;
-        }
-        if outage.way.is_real() {
-            self.own(outage.dependency.clone());
-        }
-        self.outages.push(outage);
+        // Outages come last: one that begins takes a while.
+        self.faults.sort_by_key(Fault::lasts);
         Ok(())
     }
 
@@ -188,10 +175,6 @@ impl Plan {
 
     pub(super) fn faults(&self) -> &[Fault] {
         &self.faults
-    }
-
-    pub(super) fn outages(&self) -> &[Outage] {
-        &self.outages
     }
 
     pub(super) fn owned(&self) -> &BTreeSet<DependencyName> {

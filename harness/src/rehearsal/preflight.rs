@@ -75,7 +75,7 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
 
 /// How many receives of one message a fault uses up although no attempt fails.
 fn setbacks_of(manifest: &Manifest, fault: &Fault) -> u64 {
-    let uses_up = match (&fault.effect, &fault.point) {
+    let uses_up = match (&fault.effect, &fault.scope.point) {
         // A requested stop; a crash is a failed attempt.
         (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Reappear, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
@@ -85,9 +85,9 @@ fn setbacks_of(manifest: &Manifest, fault: &Fault) -> u64 {
         ),
         _ => false,
     };
-    match (uses_up, &fault.times) {
+    match (uses_up, &fault.scope.times) {
         (true, Times::First(_) | Times::Nth(_) | Times::Among(_)) => {
-            u64::from(fault.times.expected())
+            u64::from(fault.scope.times.expected())
         }
         // How often it will be cannot be told.
         (true, Times::Every) | (false, _) => 0,
@@ -141,13 +141,12 @@ mod tests {
 
     fn armed(effect: Effect, stage: &str, times: Times) -> Plan {
         let mut plan = plan(&[("most receives", "5")]);
-        let fault = Fault {
+        let fault = Fault::new(
             effect,
-            point: Point::stage(stage),
-            whose: Whose::These(vec!["M1".into()]),
+            Point::stage(stage),
+            Whose::These(vec!["M1".into()]),
             times,
-            may: false,
-        };
+        );
         plan.arm(fault).unwrap();
         plan
     }

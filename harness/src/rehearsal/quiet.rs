@@ -67,7 +67,7 @@ impl Rehearsal {
             let mut reasons = match self.reasons(&mut progress).await {
                 Ok(reasons) => reasons,
                 // An outage may kill a server while the harness asks it.
-                Err(error) => match self.coordinator.outages().passing().pop() {
+                Err(error) => match self.coordinator.passing_outages().pop() {
                     Some(outage) => vec![Reason::Outage { outage }],
                     None => return Err(error),
                 },
@@ -77,7 +77,7 @@ impl Rehearsal {
                 .history()
                 .read(|entries| progress.read(entries));
             let start = progress.start_under_way(&self.manifest);
-            if start.is_some() || self.coordinator.outages().is_restarting() {
+            if start.is_some() || self.coordinator.is_restarting() {
                 deadline = deadline.max((Instant::now() + within).min(last_start));
             }
             let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
@@ -150,7 +150,7 @@ impl Rehearsal {
     }
 
     pub(super) fn own_doings(&self) -> Vec<String> {
-        let mut own = self.coordinator.outages().in_force();
+        let mut own = self.coordinator.outages_in_force();
         own.extend(self.coordinator.standing());
         own
     }

@@ -124,7 +124,6 @@ impl Wiring {
             })?;
             values.extend(dependencies.values(name, tap.address()));
             coordinator
-                .outages()
                 .attach(incarnation, name, tap.address(), tap.line())
                 .await;
             taps.push(tap);

@@ -230,18 +230,18 @@ fn phrase(
             .map_err(|error| StepError::invalid(error.to_string()))?;
         check(manifest, &wanted, &effect)?;
         let side = side.or(effect.side()).unwrap_or(Side::Before);
-        Ok(Fault {
+        Ok(Fault::new(
             effect,
-            point: Point::Call {
+            Point::Call {
                 role: process.role,
                 instance: process.instance,
                 side,
                 wanted,
             },
-            whose: arguments.whose(2 + own),
-            times: arguments.times(3 + own),
-            may: arguments.may(3 + own),
-        })
+            arguments.whose(2 + own),
+            arguments.times(3 + own),
+        )
+        .optional(arguments.may(3 + own)))
     };
     Step::given(format!("{beginning}{{string}} of {{whose}} {{times}}"))
         .also(StepKind::When)

@@ -76,13 +76,15 @@ fn fault(
     .checked(move |arguments, _| objections(make(arguments)))
     .run(move |world: &mut ScenarioWorld, arguments, _, _| {
         Box::pin(async move {
-            world.arm(Fault {
-                effect: make(&arguments)?,
-                point: Point::Submission,
-                whose: arguments.whose(own),
-                times: arguments.times(1 + own),
-                may: arguments.may(1 + own),
-            })
+            world.arm(
+                Fault::new(
+                    make(&arguments)?,
+                    Point::Submission,
+                    arguments.whose(own),
+                    arguments.times(1 + own),
+                )
+                .optional(arguments.may(1 + own)),
+            )
         })
     })
 }

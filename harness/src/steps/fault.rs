@@ -148,13 +148,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
                     let numbers = world.choose(count, among)?;
                     let role = arguments.process(0).role;
                     check_passes(world.manifest(), &role)?;
-                    world.arm(Fault {
-                        effect: Effect::Signal(Signal::SIGKILL),
-                        point: Point::AnyStage { role },
-                        whose: Whose::Any,
-                        times: Times::Among(numbers),
-                        may: false,
-                    })
+                    world.arm(Fault::new(Effect::Signal(Signal::SIGKILL), Point::AnyStage { role }, Whose::Any, Times::Among(numbers)))
                 })
             }),
         Step::when("the held {process} goes on")
@@ -210,13 +204,7 @@ fn phrase(
         let may = arguments.may(3 + own);
         suitable(
             manifest,
-            Fault {
-                effect,
-                point,
-                whose,
-                times,
-                may,
-            },
+            Fault::new(effect, point, whose, times).optional(may),
         )
     };
     Step::given(format!("{who} {effect} {WHERE}"))
@@ -270,13 +258,7 @@ fn held(manifest: &Manifest, arguments: &Arguments) -> Result<Fault, StepError> 
     let may = false;
     suitable(
         manifest,
-        Fault {
-            effect,
-            point,
-            whose,
-            times,
-            may,
-        },
+        Fault::new(effect, point, whose, times).optional(may),
     )
 }
 
@@ -286,13 +268,7 @@ fn reappears(manifest: &Manifest, arguments: &Arguments) -> Result<Fault, StepEr
     let effect = Effect::Reappear;
     suitable(
         manifest,
-        Fault {
-            effect,
-            point,
-            whose,
-            times,
-            may,
-        },
+        Fault::new(effect, point, whose, times).optional(may),
     )
 }
 
@@ -340,7 +316,7 @@ fn check_passes(manifest: &Manifest, role: &RoleName) -> Result<(), StepError> {
 
 /// A fault that suits the call that its stage is bound to.
 fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
-    if let Point::Stage { stage, .. } = &fault.point {
+    if let Point::Stage { stage, .. } = &fault.scope.point {
         check_effect(manifest, stage, &fault.effect)?;
         check_reach(manifest, stage, &fault)?;
     }
@@ -359,7 +335,7 @@ fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
 /// A fault that could never land where it is declared is refused.
 fn check_reach(manifest: &Manifest, name: &StageName, fault: &Fault) -> Result<(), StepError> {
     let stage = &manifest.stages[name];
-    if stage.is_nobodys() && fault.whose != Whose::Any {
+    if stage.is_nobodys() && fault.scope.whose != Whose::Any {
         return Err(of_nobody(name));
     }
     let too_early = matches!(

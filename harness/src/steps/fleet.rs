@@ -225,17 +225,16 @@ fn wait(
     passed: StageName,
 ) -> Result<(), StepError> {
     world.check_declared(&[message.clone(), other.clone()])?;
-    world.arm(Fault {
-        effect: Effect::Hold(Some(Until {
+    world.arm(Fault::new(
+        Effect::Hold(Some(Until {
             message: other.clone(),
             stage: passed,
             ever: true,
         })),
-        point: Point::stage(stage.clone()),
-        whose: Whose::These(vec![message.clone()]),
-        times: Times::First(1),
-        may: false,
-    })
+        Point::stage(stage.clone()),
+        Whose::These(vec![message.clone()]),
+        Times::First(1),
+    ))
 }
 
 async fn passages(

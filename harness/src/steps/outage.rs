@@ -3,101 +3,102 @@
 //! What a phrase leaves open stands in a table below it, one row for each: `only`, `of`,
 //! `for`, `one message in`, `from`, `until`, `if`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::ScenarioWorld;
 use super::total::check_total;
+use crate::fault::{Calls, Effect, Fault, Point, Times, Trigger, TriggerNames, Whose};
 use crate::gherkin::{Arguments, Objection, Step, StepDraft, StepError, StepKind, Table};
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Manifest, Protocol};
-use crate::outage::{ErrorReply, Moment, Names, Outage, Part, Way};
 
 const GROUP: &str = "outages";
 
 /// What a phrase makes of its values.
-type WayOf = fn(&Arguments) -> Way;
+type EffectOf = fn(&Arguments) -> Effect;
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
-    let ways: [(&str, &str, &str, WayOf); 11] = [
+    let ways: [(&str, &str, &str, EffectOf); 11] = [
         (
             "refuses connections",
             "refuses connections",
             "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.",
-            |_| Way::Refuses,
+            |_| Effect::Refuse,
         ),
         (
             "resets connections",
             "resets connections",
             "Connections that are there are reset at once, further ones at their first call.",
-            |_| Way::Resets,
+            |_| Effect::Reset,
         ),
         (
             "hangs",
             "hangs",
             "Nothing gets through and nothing comes back until it is over; then all goes on.",
-            |_| Way::Hangs,
+            |_| Effect::Hang,
         ),
         (
             "swallows everything",
             "swallows everything",
             "Calls never arrive and are never answered, also after it is over.",
-            |_| Way::Swallows,
+            |_| Effect::Swallow,
         ),
         (
             "is read-only",
             "is read-only",
             "What writes is refused with SQLSTATE 25006; what reads is answered.",
-            |_| Way::ReadsOnly,
+            |_| Effect::ReadOnly,
         ),
         (
             "answers {int}",
             "answers 503",
             "Every call is answered with this status and not performed.",
-            |arguments| Way::Answers(status(arguments, 1)),
+            |arguments| Effect::Answer(status(arguments, 1)),
         ),
         (
             "answers {string}",
             "answers \"53300\"",
             "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.",
-            |arguments| Way::Answers(ErrorReply::Code(arguments.text(1).to_owned())),
+            |arguments| Effect::Answer(arguments.text(1).to_owned()),
         ),
         (
             "performs and closes",
             "performs and closes",
             "Calls are performed; the connection closes instead of an answer.",
-            |_| Way::PerformsAndCloses,
+            |_| Effect::LoseReply,
         ),
         (
             "performs and hangs",
             "performs and hangs",
             "Calls are performed; the answer comes when it is over.",
-            |_| Way::PerformsAndHangs,
+            |_| Effect::HoldReply,
         ),
         (
             "performs and answers {int}",
             "performs and answers 502",
             "Calls are performed; the answer is this status.",
-            |arguments| Way::PerformsAndAnswers(status(arguments, 1)),
+            |arguments| Effect::ReplaceReply(status(arguments, 1)),
         ),
         (
             "performs and answers {string}",
             "performs and answers \"InternalFailure\"",
             "Calls are performed; the answer is this error of the protocol.",
-            |arguments| Way::PerformsAndAnswers(ErrorReply::Code(arguments.text(1).to_owned())),
+            |arguments| Effect::ReplaceReply(arguments.text(1).to_owned()),
         ),
     ];
-    let real: [(&str, &str, &str, WayOf); 2] = [
+    let real: [(&str, &str, &str, EffectOf); 2] = [
         (
             "freezes",
             "freezes",
             "All processes of its server are stopped (SIGSTOP); it gets a server of its own.",
-            |_| Way::Freezes,
+            |_| Effect::Freeze,
         ),
         (
             "dies",
             "dies",
             "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.",
-            |_| Way::Dies,
+            |_| Effect::Die,
         ),
     ];
     let mut pack: Vec<Step<ScenarioWorld>> = ways
@@ -105,7 +106,8 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
         .chain(real)
         .map(|(phrase, example, doc, way)| {
             let manifest = Arc::clone(manifest);
-            let other =
+let is_status = phrase.ends_with("{int}");
+let other =
                 |step, other: &str| StepDraft::alias(step, format!("the {{dependency}} {other}"));
             let step = Step::given(format!("the {{dependency}} {phrase}"));
             plain_words(phrase)
@@ -121,7 +123,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
                 .group(GROUP)
                 .checked(move |arguments, table| {
                     let dependency = DependencyName::new(arguments.text(0));
-                    let outage = outage(&manifest, dependency, way(arguments), table);
+                    let outage = outage(&manifest, dependency, (way(arguments), is_status), table);
                     outage.err().unwrap_or_default()
                 })
                 .table()
@@ -129,7 +131,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
                     Box::pin(async move {
                         let dependency = DependencyName::new(arguments.text(0));
                         let way = way(&arguments);
-                        let outage = outage(world.manifest(), dependency, way, table.as_ref());
+                        let outage = outage(world.manifest(), dependency, (way, is_status), table.as_ref());
                         let outage = outage.map_err(|objections| {
                             let first = objections.into_iter().next();
                             StepError::from(first.expect("a refusal has a reason"))
@@ -215,42 +217,61 @@ fn whose(phrase: &str) -> &'static str {
     }
 }
 
-fn status(arguments: &Arguments, position: usize) -> ErrorReply {
+fn status(arguments: &Arguments, position: usize) -> String {
     // What is out of range is refused by the check of the step.
-    ErrorReply::Status(u16::try_from(arguments.int(position)).unwrap_or(0))
+    u16::try_from(arguments.int(position))
+        .unwrap_or(0)
+        .to_string()
 }
 
 /// Whether a dependency can answer so.
 fn check_reply(
     manifest: &Manifest,
     dependency: &DependencyName,
-    reply: &ErrorReply,
+    code: &str,
+    is_status: bool,
 ) -> Result<(), StepError> {
-    match reply {
-        ErrorReply::Status(status) if !(200..600).contains(status) => Err(StepError::invalid(
+    if !is_status {
+        return super::fault::check_code(manifest.protocol_of(dependency), code);
+    }
+    match code.parse::<u16>() {
+        Ok(200..600) => Ok(()),
+        _ => Err(StepError::invalid(
             "it can answer with no such status; write 200 to 599",
         )),
-        ErrorReply::Code(code) => super::fault::check_code(manifest.protocol_of(dependency), code),
-        ErrorReply::Status(_) => Ok(()),
     }
 }
 
-/// The outage that a step and its table say, or all that is wrong with them.
+/// What the table of an outage says.
+struct Rows {
+    calls: Calls,
+    messages: BTreeSet<MessageName>,
+    from: Option<Trigger>,
+    until: Vec<Trigger>,
+    may: bool,
+}
+
+/// The outage that a step and its table say, or all that is wrong with them. `is_status`: its
+/// error is written as a number.
 fn outage(
     manifest: &Manifest,
     dependency: DependencyName,
-    way: Way,
+    (effect, is_status): (Effect, bool),
     table: Option<&Table>,
-) -> Result<Outage, Vec<Objection>> {
-    let mut wrong = super::objections(check_way(manifest, &dependency, &way));
-    if let Way::Answers(reply) | Way::PerformsAndAnswers(reply) = &way {
-        wrong.extend(super::objections(check_reply(manifest, &dependency, reply)));
+) -> Result<Fault, Vec<Objection>> {
+    let mut wrong = super::objections(check_effect(manifest, &dependency, &effect, is_status));
+    if let Effect::Answer(reply) | Effect::ReplaceReply(reply) = &effect {
+        wrong.extend(super::objections(check_reply(
+            manifest,
+            &dependency,
+            reply,
+            is_status,
+        )));
     }
     let names = names(manifest);
-    let mut outage = Outage {
-        dependency,
-        way,
-        part: Part::default(),
+    let mut outage = Rows {
+        calls: Calls::to(dependency),
+        messages: BTreeSet::new(),
         from: None,
         until: Vec::new(),
         may: false,
@@ -265,33 +286,42 @@ fn outage(
         wrong.extend(read.err().map(|error| Objection::from(error).at(row)));
     }
     let nobody_passes =
-        outage.part.of_passer && !matches!(outage.from, Some(Moment::Passed { .. }));
+        outage.calls.of_passer && !matches!(outage.from, Some(Trigger::Passed { .. }));
     // What `from` says may be wrong itself.
     if nobody_passes && wrong.is_empty() {
         let error = StepError::invalid("nobody passes anything: `from` names no stage");
         wrong.push(error.with_help("write | from | processing of M1 |").into());
     }
-    if wrong.is_empty() {
-        Ok(outage)
-    } else {
-        Err(wrong)
+    if !wrong.is_empty() {
+        return Err(wrong);
     }
+    let whose = if outage.messages.is_empty() {
+        Whose::Any
+    } else {
+        Whose::These(outage.messages.into_iter().collect())
+    };
+    Ok(Fault {
+        trigger: outage.from,
+        until: outage.until,
+        may: outage.may,
+        ..Fault::new(effect, Point::Dependency(outage.calls), whose, Times::Every)
+    })
 }
 
 fn read_row(
     manifest: &Manifest,
-    names: &Names,
-    outage: &mut Outage,
+    names: &TriggerNames,
+    outage: &mut Rows,
     (key, value): (&str, &str),
 ) -> Result<(), StepError> {
     match key {
-        "only" => outage.part.only = Some(value.to_owned()),
-        "of" if value == "who passes it" => outage.part.of_passer = true,
-        "of" => outage.part.of = Some(process(manifest, value)?),
-        "for" => outage.part.messages.extend(messages(value)?),
+        "only" => outage.calls.only = Some(value.to_owned()),
+        "of" if value == "who passes it" => outage.calls.of_passer = true,
+        "of" => outage.calls.of = Some(process(manifest, value)?),
+        "for" => outage.messages.extend(messages(value)?),
         "one message in" => {
             let count = value.parse().ok().filter(|count| *count > 0);
-            outage.part.one_in = Some(count.ok_or_else(|| {
+            outage.calls.one_in = Some(count.ok_or_else(|| {
                 StepError::invalid(format!("`{value}` is no count; write 1 or more"))
             })?);
         }
@@ -313,36 +343,40 @@ fn read_row(
 
 const ROWS: &str = "its rows are `only`, `of`, `for`, `one message in`, `from`, `until` and `if`";
 
-fn check_way(manifest: &Manifest, dependency: &DependencyName, way: &Way) -> Result<(), StepError> {
+fn check_effect(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    effect: &Effect,
+    is_status: bool,
+) -> Result<(), StepError> {
     let protocol = &manifest.dependencies[dependency].protocol;
-    if let (Protocol::Amqp { .. }, Way::Answers(error) | Way::PerformsAndAnswers(error)) =
-        (protocol, way)
+    if let (Protocol::Amqp { .. }, Effect::Answer(error) | Effect::ReplaceReply(error)) =
+        (protocol, effect)
     {
-        return super::fault::check_code(manifest.protocol_of(dependency), &error.to_string());
+        return super::fault::check_code(manifest.protocol_of(dependency), error);
     }
-    let fits = match way {
-        Way::ReadsOnly => matches!(protocol, Protocol::Postgres { .. }),
-        Way::Freezes | Way::Dies => !matches!(protocol, Protocol::Http { .. }),
-        Way::Answers(ErrorReply::Status(_)) | Way::PerformsAndAnswers(ErrorReply::Status(_)) => {
+    let fits = match effect {
+        Effect::ReadOnly => matches!(protocol, Protocol::Postgres { .. }),
+        Effect::Freeze | Effect::Die => !matches!(protocol, Protocol::Http { .. }),
+        Effect::Answer(_) | Effect::ReplaceReply(_) if is_status => {
             !matches!(protocol, Protocol::Postgres { .. } | Protocol::Redis { .. })
         }
-        Way::Answers(ErrorReply::Code(_)) | Way::PerformsAndAnswers(ErrorReply::Code(_)) => {
-            !matches!(protocol, Protocol::Http { .. })
-        }
+        Effect::Answer(_) | Effect::ReplaceReply(_) => !matches!(protocol, Protocol::Http { .. }),
         _ => true,
     };
     if fits {
         return Ok(());
     }
     Err(StepError::invalid(format!(
-        "`{dependency} {way}` makes no sense with its protocol"
+        "`{dependency} {}` makes no sense with its protocol",
+        effect.as_outage()
     ))
     .with_help("HTTP answers with a status, PostgreSQL, SQS and Redis with an error of their own"))
 }
 
 /// The names that moments may use.
-pub(super) fn names(manifest: &Manifest) -> Names {
-    Names {
+pub(super) fn names(manifest: &Manifest) -> TriggerNames {
+    TriggerNames {
         stages: manifest.stages.keys().cloned().collect(),
         totals: manifest
             .totals
@@ -353,12 +387,12 @@ pub(super) fn names(manifest: &Manifest) -> Names {
     }
 }
 
-fn moment(manifest: &Manifest, text: &str, names: &Names) -> Result<Moment, StepError> {
+fn moment(manifest: &Manifest, text: &str, names: &TriggerNames) -> Result<Trigger, StepError> {
     let moment =
-        Moment::parse(text, names).map_err(|fault| StepError::invalid(fault.to_string()))?;
+        Trigger::parse(text, names).map_err(|fault| StepError::invalid(fault.to_string()))?;
     match &moment {
-        Moment::Total { total, label, .. } => check_total(manifest, total, label.as_deref())?,
-        Moment::Passed {
+        Trigger::Total { total, label, .. } => check_total(manifest, total, label.as_deref())?,
+        Trigger::Passed {
             stage,
             message: Some(_),
             ..

@@ -1,5 +1,6 @@
 //! Both boundaries of every call: what the taps ask, and what they are told.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -8,13 +9,15 @@ use futures::future::BoxFuture;
 
 use super::super::queue_effects;
 use super::Coordinator;
-use super::injection::{Held, Misdeed};
+use super::fate::Fate;
+use super::matching::{Matched, Spot};
 use crate::call::{QueueEffect, text_with_telling_ids};
 use crate::checkpoint;
-use crate::history::{Event, hex};
-use crate::ids::{Author, CallId, ConnectionId, DependencyName};
-use crate::protocol::http::{HttpReply, HttpRequest};
-use crate::stage::{self, StageHit};
+use crate::fault::inject;
+use crate::history::{Event, Shared, hex};
+use crate::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
+use crate::protocol::http::HttpReply;
+use crate::stage;
 use crate::tap::{After, Before, Call, Director, Discard, Extent, Gate, Reply, Side};
 
 impl Director for Coordinator {
@@ -73,6 +76,7 @@ impl Director for Coordinator {
         {
             let mut state = self.state();
             state.sockets.remove(&connection);
+            state.used.remove(&connection);
             state.writing.remove(&connection);
             state.transactions.remove(&connection);
             state.open.retain(|_, (of, _)| *of != connection);
@@ -84,72 +88,12 @@ impl Director for Coordinator {
     }
 
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before> {
-        let messages = self.record_call(&call);
-        self.survey_call(&call);
-        self.keep_call(&call);
+        let shape = Shared::from(call.shape(&self.0.manifest, &self.0.queues));
+        let messages = self.record_call(&call, &shape);
+        self.survey_call(&call, &shape);
+        self.keep_call(&call, &shape);
         let coordinator = self.clone();
-        Box::pin(async move {
-            if coordinator.is_ending(&call.author) {
-                coordinator.inject(&call, Side::Before, "dropped: its author is ending", None);
-                return Before::Discard(Discard::Close);
-            }
-            if let Some(job) = coordinator.job_served(&call) {
-                coordinator.until_told(&job).await;
-            }
-            let passages = match call.request.get::<HttpRequest>() {
-                Some(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
-                    match coordinator.checkpoint(&call, request) {
-                        Ok(passages) => passages,
-                        Err(reason) => {
-                            coordinator.doubt_once(&reason);
-                            coordinator.inject(&call, Side::Before, "answered 404", None);
-                            return Before::Answer(no_such_stage(&reason));
-                        }
-                    }
-                }
-                _ => stage::passed_before(&coordinator.0.manifest, &call, &coordinator.0.queues),
-            };
-            match coordinator.hold(&call, Side::Before, None, passages).await {
-                Held::Free => match coordinator.outlast(&call, &messages).await {
-                    Before::Forward if coordinator.asks_on(&call).is_some() => {
-                        Before::ForwardAgain(None)
-                    }
-                    before => before,
-                },
-                Held::Drop(fault) => {
-                    coordinator.inject(&call, Side::Before, "dropped", Some(fault));
-                    Before::Discard(Discard::Close)
-                }
-                Held::Reply(fault, reply) => {
-                    let what = format!("answered {}", reply.describe());
-                    coordinator.inject(&call, Side::Before, &what, Some(fault));
-                    Before::Answer(reply)
-                }
-                Held::Twice(fault) => {
-                    coordinator.note_injection(&call, Side::Before, "passed on twice", Some(fault));
-                    Before::ForwardTwice
-                }
-                Held::Alter(fault, body) => {
-                    let what = "passed on with another body";
-                    coordinator.note_injection(&call, Side::Before, what, Some(fault));
-                    Before::ForwardInstead(body)
-                }
-                Held::Misbehave(fault, misdeed) => {
-                    let (what, before) = match misdeed {
-                        Misdeed::TakeBack => ("to be taken back", Before::TakeBack),
-                        Misdeed::AnswerFirst(later) => {
-                            ("to be answered first", Before::AnswerFirst(later))
-                        }
-                        Misdeed::Again(later) => {
-                            ("to be made again", Before::ForwardAgain(Some(later)))
-                        }
-                        Misdeed::Spoil => ("to get there altered", Before::Spoil),
-                    };
-                    coordinator.note_injection(&call, Side::Before, what, Some(fault));
-                    before
-                }
-            }
-        })
+        Box::pin(async move { coordinator.decide_before(&call, &messages).await })
     }
 
     fn forwarded(&self, call: &Call, extent: Extent) {
@@ -178,43 +122,7 @@ impl Director for Coordinator {
         let orphans = self.record_reply(&call, &reply, deliverable);
         self.give_back(orphans);
         let coordinator = self.clone();
-        Box::pin(async move {
-            coordinator.doubt_hidden(&call, &reply);
-            coordinator.doubt_unbacked(&reply);
-            let passages = stage::passed_after(
-                &coordinator.0.manifest,
-                &call,
-                &reply,
-                &coordinator.0.queues,
-            );
-            if !deliverable || coordinator.is_ending(&call.author) {
-                // The effect took place: the passage counts, but nobody is there to act on.
-                coordinator.record_hits(&call, passages).await;
-                return After::Discard(Discard::Close);
-            }
-            match coordinator
-                .hold(&call, Side::After, Some(&reply), passages)
-                .await
-            {
-                Held::Drop(fault) => {
-                    coordinator.inject(&call, Side::After, "reply dropped", Some(fault));
-                    // Nobody has what a lost reply hands over.
-                    coordinator.give_back(coordinator.forget_delivered(&call, &reply));
-                    After::Discard(Discard::Close)
-                }
-                Held::Reply(fault, reply) => {
-                    let what = format!("replaced by {}", reply.describe());
-                    coordinator.inject(&call, Side::After, &what, Some(fault));
-                    After::Replace(reply)
-                }
-                Held::Free | Held::Twice(_) | Held::Alter(..) | Held::Misbehave(..) => {
-                    match coordinator.with_refused_entries(&call, &reply) {
-                        Some(reply) => After::Replace(reply),
-                        None => coordinator.aftermath(&call, &reply).await,
-                    }
-                }
-            }
-        })
+        Box::pin(async move { coordinator.decide_after(&call, &reply, deliverable).await })
     }
 
     fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
@@ -250,7 +158,7 @@ impl Director for Coordinator {
     }
 
     fn is_swallowed(&self, call: CallId) -> bool {
-        self.0.outages.has_swallowed(call)
+        self.state().swallowed.contains(&call)
     }
 
     fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
@@ -296,25 +204,83 @@ fn no_such_stage(reason: &str) -> Reply {
 }
 
 impl Coordinator {
-    /// Runs a decision and marks the call as held meanwhile; an author that dies of
-    /// something else ends it.
-    async fn hold(
-        &self,
-        call: &Call,
-        side: Side,
-        reply: Option<&Reply>,
-        passages: Vec<StageHit>,
-    ) -> Held {
-        let interfered = self.interfered(call, side, reply);
-        if passages.is_empty() && interfered.is_empty() {
-            return Held::Free;
+    /// What becomes of a call that was recorded: first by the faults that it triggers, and
+    /// then, if those let it go on as it is, by the outages that are on by that time.
+    async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> Before {
+        if self.is_ending(&call.author) {
+            self.note_injection(call, Side::Before, "dropped: its author is ending", None);
+            return Before::Discard(Discard::Close);
         }
-        let guard = HeldGuard::new(self.clone(), call, side);
-        let mut triggered = self.pass(call, passages).await;
-        triggered.extend(self.interfere(call, side, interfered));
-        let held = self.carry_out(call, triggered).await;
-        drop(guard);
-        held
+        if let Some(job) = self.job_served(call) {
+            self.until_told(&job).await;
+        }
+        let mut matched = self.match_call(call, None);
+        match self.checkpoint(call) {
+            Ok(announced) => matched.hits.extend(announced),
+            Err(reason) => {
+                self.doubt_once(&reason);
+                self.note_injection(call, Side::Before, "answered 404", None);
+                return Before::Answer(no_such_stage(&reason));
+            }
+        }
+        if let Some(fate) = self.hold(call, Side::Before, matched).await {
+            let verdict = fate.injection.verdict;
+            let what = inject::describe(&verdict);
+            self.note_injection(call, Side::Before, &what, Some(fate.fault));
+            return verdict;
+        }
+        match self.through_outages(call, messages).await {
+            Before::Forward if self.asks_on(call).is_some() => Before::ForwardAgain(None),
+            verdict => verdict,
+        }
+    }
+
+    /// The same for a reply.
+    async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> After {
+        self.doubt_hidden(call, reply);
+        self.doubt_unbacked(reply);
+        let matched = self.match_call(call, Some(reply));
+        if !deliverable || self.is_ending(&call.author) {
+            // The effect took place: the hit counts, but nobody is there to act on.
+            self.record_hits(call, matched.hits).await;
+            return After::Discard(Discard::Close);
+        }
+        let fate = self.hold(call, Side::After, matched).await;
+        let fault = fate.as_ref().map(|fate| fate.fault);
+        let mut verdict = fate.map_or(After::Deliver, |it| inject::at_reply(it.injection.verdict));
+        match &verdict {
+            After::Discard(_) => self.note_injection(call, Side::After, "reply dropped", fault),
+            After::Replace(instead) => {
+                let what = format!("replaced by {}", instead.describe());
+                self.note_injection(call, Side::After, &what, fault);
+            }
+            After::Deliver => match self.with_refused_entries(call, reply) {
+                Some(whole) => return After::Replace(whole),
+                None => verdict = self.reply_through_outages(call).await,
+            },
+        }
+        if !matches!(verdict, After::Deliver) {
+            // Nobody has what a lost reply hands over.
+            self.give_back(self.forget_delivered(call, reply));
+        }
+        verdict
+    }
+
+    /// Records the hits of a call and carries out the faults that it triggers. The call counts
+    /// as held meanwhile; an author that dies of something else ends that.
+    async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Fate> {
+        if matched.hits.is_empty() && matched.targets.is_empty() {
+            return None;
+        }
+        let _held = HeldGuard::new(self.clone(), call, side);
+        let mut triggered = Vec::new();
+        for (stage, whose) in self.record_hits(call, matched.hits).await {
+            triggered.extend(self.trigger_for(call, Spot::Stage(&stage), None, whose));
+        }
+        for target in matched.targets {
+            triggered.extend(self.trigger_at(call, side, target));
+        }
+        self.carry_out(call, triggered).await
     }
 }
 

@@ -1,10 +1,9 @@
-//! Calls by their shape: which of them an armed fault names, and, while somebody asks for
-//! them, all that were made.
+//! Calls by their shape: while somebody asks for them, all that were made.
 
 use std::sync::{MutexGuard, PoisonError};
 
 use super::Coordinator;
-use super::injection::Interfered;
+
 use crate::call::Subject;
 use crate::checkpoint;
 use crate::fault::Point;
@@ -12,7 +11,7 @@ use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
 use crate::protocol::postgres::{PgReply, Statement};
 use crate::protocol::sqs::SqsRequest;
 use crate::shape::Shape;
-use crate::tap::{Call, Reply, Side};
+use crate::tap::{Call, Reply};
 
 /// A call that a process made.
 #[derive(Clone, Debug)]
@@ -103,14 +102,14 @@ impl Coordinator {
             .collect()
     }
 
-    pub(super) fn survey_call(&self, call: &Call) {
+    pub(super) fn survey_call(&self, call: &Call, shape: &Shape) {
         let Some(incarnation) = self.surveyed(call) else {
             return;
         };
         let kept = Kept {
             call: call.id,
             incarnation,
-            shape: call.shape(&self.0.manifest, &self.0.queues),
+            shape: shape.clone(),
             before: Concerned {
                 subjects: call.concerned(&self.0.manifest),
                 in_hand: self.state().sole_in_hand(&call.author),
@@ -158,12 +157,9 @@ impl Coordinator {
         let sites = self.sites().clone().unwrap_or_default();
         let unmet: Vec<_> = {
             let state = self.state();
-            let unmet = state
-                .faults
-                .iter()
-                .filter(|armed| armed.triggered == 0 && !armed.fault.may);
-            unmet
-                .filter_map(|armed| match &armed.fault.point {
+            state
+                .unmet()
+                .filter_map(|armed| match &armed.fault.scope.point {
                     Point::Call { role, wanted, .. } => {
                         Some((armed.id, role.clone(), wanted.clone()))
                     }
@@ -203,37 +199,6 @@ impl Coordinator {
 
     fn sites(&self) -> MutexGuard<'_, Option<Vec<Kept>>> {
         self.0.sites.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The shape of a call and whom it concerns, if an armed fault names such calls at this
-    /// boundary.
-    pub(super) fn named_call(
-        &self,
-        call: &Call,
-        side: Side,
-        reply: Option<&Reply>,
-    ) -> Option<Interfered> {
-        let author = call.author.incarnation()?;
-        let is_named = |shape: Option<&Shape>| {
-            self.state().faults.iter().any(|armed| {
-                !armed.disarmed
-                    && armed.side == Some(side)
-                    && matches!(&armed.fault.point, Point::Call { role, wanted, .. }
-                        if *role == author.role && shape.is_none_or(|shape| wanted.is(shape)))
-            })
-        };
-        if is_announcement(&call.dependency) || !is_named(None) {
-            return None;
-        }
-        let shape = call.shape(&self.0.manifest, &self.0.queues);
-        if !is_named(Some(&shape)) {
-            return None;
-        }
-        let subjects = match reply {
-            None => call.concerned(&self.0.manifest),
-            Some(reply) => call.concerned_after(&self.0.manifest, reply)?,
-        };
-        Some(Interfered::Call(shape, subjects))
     }
 }
 

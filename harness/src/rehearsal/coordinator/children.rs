@@ -25,12 +25,7 @@ impl Coordinator {
         // A task of its own: the tap drops the held future when the child's connection ends.
         let killing = tokio::spawn(async move {
             let seen = coordinator.strike_child(call).await;
-            for fault in faults {
-                match seen.clone() {
-                    Ok(evidence) => coordinator.land(fault, evidence),
-                    Err(reason) => coordinator.miss(fault, reason),
-                }
-            }
+            coordinator.witness_all(faults, &seen);
             seen.is_ok()
         });
         killing.await.ok()?.then_some(first)
@@ -80,7 +75,7 @@ impl Coordinator {
     async fn settle_child(self, call: Call, owner: Incarnation, connections: Vec<ConnectionId>) {
         // A child that dies at a receive may be a reader that has passed earlier messages on.
         let reads = self.is_receive(&self.state(), &call);
-        self.outages().all_usable().await;
+        self.all_usable().await;
         let ended = self.until(|| {
             let state = self.state();
             let open = |connection| state.sockets.contains_key(connection);

@@ -12,17 +12,46 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
+use super::Lifecycle;
 use super::doom::Doom;
-use super::faults::Triggered;
-use super::injection::Held;
-use super::state::State;
+use super::fate::Fate;
 use super::{Coordinator, Delivery};
-use crate::fault::{Effect, Until};
+use crate::fault::armed::Armed;
+use crate::fault::{Effect, Until, Whose};
 use crate::history::Tally;
-use crate::ids::{CallId, FaultId, MessageName};
-use crate::protocol::http::HttpRequest;
-use crate::protocol::postgres::PgRequest;
+use crate::ids::{Author, CallId, FaultId, MessageName, RoleName};
 use crate::tap::Call;
+
+/// A fault whose moment has come.
+pub(super) struct Triggered {
+    pub(super) fault: FaultId,
+    pub(super) effect: Effect,
+    pub(super) message: Option<MessageName>,
+    /// The fault in words, if it waits for particular messages.
+    pub(super) aimed: Option<String>,
+    /// The deliveries of the message that somebody had in hand at this moment.
+    in_flight: Vec<Delivery>,
+    /// Of a kill.
+    pub(super) doom: Option<Doom>,
+}
+
+impl Triggered {
+    pub(super) fn of(
+        armed: &Armed,
+        message: Option<&MessageName>,
+        in_flight: Vec<Delivery>,
+    ) -> Self {
+        let is_aimed = armed.fault.scope.whose != Whose::Any;
+        Self {
+            fault: armed.id,
+            effect: armed.fault.effect.clone(),
+            message: message.cloned(),
+            aimed: is_aimed.then(|| armed.fault.to_string()),
+            in_flight,
+            doom: None,
+        }
+    }
+}
 
 /// The triggered faults of a passage, by what they ask for.
 #[derive(Default)]
@@ -56,16 +85,7 @@ impl Orders {
                 Effect::Hold(until) => orders.holds.push((one.fault, until.clone())),
                 // It is no fate of a call, but a call of its own.
                 Effect::AskOn => {}
-                Effect::LoseRequest
-                | Effect::LoseReply
-                | Effect::Answer(_)
-                | Effect::Duplicate
-                | Effect::Pretend
-                | Effect::AnswerFirst(_)
-                | Effect::Spoil
-                | Effect::Lengthen
-                | Effect::Again(_)
-                | Effect::RefuseEntry(_) => orders.fates.push(one),
+                _ => orders.fates.push(one),
             }
         }
         orders
@@ -74,7 +94,7 @@ impl Orders {
 
 impl Coordinator {
     /// Carries the effects of triggered faults out; says what becomes of the call.
-    pub(super) async fn carry_out(&self, call: &Call, triggered: Vec<Triggered>) -> Held {
+    pub(super) async fn carry_out(&self, call: &Call, triggered: Vec<Triggered>) -> Option<Fate> {
         let decided = self.0.history.last();
         let orders = Orders::of(triggered);
         for one in orders.visibility {
@@ -104,25 +124,20 @@ impl Coordinator {
                     );
                 }
             }
-            return Held::Drop(killer);
+            return Some(Fate::of_the_killed(killer));
         }
         self.delay(call, &orders.delays, &mut left).await;
         self.wait_at_stage(call, &orders.holds, decided, &mut left)
             .await;
         if self.is_ending(&call.author) {
-            return Held::Free;
+            return None;
         }
-        let (mut held, mut decided_by) = (Held::Free, None);
+        let mut fate = None;
         for one in orders.fates {
             left.done(one.fault);
-            let effect = one.effect.clone();
-            let again = decided_by.as_ref() == Some(&effect);
-            held = self.treat(call, one, held, again);
-            if !matches!(held, Held::Free) {
-                decided_by.get_or_insert(effect);
-            }
+            self.decide(call, one, &mut fate);
         }
-        held
+        fate
     }
 
     /// Sends every signal that is asked for, SIGKILL last. Gives back who ordered that.
@@ -148,6 +163,45 @@ impl Coordinator {
         dooms.into_iter().for_each(Doom::comes_to_pass);
         self.send_signal(call, kills, Signal::SIGKILL).await;
         killer
+    }
+
+    /// Resolves once some process of a role is held at a stage.
+    pub(in crate::rehearsal) async fn somebody_held(&self, role: &RoleName) {
+        self.until(|| {
+            let state = self.state();
+            let held = state.holds.values().any(|author| is_of(author, role));
+            held.then_some(())
+        })
+        .await;
+    }
+
+    /// Lets every held process of a role go on.
+    pub(in crate::rehearsal) fn let_go(&self, role: &RoleName) {
+        self.state().holds.retain(|_, author| !is_of(author, role));
+        self.0.history.nudge();
+    }
+
+    /// Sends a signal on behalf of faults and returns once it was seen to arrive.
+    async fn send_signal(&self, call: &Call, faults: Vec<FaultId>, signal: Signal) {
+        let Some(incarnation) = call.author.incarnation() else {
+            let reason = "it was no process that made the call".to_owned();
+            return self.witness_all(faults, &Err(reason));
+        };
+        // A task of its own: the dying client's end of connection makes the tap drop the
+        // held future, and the kill must go on.
+        let _ = tokio::spawn(self.strike(incarnation, faults, signal)).await;
+    }
+
+    /// Resolves once a stopped author goes on, or is gone.
+    async fn while_stopped(&self, call: &Call) {
+        let Some(incarnation) = call.author.incarnation() else {
+            return;
+        };
+        self.until(|| {
+            let lifecycle = self.state().living.get(incarnation).copied();
+            (lifecycle != Some(Lifecycle::Stopped)).then_some(())
+        })
+        .await;
     }
 
     /// Stops the process that makes a call, and lets it go on once the longest of its pauses
@@ -241,108 +295,6 @@ impl Coordinator {
             Err(why) => self.miss(fault, why.of(&message)),
         }
     }
-
-    /// What a fault makes of the call itself. Only one thing can become of it: the fault that
-    /// was armed first decides, and another one misses unless it asks for the same (`again`).
-    fn treat(&self, call: &Call, one: Triggered, held: Held, again: bool) -> Held {
-        let Triggered {
-            fault,
-            effect,
-            message,
-            ..
-        } = one;
-        let landed = |what: &str| self.land(fault, format!("{what} ({})", call.id));
-        match (effect, held) {
-            (Effect::LoseRequest, Held::Free) => {
-                landed("was dropped before the dependency");
-                Held::Drop(fault)
-            }
-            (Effect::LoseReply, Held::Free) => {
-                landed("took effect and its reply was dropped");
-                Held::Drop(fault)
-            }
-            (Effect::LoseRequest | Effect::LoseReply, Held::Drop(first)) => {
-                landed("was dropped with it");
-                Held::Drop(first)
-            }
-            (Effect::Answer(code), Held::Free) => match call.request.asks().refusal(&code) {
-                Ok(reply) => {
-                    landed(&format!("was answered {code} in the dependency's place"));
-                    Held::Reply(fault, reply)
-                }
-                Err(reason) => {
-                    self.miss(fault, reason);
-                    Held::Free
-                }
-            },
-            (Effect::Answer(code), Held::Reply(first, reply)) if again => {
-                landed(&format!("was answered {code} in the dependency's place"));
-                Held::Reply(first, reply)
-            }
-            (Effect::Duplicate, Held::Free) => {
-                if call.request.get::<PgRequest>().is_some() {
-                    self.miss(fault, "a database connection repeats no call".to_owned());
-                    return Held::Free;
-                }
-                if call
-                    .request
-                    .get::<HttpRequest>()
-                    .is_some_and(|request| request.is_cut)
-                {
-                    let reason = "its body is passed on as it comes: of what is not held whole there is no second copy";
-                    self.miss(fault, reason.to_owned());
-                    return Held::Free;
-                }
-                // It lands when both copies were answered.
-                self.state().doubled.insert(call.id, (vec![fault], 0));
-                Held::Twice(fault)
-            }
-            (Effect::Duplicate, Held::Twice(first)) => {
-                if let Some((faults, _)) = self.state().doubled.get_mut(&call.id) {
-                    faults.push(fault);
-                }
-                Held::Twice(first)
-            }
-            (
-                effect @ (Effect::Pretend
-                | Effect::AnswerFirst(_)
-                | Effect::Spoil
-                | Effect::Lengthen
-                | Effect::Again(_)),
-                held,
-            ) => {
-                match self.misbehave(call, fault, &effect, held, again) {
-                    Ok((held, Some(what))) => {
-                        landed(what);
-                        held
-                    }
-                    // It lands when its tap has done it.
-                    Ok((held, None)) => held,
-                    Err((held, reason)) => {
-                        self.miss(fault, reason);
-                        held
-                    }
-                }
-            }
-            (Effect::RefuseEntry(code), held @ (Held::Free | Held::Alter(..))) => {
-                match self.refuse_entry(call, fault, &code, message.as_ref()) {
-                    Ok(decided) => {
-                        landed(&format!("its entry was refused with {code}"));
-                        decided
-                    }
-                    Err(reason) => {
-                        self.miss(fault, reason);
-                        held
-                    }
-                }
-            }
-            (effect, held) => {
-                let reason = format!("no {effect}: another fault decided over {} first", call.id);
-                self.miss(fault, reason);
-                held
-            }
-        }
-    }
 }
 
 /// Faults of a passage that did not act yet. Where the passage ends before they could (its
@@ -405,9 +357,7 @@ impl<'b> Hold<'b> {
     }
 
     fn is_taken_back(&self, fault: FaultId) -> bool {
-        let state = self.coordinator.state();
-        let mut faults = state.faults.iter();
-        faults.any(|armed| armed.id == fault && armed.disarmed)
+        self.coordinator.state().faults.get(fault).is_over()
     }
 }
 
@@ -417,21 +367,8 @@ impl Drop for Hold<'_> {
     }
 }
 
-/// The deliveries that a fault at a stage of a message may make visible: what its passer has
-/// in hand, else what anybody has.
-pub(super) fn in_flight(
-    state: &State,
-    call: &Call,
-    message: Option<&MessageName>,
-) -> Vec<Delivery> {
-    let Some(message) = message else {
-        return Vec::new();
-    };
-    let all = state.deliveries.unsettled_for(message);
-    let own: Vec<_> = all
-        .iter()
-        .filter(|delivery| call.author.incarnation() == Some(&delivery.owner))
-        .cloned()
-        .collect();
-    if own.is_empty() { all } else { own }
+fn is_of(author: &Author, role: &RoleName) -> bool {
+    author
+        .incarnation()
+        .is_some_and(|incarnation| incarnation.role == *role)
 }

@@ -6,7 +6,7 @@
 
 use nix::sys::signal::Signal;
 
-use super::faults::Triggered;
+use super::decision::Triggered;
 use super::state::State;
 use super::{Coordinator, Lifecycle};
 use crate::fault::Effect;
@@ -78,12 +78,7 @@ impl Coordinator {
             // Without an injector the rehearsal is over.
             let Some(sending) = sending else { return };
             let seen = sending.await;
-            for fault in faults {
-                match seen.clone() {
-                    Ok(evidence) => coordinator.land(fault, evidence),
-                    Err(reason) => coordinator.miss(fault, reason),
-                }
-            }
+            coordinator.witness_all(faults, &seen);
         }
     }
 }

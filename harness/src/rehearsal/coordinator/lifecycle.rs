@@ -88,31 +88,26 @@ impl Coordinator {
     /// From now on a process is expected to die by itself.
     pub(in crate::rehearsal) fn expect_death(&self, death: ExpectedDeath) {
         self.0.history.append(Event::DeathExpected {
-            role: death.role.clone(),
+            role: death.role,
             instance: death.instance,
         });
-        self.state().mortal.push(death);
     }
 
     /// Whether the scenario expects this one to die by itself.
     pub(in crate::rehearsal) fn is_expected_to_die(&self, incarnation: &Incarnation) -> bool {
-        let state = self.state();
-        state.mortal.iter().any(|death| death.is_of(incarnation))
+        self.state()
+            .model
+            .read(|model| model.is_expected_to_die(incarnation))
     }
 
     /// A process that is stopped never goes on: what it had in hand is nobody's, and is
     /// given back here.
     pub(in crate::rehearsal) fn leave_standing(&self, incarnation: &Incarnation) -> Vec<Delivery> {
+        let mut state = self.state();
         self.0.history.append(Event::LeftStanding {
             incarnation: incarnation.clone(),
         });
-        let orphans = {
-            let mut state = self.state();
-            state.left_standing.insert(incarnation.clone());
-            state.orphan(incarnation)
-        };
-        self.0.history.nudge();
-        orphans
+        state.orphan(incarnation)
     }
 
     /// Whether all that run of a role never go on.
@@ -123,12 +118,12 @@ impl Coordinator {
             .keys()
             .filter(|one| one.role == *role)
             .peekable();
-        of_role.peek().is_some() && of_role.all(|one| state.left_standing.contains(one))
+        of_role.peek().is_some() && of_role.all(|one| state.is_left_standing(one))
     }
 
     /// Whether it never goes on.
     pub(in crate::rehearsal) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
-        self.state().left_standing.contains(incarnation)
+        self.state().is_left_standing(incarnation)
     }
 
     /// A process was reaped; says why as far as the coordinator can tell.
@@ -152,12 +147,11 @@ impl Coordinator {
                 .into_iter()
                 .filter_map(|delivery| delivery.message.clone())
                 .collect();
-            let announced = unsettled
-                .iter()
-                .any(|message| state.announced.get(message) == Some(&incarnation.role));
-            let mut mortal = state.mortal.iter();
-            let expected = mortal.any(|death| death.is_of(incarnation));
-            let by_itself = if announced || expected {
+            let announced = state.model.read(|model| {
+                let kills = |message| model.kills(message, &incarnation.role);
+                unsettled.iter().any(kills) || model.is_expected_to_die(incarnation)
+            });
+            let by_itself = if announced {
                 DeathCause::Announced
             } else {
                 DeathCause::Unexpected

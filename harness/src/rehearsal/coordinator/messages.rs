@@ -5,25 +5,20 @@ use super::deferred::About;
 use super::state::DeliveredMessage;
 use crate::dependency::stub::Performed;
 use crate::history::{Event, Other};
-use crate::ids::{Author, CallId, DependencyName, MessageName, RoleName};
+use crate::ids::{Author, CallId, DependencyName, MessageName};
+use crate::protocol::http::HttpRequest;
+use crate::rehearsal::client::told_job;
+use crate::tap::{Call, Reply};
 
 impl Coordinator {
-    pub(in crate::rehearsal) fn declare(
-        &self,
-        message: &MessageName,
-        kills: Option<RoleName>,
-        ids: &[&str],
-    ) {
-        self.0.outages.declare(message);
+    /// These ids mean a message of the scenario.
+    pub(in crate::rehearsal) fn declare(&self, message: &MessageName, ids: &[&str]) {
         let mut state = self.state();
         for id in ids {
             state.learn(id, message);
         }
         self.resolve(&mut state);
-        state.declared += 1;
-        if let Some(role) = kills {
-            state.announced.insert(message.clone(), role);
-        }
+        state.declared.push(message.clone());
     }
 
     /// Whether an id, or a name, is one of this message.
@@ -91,30 +86,28 @@ impl Coordinator {
     }
 
     pub(in crate::rehearsal) fn accepted(&self, message: &MessageName, job: &str) {
+        // Held from here on: whoever finds the message answered must find its id known.
+        let mut state = self.state();
         let seq = self.0.history.append(Event::Accepted {
             message: message.clone(),
             job: job.to_owned(),
         });
-        let mut state = self.state();
         state.learn(job, message);
         state.effects.note(&Author::Client, seq);
         self.resolve(&mut state);
         state.submitting.remove(message);
-        state.unanswered.remove(message);
+
         drop(state);
         self.0.history.nudge();
     }
 
     pub(in crate::rehearsal) fn refused(&self, message: &MessageName, reason: &str) {
+        let mut state = self.state();
         self.0.history.append(Event::Refused {
             message: message.clone(),
             reason: reason.to_owned(),
         });
-        let mut state = self.state();
         state.submitting.remove(message);
-        if self.0.history.tally(|tally| tally.job(message).is_none()) {
-            state.unanswered.insert(message.clone());
-        }
         self.adopt_copies(&mut state);
         drop(state);
         self.0.history.nudge();
@@ -222,5 +215,36 @@ impl Coordinator {
     /// Its body alone.
     pub(in crate::rehearsal) fn delivered_body(&self, message: &MessageName) -> Option<String> {
         Some(self.state().bodies.get(message)?.body.clone())
+    }
+
+    /// A client is about to be told its job.
+    pub(super) fn learn_told(&self, call: &Call, reply: &Reply) {
+        if call.author != Author::Client {
+            return;
+        }
+        let Some(job) = told_job(&self.0.manifest, call, reply) else {
+            return;
+        };
+        if let Some(message) = self.submitted_by(call) {
+            self.learn_alias(&job, &message);
+        }
+    }
+
+    pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
+        let Some(request) = call.request.get::<HttpRequest>() else {
+            return None;
+        };
+        let state = self.state();
+        // A content length may equal the number of another job.
+        let values = request.headers.iter().map(|(_, value)| value);
+        let named = state
+            .aliases
+            .messages(values.filter(|value| crate::call::is_telling(value)));
+        let mut named = named.into_iter();
+        match (named.next(), named.next()) {
+            (Some(one), None) => Some(one),
+            (None, _) if state.submitting.len() == 1 => state.submitting.first().cloned(),
+            _ => None,
+        }
     }
 }

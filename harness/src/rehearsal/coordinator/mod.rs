@@ -1,28 +1,30 @@
-//! The coordinator of one rehearsal: everything known at this moment, and the decisions at
-//! every boundary. Taps ask it ([`Director`](crate::tap::Director)); what it learns goes to the history
-//! first.
+//! The coordinator of one rehearsal decides at every boundary. Taps ask it
+//! ([`Director`](crate::tap::Director)); what it learns goes to the history first, and what the
+//! history says it reads from the [model](crate::model).
 //!
 //! ```text
-//! tap ── before/after ──▶ coordinator ── stage passed? fault armed? ──▶ injector (signals)
-//!                          │
-//!                          └──▶ history
+//! tap ─▶ boundary ─▶ record ─▶ matching ─▶ decision ─▶ fate ─▶ outages ─▶ tap
+//!                      │                      │
+//!                   history ─▶ model       injector (signals)
 //! ```
 
+mod asking_on;
 mod boundary;
 mod calls;
 mod children;
 mod consumers;
-mod cuts;
 mod decision;
 mod deferred;
 mod doom;
 mod ends;
+mod fate;
 mod faults;
-mod injection;
+mod hands;
 mod lifecycle;
+mod matching;
 mod messages;
-mod misbehaviour;
 mod outages;
+mod phases;
 mod presumed;
 mod queue_effects;
 mod quiet;
@@ -51,8 +53,9 @@ use crate::dependency::stub::Witnessed;
 use crate::deployment::Child;
 use crate::history::History;
 use crate::ids::{DependencyName, FaultId, Incarnation};
+use crate::judge::Count;
 use crate::manifest::Manifest;
-use crate::outage::Outages;
+use crate::model::LiveModel;
 use crate::tap::Call;
 
 /// Who carries out what the coordinator decides.
@@ -107,7 +110,8 @@ struct Inner {
     /// Queue names at the dependency by (dependency, name in the manifest).
     queues: BTreeMap<(DependencyName, String), String>,
     injector: Mutex<Option<Arc<dyn Injector>>>,
-    outages: Outages,
+    /// Totals that faults begin or end by, as far as they were counted.
+    counts: Mutex<BTreeMap<String, Count>>,
     /// The outside services that the harness does not play.
     witnessed: OnceLock<BTreeMap<DependencyName, Witnessed>>,
     /// The calls that were made, while somebody asks for them.
@@ -123,17 +127,20 @@ impl Coordinator {
         history: Arc<History>,
         queues: BTreeMap<(DependencyName, String), String>,
     ) -> Self {
-        let outages = Outages::new(Arc::clone(&manifest), Arc::clone(&history));
+        let state = State {
+            model: LiveModel::follow(Arc::clone(&manifest), &history),
+            ..State::default()
+        };
         Self(Arc::new(Inner {
             manifest,
             history,
             queues,
             injector: Mutex::default(),
-            outages,
+            counts: Mutex::default(),
             witnessed: OnceLock::new(),
             sites: Mutex::default(),
             recorded: Mutex::default(),
-            state: Mutex::default(),
+            state: Mutex::new(state),
         }))
     }
 

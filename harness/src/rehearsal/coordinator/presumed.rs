@@ -16,7 +16,8 @@ use crate::tap::Call;
 impl State {
     /// Messages whose job's id nobody was told yet.
     pub(super) fn untold(&self) -> BTreeSet<MessageName> {
-        self.submitting.union(&self.unanswered).cloned().collect()
+        self.model
+            .read(|model| &self.submitting | model.unanswered())
     }
 
     /// The one message that these ids can mean.
@@ -47,16 +48,16 @@ impl State {
         })
     }
 
-    /// Whether somebody has something in hand that nobody can name yet.
+    /// The messages that somebody has in hand, and those that it may have without a name.
     pub(super) fn may_have_in_hand(&self, author: &Author) -> BTreeSet<MessageName> {
         let owner = author.incarnation();
         let hand = owner.map(|owner| self.deliveries.unsettled_of(owner));
-        let unnamed = hand.is_some_and(|hand| hand.iter().any(|one| one.message.is_none()));
-        if unnamed {
-            self.untold()
-        } else {
-            BTreeSet::new()
+        let hand = hand.unwrap_or_default();
+        let mut messages: BTreeSet<_> = hand.iter().filter_map(|one| one.message.clone()).collect();
+        if hand.iter().any(|one| one.message.is_none()) {
+            messages.extend(self.untold());
         }
+        messages
     }
 }
 
@@ -147,7 +148,9 @@ impl Coordinator {
     /// its submission got no answer.
     pub(super) fn adopt(&self, state: &mut State, ids: &[String]) -> Option<MessageName> {
         let Deferrals { company, .. } = &state.deferred;
-        let message = company.presume(ids, &state.unanswered)?;
+        let message = state
+            .model
+            .read(|model| company.presume(ids, model.unanswered()))?;
         let of = BTreeSet::from([message.clone()]);
         let meant = ids
             .iter()

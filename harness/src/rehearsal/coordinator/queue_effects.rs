@@ -133,7 +133,7 @@ impl Coordinator {
                     // The owner's death expires what it held; a caller that lives and
                     // went away has lost it now.
                     // One that never goes on will never take it.
-                    let lost = !deliverable || state.left_standing.contains(owner);
+                    let lost = !deliverable || state.is_left_standing(owner);
                     if lost && state.living.contains_key(owner) {
                         state.deliveries.end(&receipt);
                         orphan = Some(delivery);
@@ -160,7 +160,7 @@ impl Coordinator {
                      what was taken or put there",
                     call.author
                 );
-                if state.doubted.insert(reason.clone()) {
+                if !state.model.read(|model| model.has_doubted(&reason)) {
                     self.0.history.append(Event::Doubt { reason });
                 }
                 return None;

@@ -9,7 +9,7 @@ use super::super::unrest::Reason;
 use super::state::{Receive, State};
 use super::{Coordinator, Lifecycle};
 use crate::fault::Times;
-use crate::history::Event;
+
 use crate::ids::{Author, DependencyName, Incarnation, RoleName};
 use crate::manifest::{DependencyProtocol, Protocol};
 
@@ -37,12 +37,16 @@ impl Coordinator {
         let held = state.held.iter();
         let held = held.filter(|(call, _)| !state.is_of_left_standing(**call));
         reasons.extend(held.map(|(_, what)| Reason::Held { what: what.clone() }));
-        let outages = self.0.outages.passing().into_iter();
+        let outages = state.faults.passing().into_iter();
         reasons.extend(outages.map(|outage| Reason::Outage { outage }));
-        let pending = state.faults.iter().filter(|armed| armed.is_pending());
-        reasons.extend(pending.map(|armed| Reason::Armed {
+        // One that merely waits for its stage keeps nothing from being quiet: if the stage is
+        // never passed, the scenario is unproven.
+        let pending = state
+            .faults_at_hits()
+            .filter(|(armed, it)| armed.is_on() && it.at_work > 0);
+        reasons.extend(pending.map(|(armed, landings)| Reason::Armed {
             fault: armed.fault.to_string(),
-            landed: armed.landed,
+            landed: landings.landed,
         }));
         for delivery in state.deliveries.held() {
             if state.living.contains_key(&delivery.owner) {
@@ -61,7 +65,7 @@ impl Coordinator {
             self.unasked(&state, &mut reasons);
         }
         let writing = state.writing.values();
-        let writing = writing.filter(|author| !state.is_left_standing(author));
+        let writing = writing.filter(|author| !state.is_by_left_standing(author));
         reasons.extend(writing.map(|author| Reason::Writing {
             author: author.clone(),
         }));
@@ -92,7 +96,7 @@ impl Coordinator {
     /// Consumers that did not ask for more since their last effect.
     fn unasked(&self, state: &State, reasons: &mut Vec<Reason>) {
         let living = state.living.keys();
-        for incarnation in living.filter(|one| !state.left_standing.contains(*one)) {
+        for incarnation in living.filter(|one| !state.is_left_standing(one)) {
             let consumes = self.consumed(state, &incarnation.role);
             let own = Author::Process(incarnation.clone());
             let effect = state.effects.of(&own);
@@ -171,7 +175,7 @@ impl Coordinator {
                 continue;
             };
             let living = state.living.keys();
-            let living = living.filter(|one| !state.left_standing.contains(*one));
+            let living = living.filter(|one| !state.is_left_standing(one));
             for incarnation in living.filter(|one| one.role == background.role) {
                 let tick = state.ticks.get(&(index, incarnation.clone()));
                 let over = tick.and_then(|tick| tick.over);
@@ -237,19 +241,13 @@ impl Coordinator {
     /// Whether the scenario keeps a role from its work for good: something that it talks
     /// to is ill until a step says otherwise.
     pub(in crate::rehearsal) fn is_kept_from_work(&self, role: &RoleName) -> bool {
-        let ill = self.0.outages.lasting_for(role);
-        !ill.is_empty()
-            && self.0.history.read(|entries| {
-                entries.iter().any(|entry| match &entry.event {
-                    Event::Connected {
-                        author, dependency, ..
-                    } => {
-                        ill.contains(dependency)
-                            && author.incarnation().is_some_and(|by| by.role == *role)
-                    }
-                    _ => false,
-                })
-            })
+        let state = self.state();
+        let ill = state.faults.ill_for_good(Some(role));
+        state.model.read(|model| {
+            model
+                .connected()
+                .any(|(by, to)| by.role == *role && ill.contains(&to))
+        })
     }
 
     /// Holds and stops that the scenario ordered and that are not over, and faults that
@@ -263,10 +261,10 @@ impl Coordinator {
             .iter()
             .filter(|(_, life)| **life == Lifecycle::Stopped);
         let stopped = stopped.map(|(incarnation, _)| format!("{incarnation} is stopped"));
-        let again = state.faults.iter().filter(|armed| {
-            !armed.disarmed && armed.landed > 0 && armed.fault.times == Times::Every
+        let again = state.faults_at_hits().filter(|(armed, landings)| {
+            armed.is_on() && landings.landed > 0 && armed.fault.scope.times == Times::Every
         });
-        let again = again.map(|armed| format!("{}, {} so far", armed.fault, armed.landed));
+        let again = again.map(|(armed, it)| format!("{}, {} so far", armed.fault, it.landed));
         held.chain(stopped).chain(again).collect()
     }
 

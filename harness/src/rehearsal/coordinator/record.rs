@@ -9,17 +9,18 @@ use super::Coordinator;
 use super::state::{Receive, State, Tick};
 use crate::call::Answers;
 use crate::checkpoint::{self, Announcement};
-use crate::history::{Attribution, Event};
+use crate::history::{Attribution, Event, Shared};
 use crate::ids::{FaultId, MessageName};
 use crate::manifest::Ready;
 use crate::protocol::amqp::AmqpRequest;
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::protocol::postgres::PgRequest;
 use crate::protocol::sqs::SqsRequest;
+use crate::shape::Shape;
 use crate::tap::{Call, Reply, Side};
 
 impl Coordinator {
-    pub(super) fn record_call(&self, call: &Call) -> BTreeSet<MessageName> {
+    pub(super) fn record_call(&self, call: &Call, shape: &Shared<Shape>) -> BTreeSet<MessageName> {
         let ids = call.ids(&self.0.manifest);
         let asks = call.request.asks();
         let summary = asks.describe();
@@ -68,7 +69,7 @@ impl Coordinator {
             kind: None,
             summary: summary.into(),
             actions: asks.actions().into(),
-            shape: Some(call.shape(&self.0.manifest, &self.0.queues).into()),
+            shape: Some(shape.clone()),
             messages: messages.iter().cloned().collect(),
             attribution,
             receipts: asks.receipts(),
@@ -245,11 +246,7 @@ impl Coordinator {
         !self.asked_for(call).is_empty()
     }
 
-    pub(super) fn inject(&self, call: &Call, side: Side, what: &str, fault: Option<FaultId>) {
-        self.note_injection(call, side, what, fault);
-    }
-
-    /// What was done to a call that goes on.
+    /// Records what was done to a call, or to its reply.
     pub(super) fn note_injection(
         &self,
         call: &Call,

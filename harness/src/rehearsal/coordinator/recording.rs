@@ -48,14 +48,14 @@ impl Coordinator {
         self.state().aliases.known().clone()
     }
 
-    pub(super) fn keep_call(&self, call: &Arc<Call>) {
+    pub(super) fn keep_call(&self, call: &Arc<Call>, shape: &Shape) {
         let mut recorded = self.recorded();
         let Some(recorded) = recorded.as_mut().filter(|recorded| recorded.len() < MOST) else {
             return;
         };
         recorded.push(Passed {
             call: Arc::clone(call),
-            shape: call.shape(&self.0.manifest, &self.0.queues),
+            shape: shape.clone(),
             reply: None,
             durable: false,
         });

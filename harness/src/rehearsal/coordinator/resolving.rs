@@ -17,10 +17,12 @@ impl Coordinator {
             late.extend(self.resolve_one(state, number));
         }
         if let (false, Ok(runtime)) = (late.is_empty(), tokio::runtime::Handle::try_current()) {
-            let outages = self.0.outages.clone();
+            let coordinator = self.clone();
             runtime.spawn(async move {
                 for (stage, message, incarnation) in late {
-                    outages.named(&stage, &message, &incarnation).await;
+                    coordinator
+                        .advance_by_stage(&stage, Some(&message), &incarnation, true)
+                        .await;
                 }
             });
         }
@@ -165,12 +167,11 @@ impl Coordinator {
         waiting: Vec<Waiting>,
     ) {
         for Waiting { fault, at, .. } in waiting {
-            let armed = state.faults.iter_mut().find(|armed| armed.id == fault);
-            let Some(armed) = armed else { continue };
+            let armed = state.faults.get(fault);
             for message in named {
-                if armed.passes_unseen(message) {
+                if armed.count_unseen(message) {
                     let reason = format!("{message} passed {at} before its id was known");
-                    self.0.history.append(Event::Missed { fault, reason });
+                    self.miss(fault, reason);
                 }
             }
         }

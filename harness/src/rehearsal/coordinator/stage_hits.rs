@@ -1,10 +1,11 @@
-//! Passages of stages: whose message it was, and which faults they trigger.
+//! Stage hits: they are recorded, each with the message whose it was.
 
 use std::collections::BTreeSet;
 
 use super::Coordinator;
-use super::deferred::{self, About, Strike, Whom};
-use super::faults::{Place, Triggered};
+use super::calls::is_announcement;
+use super::deferred::{About, Whom};
+
 use crate::call::{Effect, Subject};
 use crate::checkpoint::Announcement;
 use crate::history::Event;
@@ -12,72 +13,19 @@ use crate::ids::{Incarnation, MessageName, StageName};
 use crate::manifest::Stage;
 use crate::protocol::http::HttpRequest;
 use crate::stage::{self, JOB, StageHit};
-use crate::tap::{Call, Side};
+use crate::tap::Call;
 
 impl Coordinator {
-    /// Records the passages of a call; finds the faults that act where they are bound.
-    pub(super) async fn pass(&self, call: &Call, passages: Vec<StageHit>) -> Vec<Triggered> {
-        let mut triggered = Vec::new();
-        for noted in self.record_hits(call, passages).await {
-            let place = Place::Stage(&noted.stage);
-            triggered.extend(self.trigger_for(call, place, None, noted.whose));
-        }
-        triggered
-    }
-
-    /// Finds the faults that a passage triggers, also where it can only be told later whose
-    /// it is.
-    pub(super) fn trigger_for(
-        &self,
-        call: &Call,
-        place: Place<'_>,
-        side: Option<Side>,
-        whose: Whose,
-    ) -> Vec<Triggered> {
-        let Whose {
-            message,
-            presumed,
-            open,
-        } = whose;
-        let Some(open) = open else {
-            return self.trigger(call, place, side, message.as_ref(), None);
-        };
-        let message = message.or_else(|| self.resolved(open));
-        // An API that dies in a request never tells the id that it made for it.
-        let author = call.author.incarnation().map(|author| &author.role);
-        let serves = author.is_some() && author == self.0.manifest.messages.submit.role();
-        let is_served = serves
-            && presumed
-                .as_ref()
-                .is_some_and(|one| self.state().submitting.contains(one));
-        let is_presumed = message.is_none() && !is_served;
-        if let Some(message) = message.or(presumed) {
-            let triggered = self.trigger(call, place, side, Some(&message), None);
-            let strikes = self.aimed(&triggered).into_iter().map(|fault| Strike {
-                fault,
-                at: deferred::at(place, call.id),
-                taken_for: message.clone(),
-                presumed: is_presumed,
-            });
-            self.note_strikes(open, strikes.collect());
-            return triggered;
-        }
-        let mut waiting = Vec::new();
-        let triggered = self.trigger(call, place, side, None, Some(&mut waiting));
-        self.note_waiting(open, waiting);
-        triggered
-    }
-
-    /// The passages that an announcement means, or why it means none.
-    pub(super) fn checkpoint(
-        &self,
-        call: &Call,
-        request: &HttpRequest,
-    ) -> Result<Vec<StageHit>, String> {
-        let announcement = Announcement::read(request);
-        let Some(incarnation) = call.author.incarnation() else {
+    /// The hit that a call announces, if it is an announcement, or why it means no stage.
+    pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
+        let request = call
+            .request
+            .get::<HttpRequest>()
+            .filter(|_| is_announcement(&call.dependency));
+        let (Some(request), Some(incarnation)) = (request, call.author.incarnation()) else {
             return Ok(Vec::new());
         };
+        let announcement = Announcement::read(request);
         let manifest = &self.0.manifest;
         let Some(stage) = stage::announced(manifest, incarnation, &announcement.stage) else {
             let role = &incarnation.role;
@@ -100,7 +48,8 @@ impl Coordinator {
 
     /// A doubt that is said once, however often it comes up.
     pub(in crate::rehearsal) fn doubt_once(&self, reason: &str) {
-        if self.state().doubted.insert(reason.to_owned()) {
+        let state = self.state();
+        if !state.model.read(|model| model.has_doubted(reason)) {
             self.doubt(reason.to_owned());
         }
     }
@@ -111,7 +60,11 @@ impl Coordinator {
     }
 
     /// Records the passages of a call, one for each message.
-    pub(super) async fn record_hits(&self, call: &Call, passages: Vec<StageHit>) -> Vec<Noted> {
+    pub(super) async fn record_hits(
+        &self,
+        call: &Call,
+        passages: Vec<StageHit>,
+    ) -> Vec<(StageName, Attributed)> {
         let Some(incarnation) = call.author.incarnation().cloned() else {
             return Vec::new();
         };
@@ -119,12 +72,11 @@ impl Coordinator {
         for passage in passages {
             for subject in self.subjects(&passage) {
                 let all = self.record_hit(call, &passage.stage, subject, &incarnation);
-                for one in all {
-                    let whose = &one.whose;
+                for whose in all {
                     let message = whose.message.as_ref().or(whose.presumed.as_ref());
-                    let outages = &self.0.outages;
-                    outages.passed(&one.stage, message, &incarnation).await;
-                    noted.push(one);
+                    self.advance_by_stage(&passage.stage, message, &incarnation, false)
+                        .await;
+                    noted.push((passage.stage.clone(), whose));
                 }
             }
         }
@@ -137,7 +89,7 @@ impl Coordinator {
         stage: &StageName,
         subject: &Subject,
         incarnation: &Incarnation,
-    ) -> Vec<Noted> {
+    ) -> Vec<Attributed> {
         let Whom {
             messages,
             presumed,
@@ -162,15 +114,12 @@ impl Coordinator {
             if message.is_some() {
                 self.state().effects.note(&call.author, seq);
             }
-            self.note_stop(stage, incarnation, subject);
+
             entries.push(seq);
-            noted.push(Noted {
-                stage: stage.clone(),
-                whose: Whose {
-                    message,
-                    presumed: presumed.clone(),
-                    open: None,
-                },
+            noted.push(Attributed {
+                message,
+                presumed: presumed.clone(),
+                open: None,
             });
         }
         if let Some(open) = open {
@@ -179,7 +128,7 @@ impl Coordinator {
                 .is_guessed()
                 .then(|| entries.first().copied())
                 .flatten();
-            let whom = noted.iter().filter_map(|one| one.whose.message.clone());
+            let whom = noted.iter().filter_map(|one| one.message.clone());
             let whom: BTreeSet<MessageName> = whom.collect();
             let about = About::StageHit {
                 stage: stage.clone(),
@@ -191,7 +140,7 @@ impl Coordinator {
             let entries = first.into_iter().chain(more);
             let number = self.defer(open, &whom, entries, about);
             for one in &mut noted {
-                one.whose.open = Some(number);
+                one.open = Some(number);
             }
         }
         noted
@@ -214,10 +163,7 @@ impl Coordinator {
         if known.aliases.get(job).is_some() {
             return;
         }
-        let of = parent.map_or("made", MessageName::as_str).to_owned();
-        let number = known.made.entry(of.clone()).or_default();
-        *number += 1;
-        let message = MessageName::new(format!("{of}.{number}"));
+        let message = known.model.read(|model| model.next_made(parent));
         self.0.history.append(Event::Made {
             message: message.clone(),
             parent: parent.cloned(),
@@ -229,20 +175,11 @@ impl Coordinator {
         self.resolve(&mut known);
     }
 
-    /// Consumption may just have stopped.
-    fn note_stop(&self, stage: &StageName, by: &Incarnation, subject: &Subject) {
-        let consumption = self.0.manifest.consumption.as_ref();
-        if consumption.and_then(|consumption| consumption.stopped.as_ref()) != Some(stage) {
-            return;
-        }
-        let why: Vec<&str> = subject.captured.values().map(String::as_str).collect();
-        let stop = format!("{by} stopped consumption ({})", why.join(", "));
-        self.state().stop.get_or_insert(stop);
-    }
-
     /// Who stopped consumption first, and why.
     pub(in crate::rehearsal) fn stop(&self) -> Option<String> {
-        self.state().stop.clone()
+        self.state()
+            .model
+            .read(|model| model.stop().map(str::to_owned))
     }
 
     /// Whether a part of a call names something that is certainly no message, and nothing that is
@@ -287,16 +224,9 @@ impl Coordinator {
     }
 }
 
-/// A passage that was recorded.
-#[derive(Debug)]
-pub(super) struct Noted {
-    stage: StageName,
-    whose: Whose,
-}
-
 /// Whose one passage is.
 #[derive(Debug)]
-pub(super) struct Whose {
+pub(super) struct Attributed {
     pub(super) message: Option<MessageName>,
     /// Whose it can only be.
     pub(super) presumed: Option<MessageName>,

@@ -1,6 +1,7 @@
 //! What the coordinator knows of one rehearsal at this moment.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -10,58 +11,61 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-use super::super::ExpectedDeath;
 use super::super::aliases::Aliases;
 use super::super::deliveries::{Deliveries, Delivery};
 use super::super::unattributed::Unattributed;
 use super::deferred::Deferrals;
 use crate::deployment::sockets::Ends;
-use crate::fault::Fault;
-use crate::fault::Times;
+use crate::fault::armed::Faults;
+use crate::fault::{Effect, RealServer};
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
 };
-use crate::tap::{Gate, Side};
+use crate::model::LiveModel;
+use crate::tap::{Gate, Line};
 
 #[derive(Default)]
 pub(super) struct State {
+    /// What the history says. Everything else here stands in no entry, or not precisely enough.
+    pub(super) model: LiveModel,
     /// Where the taps' own connections to a dependency came from.
     pub(super) tap_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
     /// Ids that are certainly no message's.
     pub(super) nobodys: BTreeSet<String>,
-    pub(super) fault_ids: u64,
     pub(super) calls: u64,
     /// Calls that are passed on twice: by order of which faults, and how many copies were
     /// answered.
     pub(super) doubled: BTreeMap<CallId, (Vec<FaultId>, u32)>,
     /// Calls that their taps let misbehave, by order of which faults.
     pub(super) misbehaving: BTreeMap<CallId, Vec<FaultId>>,
-    /// Who was told to end.
-    pub(super) terminated: BTreeSet<Incarnation>,
-    /// Who stopped consumption, and why.
-    pub(super) stop: Option<String>,
     /// Which messages have passed which ends.
     pub(super) ended: BTreeSet<(StageName, MessageName)>,
     /// What the latest end of a message made, where doing it again changes nothing.
     pub(super) settled: BTreeMap<MessageName, (StageName, String)>,
-    /// What was doubted already.
-    pub(super) doubted: BTreeSet<String>,
     /// What rests on a count alone, in words.
     pub(super) uncertain: BTreeSet<String>,
     pub(super) connections: u64,
     /// The addresses and the gate of each open connection.
     pub(super) sockets: BTreeMap<ConnectionId, (Ends, Arc<Gate>)>,
-    pub(super) faults: Vec<Armed>,
+    pub(super) faults: Faults,
+    /// Whether the system is ready: the clocks of faults run.
+    pub(super) clocks_run: bool,
+    /// The line from each living process to each dependency, with the address of its tap.
+    pub(super) lines: BTreeMap<(Incarnation, DependencyName), (SocketAddr, Line)>,
+    /// Servers that no other rehearsal uses.
+    pub(super) servers: BTreeMap<DependencyName, Arc<dyn RealServer>>,
+    /// Open connections that have carried a call.
+    pub(super) used: BTreeSet<ConnectionId>,
+    /// Calls whose reply an outage treats.
+    pub(super) at_reply: BTreeMap<CallId, (FaultId, Effect)>,
+    /// Calls that are never answered.
+    pub(super) swallowed: BTreeSet<CallId>,
     pub(super) aliases: Aliases,
     /// What passed and could not be named so far.
     pub(super) unattributed: Unattributed,
     pub(super) deliveries: Deliveries,
     pub(super) submitting: BTreeSet<MessageName>,
-    /// Messages whose submission told no id.
-    pub(super) unanswered: BTreeSet<MessageName>,
-    /// How many messages the system made, by whom they were made for.
-    pub(super) made: BTreeMap<String, u32>,
     /// What passed and may be named later.
     pub(super) deferred: Deferrals,
     pub(super) held: BTreeMap<CallId, String>,
@@ -89,14 +93,10 @@ pub(super) struct State {
     /// When each author made a call last, or was answered: receives do not count.
     pub(super) last_calls: BTreeMap<Author, Instant>,
     pub(super) effects: Effects,
-    pub(super) announced: BTreeMap<MessageName, RoleName>,
     /// What was delivered of each message, the first time.
     pub(super) bodies: BTreeMap<MessageName, DeliveredMessage>,
-    /// Who is expected to die by itself.
-    pub(super) mortal: Vec<ExpectedDeath>,
-    /// Those that are stopped and never go on.
-    pub(super) left_standing: BTreeSet<Incarnation>,
-    pub(super) declared: usize,
+    /// The messages of the scenario, in their order.
+    pub(super) declared: Vec<MessageName>,
     /// Whom a fault holds at a stage, by their calls. Whoever is taken out goes on.
     pub(super) holds: BTreeMap<CallId, Author>,
     /// Calls that are late: they reach their dependencies although their clients go away.
@@ -105,21 +105,6 @@ pub(super) struct State {
     pub(super) refused_entries: BTreeMap<CallId, Vec<(String, String)>>,
     /// Messages that the harness itself puts on a queue, by what they hold.
     pub(super) foreign: Vec<(String, MessageName)>,
-}
-
-pub(super) struct Armed {
-    pub(super) id: FaultId,
-    pub(super) fault: Fault,
-    /// At which boundary it acts; none: where its stage is bound.
-    pub(super) side: Option<Side>,
-    /// Matching passages: of each message for itself, where the fault counts so.
-    pub(super) passages: BTreeMap<Option<MessageName>, u32>,
-    /// What was decided for the first wire attempt of a call holds for all of them.
-    pub(super) invocations: BTreeMap<(String, Option<MessageName>), bool>,
-    pub(super) triggered: u32,
-    pub(super) landed: u32,
-    pub(super) missed: u32,
-    pub(super) disarmed: bool,
 }
 
 /// What is known of a timer. What a tick finds is dealt with before the next begins, so
@@ -176,31 +161,6 @@ pub(super) struct Receive {
     pub(super) empty_handed: bool,
 }
 
-impl Armed {
-    /// Whether it was triggered and its effect was not seen yet.
-    pub(super) fn is_at_work(&self) -> bool {
-        self.landed + self.missed < self.triggered
-    }
-
-    /// Whether quiet must wait for it. One that merely waits for its stage keeps nothing
-    /// from being quiet: if the stage is never passed, the scenario is unproven.
-    pub(super) fn is_pending(&self) -> bool {
-        !self.disarmed && self.is_at_work()
-    }
-
-    /// Whether it has struck each of its messages as often as it was to.
-    pub(super) fn is_spent(&self) -> bool {
-        let last = match &self.fault.times {
-            Times::Every => None,
-            Times::First(last) | Times::Nth(last) => Some(last),
-            Times::Among(passages) => passages.last(),
-        };
-        let named = self.fault.whose.named();
-        let is_past = |message: &MessageName| self.passages.get(&Some(message.clone())) >= last;
-        last.is_some() && !named.is_empty() && named.iter().all(is_past)
-    }
-}
-
 /// What a queue delivered of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::rehearsal) struct DeliveredMessage {
@@ -244,7 +204,7 @@ impl State {
         self.gates.remove(incarnation);
         self.receives.retain(|(by, ..), _| by != incarnation);
         self.called.remove(incarnation);
-        self.left_standing.remove(incarnation);
+
         self.effects
             .of
             .remove(&Author::Process(incarnation.clone()));
@@ -253,13 +213,17 @@ impl State {
     /// Whether a call was made by somebody who never goes on.
     pub(super) fn is_of_left_standing(&self, call: CallId) -> bool {
         let open = self.open.get(&call);
-        open.is_some_and(|(_, author)| self.is_left_standing(author))
+        open.is_some_and(|(_, author)| self.is_by_left_standing(author))
     }
 
-    pub(super) fn is_left_standing(&self, author: &Author) -> bool {
+    pub(super) fn is_by_left_standing(&self, author: &Author) -> bool {
         author
             .incarnation()
-            .is_some_and(|by| self.left_standing.contains(by))
+            .is_some_and(|by| self.is_left_standing(by))
+    }
+
+    pub(super) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
+        self.model.read(|model| model.is_left_standing(incarnation))
     }
 
     /// Ends what an incarnation has, or gave back for a while.
@@ -270,17 +234,6 @@ impl State {
             self.deliveries.end(&orphan.receipt);
         }
         orphans
-    }
-
-    pub(super) fn in_hand(&self, author: &Author) -> BTreeSet<MessageName> {
-        let Some(incarnation) = author.incarnation() else {
-            return BTreeSet::new();
-        };
-        let unsettled = self.deliveries.unsettled_of(incarnation);
-        unsettled
-            .into_iter()
-            .filter_map(|delivery| delivery.message.clone())
-            .collect()
     }
 
     /// The message that the harness puts on a queue with this body, delivered for the

@@ -336,9 +336,9 @@ impl Processes {
             let reason = reason.to_string();
             coordinator.history().append(Event::Trouble { reason });
         }
-        coordinator.outages().detach(&current.incarnation);
+        coordinator.detach(&current.incarnation);
         // A dependency that the harness keeps down sees no connection end before it is up.
-        coordinator.outages().all_usable().await;
+        coordinator.all_usable().await;
         if tokio::time::timeout(DRAIN, around.drain()).await.is_err() {
             coordinator.history().append(Event::Trouble {
                 reason: format!(
@@ -364,11 +364,7 @@ impl Processes {
     pub(super) async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
         let mut visible = 0;
         for orphan in deliveries {
-            self.0
-                .coordinator
-                .outages()
-                .usable(&orphan.dependency)
-                .await;
+            self.0.coordinator.usable(&orphan.dependency).await;
             let Delivery {
                 dependency,
                 queue,

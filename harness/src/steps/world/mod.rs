@@ -14,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::calls::counted_at;
 use super::figure::Figure;
-use crate::fault::Fault;
+use crate::fault::{Effect, Fault};
 use crate::gherkin::{
     Arguments, Closing, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome, StepError,
     Table, World,
@@ -23,7 +23,7 @@ use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
 use crate::judge;
 use crate::manifest::Manifest;
-use crate::outage::{Outage, Way};
+
 use crate::rehearsal::{
     Blame, ClientAnswer, Environment, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot,
     Title, Unrest,
@@ -134,7 +134,7 @@ impl ScenarioWorld {
 
     /// Arms a fault, before or while the system runs.
     pub(super) fn arm(&mut self, fault: Fault) -> Result<(), StepError> {
-        self.check_declared(fault.whose.named())?;
+        self.check_declared(fault.scope.whose.named())?;
         match &mut self.rehearsal {
             Some(rehearsal) => {
                 rehearsal.arm(fault);
@@ -156,21 +156,19 @@ impl ScenarioWorld {
     }
 
     /// Arms an outage, before or while the system runs.
-    pub(super) async fn strike(&mut self, mut outage: Outage) -> Result<(), StepError> {
-        // No tap sees what the kernel refuses: a storm of retries would count as none.
-        if outage.way == Way::Refuses && self.counted.contains(&outage.dependency) {
-            outage.way = Way::Resets;
-        }
-        let messages: Vec<MessageName> = outage.part.messages.iter().cloned().collect();
-        self.check_declared(&messages)?;
-        let Some(rehearsal) = &mut self.rehearsal else {
-            return self
-                .plan
-                .arm_outage(outage)
-                .map_err(|error| StepError::invalid(error.to_string()));
+    pub(super) async fn strike(&mut self, mut outage: Fault) -> Result<(), StepError> {
+        let Some(name) = outage.outage().map(|calls| calls.dependency.clone()) else {
+            return self.arm(outage);
         };
-        if outage.way.is_real() && !rehearsal.owns(&outage.dependency) {
-            let name = &outage.dependency;
+        // No tap sees what the kernel refuses: a storm of retries would count as none.
+        if outage.effect == Effect::Refuse && self.counted.contains(&name) {
+            outage.effect = Effect::Reset;
+        }
+        self.check_declared(outage.scope.whose.named())?;
+        let Some(rehearsal) = &mut self.rehearsal else {
+            return self.arm(outage);
+        };
+        if outage.effect.is_real() && !rehearsal.owns(&name) {
             return Err(
                 StepError::invalid(format!("others use the server of the {name} too")).with_help(
                     format!("begin with `Given the {name} has a server of its own`"),

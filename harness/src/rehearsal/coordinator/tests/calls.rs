@@ -5,18 +5,17 @@ use crate::shape::Wanted;
 use crate::tap::{Discard, Side};
 
 fn named(side: Side, wanted: &str, message: &str) -> Fault {
-    Fault {
-        effect: Effect::Signal(Signal::SIGKILL),
-        point: Point::Call {
+    Fault::new(
+        Effect::Signal(Signal::SIGKILL),
+        Point::Call {
             role: "packer".into(),
             instance: None,
             side,
             wanted: Wanted::parse(wanted).unwrap(),
         },
-        whose: Whose::These(vec![message.into()]),
-        times: Times::First(1),
-        may: false,
-    }
+        Whose::These(vec![message.into()]),
+        Times::First(1),
+    )
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::rehearsal::coordinator::faults::Place;
+use crate::rehearsal::coordinator::matching::Spot;
 use crate::tap::{Discard, Gate, Side};
 
 #[tokio::test]
@@ -188,7 +188,7 @@ async fn a_kill_that_was_decided_comes_to_pass_whoever_is_dropped_before_it() {
     drop(
         bench
             .coordinator
-            .trigger(&call, Place::Stage(&stage), None, Some(&"M1".into()), None),
+            .trigger(&call, Spot::Stage(&stage), None, Some(&"M1".into())),
     );
     bench
         .coordinator
@@ -289,9 +289,13 @@ async fn an_unordered_death_is_announced_only_by_what_was_in_hand() {
         ("M2", DeathCause::Unexpected),
     ] {
         let bench = Bench::new().with(&["M1", "M2"]);
-        bench
-            .coordinator
-            .declare(&"M1".into(), Some("packer".into()), &["M1"]);
+        let history = bench.coordinator.history();
+        history.append(Event::Declared {
+            message: "M1".into(),
+            kind: "poison".to_owned(),
+            kills: Some("packer".to_owned()),
+            content: history.blob(b""),
+        });
         let _ = bench.receives(&bench.packer, &[in_hand]).await;
         bench
             .coordinator

@@ -8,13 +8,12 @@ use crate::fault::Until;
 fn bench(faults: &[(Effect, &str)]) -> Bench {
     let bench = Bench::new().with(&["M1", "M2"]);
     for (effect, stage) in faults {
-        bench.coordinator.arm(Fault {
-            effect: effect.clone(),
-            point: Point::stage(*stage),
-            whose: Whose::These(vec!["M1".into()]),
-            times: Times::First(1),
-            may: false,
-        });
+        bench.coordinator.arm(Fault::new(
+            effect.clone(),
+            Point::stage(*stage),
+            Whose::These(vec!["M1".into()]),
+            Times::First(1),
+        ));
     }
     bench
 }

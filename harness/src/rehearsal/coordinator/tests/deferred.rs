@@ -9,7 +9,7 @@ impl Bench {
     fn submitting(self, messages: &[&str]) -> Self {
         for message in messages {
             let name: MessageName = (*message).into();
-            self.coordinator.declare(&name, None, &[message]);
+            self.coordinator.declare(&name, &[message]);
             self.coordinator.submitting(&name);
         }
         self
@@ -225,7 +225,7 @@ async fn a_client_that_got_no_answer_has_the_job_that_stood_beside_its_message()
 #[tokio::test]
 async fn another_id_of_whom_a_passage_named_already_tells_of_no_other_passage() {
     let bench = Bench::new().with(&["M1"]);
-    bench.coordinator.declare(&"M2".into(), None, &["M2"]);
+    bench.coordinator.declare(&"M2".into(), &["M2"]);
     bench.coordinator.submitting(&"M2".into());
     let mut one = statement(
         "insert into tries values ($1, $2)",

@@ -9,13 +9,12 @@ use crate::tap::{Discard, Extent};
 use super::*;
 
 fn once(effect: Effect, stage: &str, message: &str) -> Fault {
-    Fault {
+    Fault::new(
         effect,
-        point: Point::stage(stage),
-        whose: Whose::These(vec![message.into()]),
-        times: Times::First(1),
-        may: false,
-    }
+        Point::stage(stage),
+        Whose::These(vec![message.into()]),
+        Times::First(1),
+    )
 }
 
 fn armed(effect: Effect, stage: &str) -> Bench {
@@ -401,10 +400,13 @@ async fn a_submission_is_found_by_its_key_or_because_it_is_the_only_one() {
             }),
         })
     };
-    let lost = Fault {
-        point: Point::Submission,
-        ..once(Effect::LoseRequest, "shipped", "M1")
-    };
+    let first = Whose::These(vec!["M1".into()]);
+    let lost = Fault::new(
+        Effect::LoseRequest,
+        Point::Submission,
+        first,
+        Times::First(1),
+    );
     for (key, submitting) in [("M1", &["M1", "M2"][..]), ("unknown", &["M1"][..])] {
         let bench = Bench::new().with(&["M1", "M2"]);
         bench.coordinator.arm(lost.clone());

@@ -9,7 +9,9 @@ mod deferred;
 mod ends;
 mod hands;
 mod injection;
+mod outages;
 mod quiet;
+mod replay;
 mod standing;
 mod unattributed;
 
@@ -117,13 +119,12 @@ fn packer(start: u32) -> Incarnation {
 
 /// A signal at a stage of a message, or of any.
 fn fault(signal: Signal, stage: &str, message: Option<&str>, times: Times) -> Fault {
-    Fault {
-        effect: Effect::Signal(signal),
-        point: Point::stage(stage),
-        whose: message.map_or(Whose::Any, |message| Whose::These(vec![message.into()])),
+    Fault::new(
+        Effect::Signal(signal),
+        Point::stage(stage),
+        message.map_or(Whose::Any, |message| Whose::These(vec![message.into()])),
         times,
-        may: false,
-    }
+    )
 }
 
 impl Bench {
@@ -163,8 +164,7 @@ impl Bench {
     /// Declares and accepts messages; the job of M1 is `job-M1`.
     fn with(self, messages: &[&str]) -> Self {
         for message in messages {
-            self.coordinator
-                .declare(&(*message).into(), None, &[message]);
+            self.coordinator.declare(&(*message).into(), &[message]);
             self.coordinator.submitting(&(*message).into());
             self.coordinator
                 .accepted(&(*message).into(), &format!("job-{message}"));

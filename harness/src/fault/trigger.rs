@@ -1,29 +1,25 @@
-//! When an outage begins or ends: by what happens, seldom by the clock.
+//! When a fault begins or ends: by what happens, seldom by the clock.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::ids::{MessageName, StageName};
 
-/// A moment of a rehearsal.
+/// What switches a fault on or off.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum Trigger {
     /// A total, or one label of it, has reached this figure.
     Total {
-        /// Which.
         total: String,
         /// Which label of it.
         label: Option<String>,
-        /// The figure.
         value: i64,
     },
     /// A stage was passed so many times.
     Passed {
-        /// Which.
         stage: StageName,
         /// With this message, or with any.
         message: Option<MessageName>,
-        /// How many times.
         times: u32,
     },
     /// So many calls were treated.
@@ -32,18 +28,17 @@ pub enum Moment {
     Time(Duration),
 }
 
-/// The names that a moment may use.
+/// The names that a trigger may use.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
-    /// Stages.
+pub struct TriggerNames {
     pub stages: Vec<StageName>,
     /// Totals that are witnessed stage by stage.
     pub totals: Vec<String>,
 }
 
-/// A text is no moment.
+/// A text is no trigger.
 #[derive(Debug, thiserror::Error)]
-pub enum MomentFault {
+pub enum TriggerError {
     /// It has none of the forms.
     #[error(
         "`{0}` is no moment; write `20 completed`, `processing of M3`, `paused, 2 times`, `5 calls` or `2s`"
@@ -54,28 +49,25 @@ pub enum MomentFault {
         "`{name}` is neither a stage nor a total; the stages are {stages}, the totals {totals}; a time is written `2s`, a count `5 calls`"
     )]
     Unknown {
-        /// Which.
         name: String,
-        /// What there is.
         stages: String,
-        /// What there is.
         totals: String,
     },
 }
 
-impl Moment {
+impl Trigger {
     /// Reads `20 completed`, `processing of M3`, `paused, 2 times`, `5 calls`, `2s`.
     ///
     /// # Errors
     /// When it has none of these forms, or names something unknown.
-    pub fn parse(text: &str, names: &Names) -> Result<Self, MomentFault> {
+    pub fn parse(text: &str, names: &TriggerNames) -> Result<Self, TriggerError> {
         let text = text.trim();
         if let Some((figure, rest)) = text.split_once(' ')
             && let Ok(value) = figure.parse::<u32>()
         {
             if matches!(rest, "call" | "calls") {
                 if value == 0 {
-                    return Err(MomentFault::Form(text.to_owned()));
+                    return Err(TriggerError::Form(text.to_owned()));
                 }
                 return Ok(Self::Calls(value));
             }
@@ -110,7 +102,7 @@ impl Moment {
                     .and_then(|count| count.parse().ok())
                     .filter(|count| *count > 0);
                 let Some(count) = count else {
-                    return Err(MomentFault::Form(text.to_owned()));
+                    return Err(TriggerError::Form(text.to_owned()));
                 };
                 (rest, count)
             }
@@ -130,6 +122,13 @@ impl Moment {
         })
     }
 
+    pub(crate) fn time(&self) -> Option<Duration> {
+        match self {
+            Self::Time(time) => Some(*time),
+            _ => None,
+        }
+    }
+
     /// Whether it asks for passages, whosever they are.
     pub fn is_anybodys(&self) -> bool {
         matches!(self, Self::Passed { message: None, .. })
@@ -146,9 +145,9 @@ impl Moment {
     }
 }
 
-fn unknown(name: &str, names: &Names) -> MomentFault {
+fn unknown(name: &str, names: &TriggerNames) -> TriggerError {
     let stages: Vec<&str> = names.stages.iter().map(StageName::as_str).collect();
-    MomentFault::Unknown {
+    TriggerError::Unknown {
         name: name.to_owned(),
         stages: stages.join(", "),
         totals: names.totals.join(", "),
@@ -168,7 +167,7 @@ fn duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
-impl fmt::Display for Moment {
+impl fmt::Display for Trigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Total {
@@ -206,8 +205,8 @@ impl fmt::Display for Moment {
 mod tests {
     use super::*;
 
-    fn names() -> Names {
-        Names {
+    fn names() -> TriggerNames {
+        TriggerNames {
             stages: vec!["processing".into(), "paused".into()],
             totals: vec!["completed".to_owned(), "quarantined".to_owned()],
         }
@@ -227,7 +226,7 @@ mod tests {
             "2s",
             "150ms",
         ] {
-            let moment = Moment::parse(text, &names()).unwrap();
+            let moment = Trigger::parse(text, &names()).unwrap();
             assert_eq!(moment.to_string(), text);
         }
     }
@@ -242,14 +241,14 @@ mod tests {
             "paused, 0 times",
             "5 s s",
         ] {
-            assert!(Moment::parse(text, &names()).is_err(), "{text}");
+            assert!(Trigger::parse(text, &names()).is_err(), "{text}");
         }
     }
 
     #[test]
     fn a_passage_counts_for_its_stage_and_message() {
-        let any = Moment::parse("processing", &names()).unwrap();
-        let third = Moment::parse("processing of M3", &names()).unwrap();
+        let any = Trigger::parse("processing", &names()).unwrap();
+        let third = Trigger::parse("processing of M3", &names()).unwrap();
         let (stage, message) = (StageName::new("processing"), MessageName::new("M3"));
         assert!(any.counts(&stage, None) && any.counts(&stage, Some(&message)));
         assert!(third.counts(&stage, Some(&message)));

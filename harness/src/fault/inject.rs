@@ -1,0 +1,166 @@
+//! Injectors: what an effect makes of one call, in the words of its tap.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use super::Effect;
+use crate::protocol::http::HttpRequest;
+use crate::protocol::http::connection::AGAIN;
+use crate::protocol::postgres::PgRequest;
+use crate::protocol::spoilt;
+use crate::protocol::sqs::SqsRequest;
+use crate::tap::{After, Before, Call, Discard};
+
+/// So long stays hidden what is hidden too long, in seconds: the most that SQS grants.
+const TOO_LONG: u64 = 43_200;
+/// The SQLSTATE of a write to a server that only reads.
+const READ_ONLY: &str = "25006";
+
+/// What a tap is to do with a call.
+pub(crate) struct Injection {
+    pub(crate) verdict: Before,
+    pub(crate) landing: Landing,
+}
+
+/// When the effect of an injection is seen.
+#[derive(Clone)]
+pub(crate) enum Landing {
+    /// With the verdict itself; this is what was done.
+    Now(String),
+    /// Once both copies of the call were answered.
+    BothCopies,
+    /// Once the tap reports that it has done it.
+    ByTap,
+}
+
+impl Injection {
+    pub(crate) fn now(verdict: Before, evidence: impl Into<String>) -> Self {
+        let landing = Landing::Now(evidence.into());
+        Self { verdict, landing }
+    }
+
+    fn by_tap(verdict: Before) -> Self {
+        let landing = Landing::ByTap;
+        Self { verdict, landing }
+    }
+}
+
+/// What an effect makes of a call, or why it cannot happen to this one.
+pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, String> {
+    let asks = call.request.asks();
+    let is_round_trip = call.request.get::<PgRequest>().is_some();
+    let dropped = Before::Discard(Discard::Close);
+    let refused = |code: &str| {
+        let evidence = format!("was answered {code} in the dependency's place");
+        let reply = asks.refusal(code);
+        reply.map(|reply| Injection::now(Before::Answer(reply), evidence))
+    };
+    Ok(match effect {
+        Effect::LoseRequest => Injection::now(dropped, "was dropped before the dependency"),
+        Effect::LoseReply => Injection::now(dropped, "took effect and its reply was dropped"),
+        Effect::Refuse | Effect::Reset => {
+            Injection::now(Before::Discard(Discard::Reset), "was reset")
+        }
+        Effect::Answer(code) | Effect::ReplaceReply(code) => refused(code)?,
+        Effect::ReadOnly => refused(READ_ONLY)?,
+        Effect::Duplicate => duplicated(call)?,
+        Effect::Pretend if is_round_trip => Injection::by_tap(Before::TakeBack),
+        Effect::Pretend => {
+            Injection::now(Before::Answer(asks.pretended()?), "was answered as if done")
+        }
+        Effect::AnswerFirst(later) => Injection::by_tap(Before::AnswerFirst(*later)),
+        Effect::Spoil if is_round_trip => Injection::by_tap(Before::Spoil),
+        Effect::Spoil | Effect::Lengthen => {
+            let body = altered(call, effect)?;
+            Injection::now(Before::ForwardInstead(body), "got there altered")
+        }
+        Effect::Again(_) if asks.invocation().is_some_and(|id| id.starts_with(AGAIN)) => {
+            return Err("it is the repetition itself".to_owned());
+        }
+        Effect::Again(later) if call.request.get::<SqsRequest>().is_some() => {
+            Injection::by_tap(Before::ForwardAgain(Some(*later)))
+        }
+        Effect::Again(_) => return Err("no such call is made again later".to_owned()),
+        _ => return Err(format!("no {effect} of such a call")),
+    })
+}
+
+/// The same verdict for a call that has taken effect already: it is its reply that is lost
+/// or replaced.
+pub(crate) fn at_reply(verdict: Before) -> After {
+    match verdict {
+        Before::Discard(how) => After::Discard(how),
+        Before::Answer(reply) => After::Replace(reply),
+        _ => After::Deliver,
+    }
+}
+
+/// What is done to a call, for its history.
+pub(crate) fn describe(verdict: &Before) -> String {
+    let what = match verdict {
+        Before::Answer(reply) => return format!("answered {}", reply.describe()),
+        Before::Discard(_) => "dropped",
+        Before::Forward => "passed on",
+        Before::ForwardTwice => "passed on twice",
+        Before::ForwardInstead(_) => "passed on with another body",
+        Before::TakeBack => "to be taken back",
+        Before::AnswerFirst(_) => "to be answered first",
+        Before::ForwardAgain(_) => "to be made again",
+        Before::Spoil => "to get there altered",
+    };
+    what.to_owned()
+}
+
+fn duplicated(call: &Call) -> Result<Injection, String> {
+    if call.request.get::<PgRequest>().is_some() {
+        return Err("a database connection repeats no call".to_owned());
+    }
+    if call
+        .request
+        .get::<HttpRequest>()
+        .is_some_and(|it| it.is_cut)
+    {
+        let reason =
+            "its body is passed on as it comes: of what is not held whole there is no second copy";
+        return Err(reason.to_owned());
+    }
+    Ok(Injection {
+        verdict: Before::ForwardTwice,
+        landing: Landing::BothCopies,
+    })
+}
+
+/// The body that a dependency gets instead of a call's own.
+fn altered(call: &Call, effect: &Effect) -> Result<Bytes, String> {
+    let request = match (
+        call.request.get::<HttpRequest>(),
+        call.request.get::<SqsRequest>(),
+        effect,
+    ) {
+        (Some(request), _, Effect::Spoil) if request.is_cut => {
+            return Err("its body is passed on as it comes".to_owned());
+        }
+        (Some(request), _, Effect::Spoil) => {
+            let spoilt = spoilt(&request.body).map(Bytes::from);
+            return spoilt.ok_or_else(|| "its body holds no text of any length".to_owned());
+        }
+        (_, Some(request), Effect::Lengthen) => request,
+        _ => return Err(format!("no {effect} of such a call")),
+    };
+    let mut body = request.body.clone();
+    let hides = |item: &mut Value| {
+        if item.get("VisibilityTimeout").is_some() {
+            item["VisibilityTimeout"] = json!(TOO_LONG);
+        }
+    };
+    match request.action.as_str() {
+        "ChangeMessageVisibility" => hides(&mut body),
+        "ChangeMessageVisibilityBatch" => {
+            let entries = body.get_mut("Entries").and_then(Value::as_array_mut);
+            entries.into_iter().flatten().for_each(hides);
+        }
+        "ReceiveMessage" => body["VisibilityTimeout"] = json!(TOO_LONG),
+        other => return Err(format!("{other} hides nothing")),
+    }
+    Ok(Bytes::from(body.to_string()))
+}

@@ -1,0 +1,310 @@
+//! A call is matched once at each boundary: which stages it passes, and which faults have it in
+//! their scope.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::calls::is_announcement;
+use super::decision::Triggered;
+use super::deferred::{self, About, Waiting, Whom};
+use super::hands;
+use super::stage_hits::{Attributed, one_or_nobody};
+use super::{Coordinator, State};
+use crate::call::Subject;
+use crate::fault::{Point, Whose};
+use crate::ids::{Author, MessageName, RoleName, StageName};
+use crate::manifest::Binding;
+use crate::rehearsal::client::is_submission;
+use crate::shape::Shape;
+use crate::stage::{self, StageHit};
+use crate::tap::{Call, Reply, Side};
+
+/// What a call is at one of its boundaries.
+#[derive(Default)]
+pub(super) struct Matched {
+    /// The stages that are bound to this boundary.
+    pub(super) hits: Vec<StageHit>,
+    pub(super) targets: Vec<Target>,
+}
+
+/// Something about a call that an armed fault waits for at this boundary.
+pub(super) enum Target {
+    /// The call is bound to this stage, at whichever boundary.
+    Stage(StageHit),
+    Call(Shape, Vec<Subject>),
+    Submission,
+}
+
+/// What faults wait for at one boundary of an author's calls.
+#[derive(Default)]
+struct Awaited {
+    stages: Vec<StageName>,
+    any_stage: bool,
+    shape: bool,
+    submission: bool,
+}
+
+impl Awaited {
+    fn of(state: &mut State, author: &Author, side: Side) -> Self {
+        let mut awaited = Self::default();
+        let faults = state.faults.waiting_for_hits();
+        for armed in faults.filter(|armed| armed.side == Some(side)) {
+            match &armed.fault.scope.point {
+                Point::Stage { stage, .. } => awaited.stages.push(stage.clone()),
+                Point::AnyStage { .. } => awaited.any_stage = true,
+                Point::Call { role, .. } => {
+                    awaited.shape |= author.incarnation().is_some_and(|by| by.role == *role);
+                }
+                Point::Submission => awaited.submission = *author == Author::Client,
+                Point::Dependency(_) | Point::Network(_) => {}
+            }
+        }
+        awaited
+    }
+}
+
+impl Coordinator {
+    /// Matches a call before its dependency gets it, or with its reply.
+    pub(super) fn match_call(&self, call: &Call, reply: Option<&Reply>) -> Matched {
+        let (manifest, queues) = (&*self.0.manifest, &self.0.queues);
+        let side = reply.map_or(Side::Before, |_| Side::After);
+        let awaited = Awaited::of(&mut self.state(), &call.author, side);
+        let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
+        let is_bound_here = |stage: &StageName| matches!(&manifest.stages[stage].binding, Binding::Boundary { side: at, .. } if *at == side);
+        let wanted = |stage: &StageName| is_bound_here(stage) || is_awaited(stage);
+        let mut hits = stage::hits(manifest, call, reply, queues, wanted);
+        let stages = hits.iter().filter(|hit| is_awaited(&hit.stage));
+        let mut targets: Vec<Target> = stages.cloned().map(Target::Stage).collect();
+        hits.retain(|hit| is_bound_here(&hit.stage));
+        if awaited.shape && !is_announcement(&call.dependency) {
+            targets.extend(self.named_call(call, side, reply));
+        }
+        if awaited.submission && is_submission(manifest, call) {
+            targets.push(Target::Submission);
+        }
+        Matched { hits, targets }
+    }
+
+    /// The shape of a call and whom it concerns, if a fault names such calls at this boundary.
+    fn named_call(&self, call: &Call, side: Side, reply: Option<&Reply>) -> Option<Target> {
+        let shape = call.shape(&self.0.manifest, &self.0.queues);
+        let is_named = self.state().faults.waiting_for_hits().any(|armed| {
+            armed.side == Some(side) && Spot::Call(&shape).is(&armed.fault.scope.point, call)
+        });
+        if !is_named {
+            return None;
+        }
+        let subjects = match reply {
+            None => call.concerned(&self.0.manifest),
+            Some(reply) => call.concerned_after(&self.0.manifest, reply)?,
+        };
+        Some(Target::Call(shape, subjects))
+    }
+
+    /// Triggers the faults that act on the call itself.
+    pub(super) fn trigger_at(&self, call: &Call, side: Side, target: Target) -> Vec<Triggered> {
+        let side = Some(side);
+        let mut triggered = Vec::new();
+        match target {
+            Target::Stage(hit) => {
+                for subject in self.subjects(&hit) {
+                    let whom = self.passing(call, &hit.stage, subject);
+                    triggered.extend(self.trigger_each(call, Spot::Stage(&hit.stage), side, whom));
+                }
+            }
+            Target::Call(shape, mut subjects) => {
+                let spot = Spot::Call(&shape);
+                // A command of Redis that names nobody has no part that is about somebody.
+                if subjects.is_empty() {
+                    subjects.push(Subject::default());
+                }
+                for subject in &subjects {
+                    triggered.extend(if self.is_nobodys(subject) {
+                        // Faults that wait for a message are in no doubt about it.
+                        self.trigger(call, spot, side, None).0
+                    } else {
+                        self.trigger_each(call, spot, side, self.whom(call, subject))
+                    });
+                }
+            }
+            Target::Submission => {
+                let whose = Attributed {
+                    message: self.submitted_by(call),
+                    presumed: None,
+                    open: None,
+                };
+                triggered = self.trigger_for(call, Spot::Submission, side, whose);
+            }
+        }
+        triggered
+    }
+
+    fn trigger_each(
+        &self,
+        call: &Call,
+        spot: Spot<'_>,
+        side: Option<Side>,
+        whom: Whom,
+    ) -> Vec<Triggered> {
+        let open = whom
+            .open
+            .map(|open| self.defer(open, &whom.messages, [], About::Entry));
+        let each = one_or_nobody(whom.messages)
+            .into_iter()
+            .flat_map(|message| {
+                let whose = Attributed {
+                    message,
+                    presumed: whom.presumed.clone(),
+                    open,
+                };
+                self.trigger_for(call, spot, side, whose)
+            });
+        each.collect()
+    }
+
+    /// Triggers the faults of one hit, also where it can only be told later whose it is. `side`
+    /// is none for those that act where the stage is bound.
+    pub(super) fn trigger_for(
+        &self,
+        call: &Call,
+        spot: Spot<'_>,
+        side: Option<Side>,
+        whose: Attributed,
+    ) -> Vec<Triggered> {
+        let Some(open) = whose.open else {
+            let (triggered, undecided) = self.trigger(call, spot, side, whose.message.as_ref());
+            undecided.into_iter().for_each(|it| self.doubt(it.doubt));
+            return triggered;
+        };
+        let message = whose.message.or_else(|| self.resolved(open));
+        // An API that dies in a request never tells the id that it made for it.
+        let author = call.author.incarnation().map(|author| &author.role);
+        let serves = author.is_some() && author == self.0.manifest.messages.submit.role();
+        let is_submitted = |one: &MessageName| self.state().submitting.contains(one);
+        let is_served = serves && whose.presumed.as_ref().is_some_and(is_submitted);
+        let presumed = message.is_none() && !is_served;
+        let Some(message) = message.or(whose.presumed.clone()) else {
+            let (triggered, undecided) = self.trigger(call, spot, side, None);
+            self.note_waiting(open, undecided);
+            return triggered;
+        };
+        let (triggered, _) = self.trigger(call, spot, side, Some(&message));
+        let aimed = triggered.iter().filter_map(|one| one.aimed.clone());
+        let strikes = aimed.map(|fault| deferred::Strike {
+            fault,
+            at: deferred::at(spot, call.id),
+            taken_for: message.clone(),
+            presumed,
+        });
+        self.note_strikes(open, strikes.collect());
+        triggered
+    }
+
+    /// The faults that a hit triggers, and those that cannot decide without its message.
+    pub(super) fn trigger(
+        &self,
+        call: &Call,
+        spot: Spot<'_>,
+        side: Option<Side>,
+        message: Option<&MessageName>,
+    ) -> (Vec<Triggered>, Vec<Waiting>) {
+        let (mut triggered, mut undecided) = (Vec::new(), Vec::new());
+        let state = &mut *self.state();
+        let here = state.faults.waiting_for_hits();
+        let here =
+            here.filter(|armed| armed.side == side && spot.is(&armed.fault.scope.point, call));
+        for id in here.map(|armed| armed.id).collect::<Vec<_>>() {
+            let in_hand = state.may_have_in_hand(&call.author);
+            let in_flight = hands::in_flight(state, call, message);
+            let armed = state.faults.get(id);
+            let invocation = call.request.asks().invocation();
+            match is_meant(&armed.fault.scope.whose, message, &in_hand) {
+                Some(true) if armed.acts_on(invocation, message) => {
+                    triggered.push(Triggered::of(armed, message, in_flight));
+                }
+                None if !armed.is_spent() => undecided.push(Waiting {
+                    fault: id,
+                    at: deferred::at(spot, call.id),
+                    doubt: format!(
+                        "{spot} passed at {} and it cannot be told whose it was, which \
+                         `{}` waits for; {}",
+                        call.id,
+                        armed.fault,
+                        self.0.manifest.how_to_recognise(&call.dependency)
+                    ),
+                }),
+                _ => {}
+            }
+        }
+        if let Some(author) = call.author.incarnation() {
+            self.doom(state, author, &mut triggered);
+        }
+        for one in &triggered {
+            self.record_trigger(one.fault, Some(call.id), message.cloned());
+        }
+        (triggered, undecided)
+    }
+}
+
+/// Where a hit took place.
+#[derive(Clone, Copy)]
+pub(super) enum Spot<'a> {
+    Stage(&'a StageName),
+    Call(&'a Shape),
+    Submission,
+}
+
+impl Spot<'_> {
+    fn is(self, point: &Point, call: &Call) -> bool {
+        let author = call.author.incarnation();
+        let is_role = |role: &RoleName| author.is_some_and(|author| author.role == *role);
+        let is_instance = |wanted: &Option<u32>| {
+            wanted.is_none_or(|wanted| author.is_some_and(|author| author.instance == wanted))
+        };
+        match (self, point) {
+            (Self::Stage(passed), Point::Stage { stage, instance }) => {
+                passed == stage && is_instance(instance)
+            }
+            (Self::Stage(_), Point::AnyStage { role }) => is_role(role),
+            (
+                Self::Call(shape),
+                Point::Call {
+                    role,
+                    instance,
+                    wanted,
+                    ..
+                },
+            ) => is_role(role) && is_instance(instance) && wanted.is(shape),
+            (Self::Submission, Point::Submission) => true,
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for Spot<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stage(stage) => write!(f, "{stage}"),
+            Self::Call(shape) => write!(f, "\"{shape}\""),
+            Self::Submission => write!(f, "the submission"),
+        }
+    }
+}
+
+/// Whether a fault waits for the message of a hit; none: it cannot be told.
+fn is_meant(
+    whose: &Whose,
+    seen: Option<&MessageName>,
+    in_hand: &BTreeSet<MessageName>,
+) -> Option<bool> {
+    match (whose, seen) {
+        (Whose::Any, _) | (Whose::Each, Some(_)) => Some(true),
+        (Whose::Each, None) => None,
+        (Whose::These(wanted), Some(seen)) => Some(wanted.contains(seen)),
+        // What its author has in hand may rule the wanted messages out.
+        (Whose::These(wanted), None) => {
+            let may_be = in_hand.is_empty() || wanted.iter().any(|one| in_hand.contains(one));
+            (!may_be).then_some(false)
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! A history file replays to the model that its rehearsal decided by.
+
+use super::*;
+use crate::fault::Calls;
+use crate::history::SCHEMA;
+use crate::model::Model;
+use crate::rehearsal::ExpectedDeath;
+
+/// The model of the file as it is now, which must be the live one.
+fn replayed(bench: &Bench) -> Model {
+    let entries = crate::history::read(bench.coordinator.history().path()).unwrap();
+    let replayed = Model::replay(bench.coordinator.manifest(), &entries);
+    assert_eq!(replayed, bench.coordinator.state().model.read(Model::clone));
+    replayed
+}
+
+#[tokio::test]
+async fn a_recorded_history_replays_to_the_state_of_the_live_run() {
+    let bench = Bench::new();
+    bench.coordinator.history().append(Event::Began {
+        schema: SCHEMA,
+        system: String::new(),
+        run: String::new(),
+        scenario: String::new(),
+        place: String::new(),
+        seed: 1,
+        versions: BTreeMap::new(),
+    });
+    let bench = bench.with(&["M1", "M2"]);
+    let (coordinator, first) = (&bench.coordinator, &bench.packer);
+    coordinator.connected(&Author::Process(first.clone()), &"carrier".into());
+    coordinator.submitting(&"M3".into());
+    coordinator.refused(&"M3".into(), "no answer");
+    coordinator.doubt_once("something is unclear");
+    assert_eq!(replayed(&bench).unanswered().len(), 1);
+
+    let point = Point::Dependency(Calls::to("carrier"));
+    let ill = Effect::Answer("503".to_owned());
+    let outage = Fault::new(ill, point, Whose::Any, Times::Every);
+    let outage = coordinator.inject(outage).await;
+    assert_eq!(replayed(&bench).landings(outage).at_work, 1);
+    let _ = bench
+        .before(&bench.post(&json!({ "order": "job-M2" })))
+        .await;
+    assert_eq!(replayed(&bench).landings(outage).landed, 1);
+
+    let kill = coordinator.arm(fault(Signal::SIGKILL, "tried", Some("M1"), Times::Every));
+    let _ = bench.receives(first, &["M1"]).await;
+    let _ = bench.whole(&bench.insert("tries", "job-M1")).await;
+    assert_eq!(replayed(&bench).landings(kill).landed, 1);
+
+    let second = packer(2);
+    coordinator.register(&second, &Arc::default());
+    coordinator.expect_death(ExpectedDeath {
+        role: second.role.clone(),
+        instance: None,
+    });
+    coordinator.leave_standing(&second);
+    let model = replayed(&bench);
+    assert!(model.is_left_standing(&second) && model.is_expected_to_die(&second));
+    coordinator.exited(&second, Some(1), None, None);
+    assert!(!replayed(&bench).is_left_standing(&second));
+}
