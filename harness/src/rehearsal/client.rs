@@ -1,26 +1,25 @@
 //! The harness in the part of the system's client: it submits messages and reads
 //! their state, through a tap like everybody else.
 
+mod answer;
+
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{StreamExt as _, future};
 use reqwest::Method;
 use reqwest::redirect::Policy;
 use serde_json::Value;
 
+use self::answer::understood;
+pub(super) use self::answer::{is_submission, told_job};
 use super::messages::{key_of, uuid_of};
 use super::{ProcessError, Refusal, Rehearsal, RehearsalError};
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
-use crate::manifest::{
-    Manifest, PathStep, Place, Protocol, Submit, SubmitPut, UnknownPlaceholder, render_json,
-};
+use crate::manifest::{PathStep, Protocol, Submit, SubmitPut, UnknownPlaceholder, render_json};
 use crate::place;
-use crate::protocol::http::{HttpReply, HttpRequest};
-use crate::tap::{Call, Reply};
 
 /// How long the client waits for an answer that the scenario may be keeping from it.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -315,73 +314,6 @@ impl Rehearsal {
     }
 }
 
-async fn understood(job: &Place, path: String, answer: reqwest::Response) -> ClientAnswer {
-    let status = answer.status();
-    let headers: Vec<(String, String)> = answer
-        .headers()
-        .iter()
-        .filter_map(|(name, value)| {
-            Some((name.as_str().to_owned(), value.to_str().ok()?.to_owned()))
-        })
-        .collect();
-    let body = match answer.bytes().await {
-        Ok(body) => body,
-        Err(error) => return ClientAnswer::none(innermost(&error)),
-    };
-    let said = String::from_utf8_lossy(&body).into_owned();
-    let job = status
-        .is_success()
-        .then(|| answered_job(job, path, headers, body))
-        .flatten();
-    let said = match &job {
-        None if status.is_success() => {
-            format!("{status} without a job id where `messages.submit.job` says: {said}")
-        }
-        _ => format!("{status}: {said}"),
-    };
-    ClientAnswer {
-        status: Some(status.as_u16()),
-        job,
-        said,
-    }
-}
-
-/// The job in an answer, which has the same places as a request: a body and headers.
-fn answered_job(
-    job: &Place,
-    path: String,
-    headers: Vec<(String, String)>,
-    body: Bytes,
-) -> Option<String> {
-    let as_request = HttpRequest {
-        method: String::new(),
-        path,
-        query: None,
-        headers,
-        body,
-        is_cut: false,
-    };
-    let found = place::lookup(job, &as_request, std::iter::empty::<&str>());
-    found.into_iter().next()
-}
-
-/// The job that a reply to a submission tells its client.
-pub(super) fn told_job(manifest: &Manifest, call: &Call, reply: &Reply) -> Option<String> {
-    let (Submit::Request(submit), Some(request), Some(reply)) = (
-        &manifest.messages.submit,
-        call.request.get::<HttpRequest>(),
-        reply.get::<HttpReply>(),
-    ) else {
-        return None;
-    };
-    let told = is_submission(manifest, call) && (200..300).contains(&reply.status);
-    told.then(|| {
-        let (path, headers) = (request.path.clone(), reply.headers.clone());
-        answered_job(&submit.job, path, headers, reply.body.clone())
-    })
-    .flatten()
-}
-
 /// JSON whose members stand in the opposite order, at every depth.
 fn reversed(value: &Value) -> String {
     match value {
@@ -428,18 +360,6 @@ pub(super) fn innermost(error: &dyn std::error::Error) -> String {
         error = source;
     }
     error.to_string()
-}
-
-/// Whether a call of the client submits a message.
-pub(super) fn is_submission(manifest: &Manifest, call: &Call) -> bool {
-    let Submit::Request(submit) = &manifest.messages.submit else {
-        return false;
-    };
-    let Some(request) = call.request.get::<HttpRequest>() else {
-        return false;
-    };
-    call.dependency.as_str() == submit.role.as_str()
-        && request.method.eq_ignore_ascii_case(&submit.method)
 }
 
 #[cfg(test)]

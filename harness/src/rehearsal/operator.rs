@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::messages::names_of;
 use super::wiring::Wiring;
 use super::{ProcessError, Rehearsal, RehearsalError};
+use crate::deployment::Start;
 use crate::deployment::{ExitOutcome, Logs, Room};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Incarnation, MessageName};
@@ -90,8 +91,7 @@ impl Rehearsal {
             start: self.operators,
         };
         let command = self.manifest.operator[name].command.clone();
-        let driver = self.processes.driver();
-        let near_side = driver.near_side();
+        let near_side = self.processes.driver().near_side();
         let mut around = Wiring::open(
             &self.coordinator,
             &self.dependencies,
@@ -125,36 +125,7 @@ impl Rehearsal {
             )
             .collect::<Vec<_>>()
             .join(" ");
-        self.coordinator.register(&incarnation, &around.gate);
-        let started = match driver.placement().await {
-            Ok(placement) => driver
-                .start(start, &placement, &Room::default())
-                .await
-                .map(|child| (child, placement)),
-            Err(error) => Err(error),
-        };
-        let (child, _seat) = match started {
-            Ok(started) => started,
-            Err(error) => {
-                self.coordinator.unregister(&incarnation);
-                return Err(ProcessError::from(error).into());
-            }
-        };
-        self.coordinator.started(&incarnation, child.pid().as_raw());
-        let outcome = match tokio::time::timeout(PATIENCE, child.exited()).await {
-            Ok(outcome) => outcome,
-            Err(_) => child.kill().await,
-        };
-        around.gate.close().await;
-        self.coordinator.detach(&incarnation);
-        let code = match outcome {
-            ExitOutcome::Code(code) => Some(code),
-            ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
-        };
-        self.coordinator
-            .exited(&incarnation, code, None, Some(DeathCause::Ordered));
-        around.drain().await;
-        self.coordinator.drained(&incarnation);
+        let (outcome, code) = self.run_once(&incarnation, start, around).await?;
         let output = fs::read(&logs.stdout).unwrap_or_default();
         let errors = fs::read_to_string(&logs.stderr).unwrap_or_default();
         let history = self.coordinator.history();
@@ -169,6 +140,47 @@ impl Rehearsal {
             output,
             errors,
         })
+    }
+
+    /// Runs a command to its end, and waits for the end of its connections. Gives its exit code too.
+    async fn run_once(
+        &self,
+        incarnation: &Incarnation,
+        start: Start,
+        around: Wiring,
+    ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
+        let driver = self.processes.driver();
+        self.coordinator.register(incarnation, &around.gate);
+        let started = match driver.placement().await {
+            Ok(placement) => driver
+                .start(start, &placement, &Room::default())
+                .await
+                .map(|child| (child, placement)),
+            Err(error) => Err(error),
+        };
+        let (child, _seat) = match started {
+            Ok(started) => started,
+            Err(error) => {
+                self.coordinator.unregister(incarnation);
+                return Err(ProcessError::from(error).into());
+            }
+        };
+        self.coordinator.started(incarnation, child.pid().as_raw());
+        let outcome = match tokio::time::timeout(PATIENCE, child.exited()).await {
+            Ok(outcome) => outcome,
+            Err(_) => child.kill().await,
+        };
+        around.gate.close().await;
+        self.coordinator.detach(incarnation);
+        let code = match outcome {
+            ExitOutcome::Code(code) => Some(code),
+            ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
+        };
+        self.coordinator
+            .exited(incarnation, code, None, Some(DeathCause::Ordered));
+        around.drain().await;
+        self.coordinator.drained(incarnation);
+        Ok((outcome, code))
     }
 
     /// Reads one value about a message.

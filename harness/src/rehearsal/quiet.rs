@@ -15,7 +15,7 @@ use super::settling::Settling;
 use super::unrest::{NotQuiet, Pace, Reason, Unrest, lasting};
 use super::{Rehearsal, RehearsalError};
 use crate::history::Event;
-use crate::ids::Incarnation;
+use crate::ids::{DependencyName, Incarnation};
 use crate::judge::{Ledger, OWNERLESS};
 use crate::manifest::{Backlog, Protocol};
 
@@ -107,15 +107,7 @@ impl Rehearsal {
                 };
                 return Ok(Err(Box::new(not_quiet).into()));
             }
-            // Nothing else is waited for, and nothing happens before a poll's time is over.
-            let polls = |reason: &Reason| matches!(reason, Reason::NotAsked { ever: true, .. });
-            if !reasons.is_empty() && reasons.iter().all(polls) {
-                for poll in self.coordinator.stale_polls() {
-                    if released.insert(poll.clone()) {
-                        self.release_polls(&poll.0, &poll.1).await?;
-                    }
-                }
-            }
+            self.release_stale_polls(&reasons, &mut released).await?;
             tokio::time::sleep(PAUSE).await;
             tokio::select! {
                 _ = watch.changed() => {}
@@ -123,6 +115,24 @@ impl Rehearsal {
                 () = tokio::time::sleep_until(deadline), if !late => {}
             }
         }
+    }
+
+    /// Where only long polls are waited for, nothing happens before their time is over: each
+    /// is ended, once.
+    async fn release_stale_polls(
+        &self,
+        reasons: &[Reason],
+        released: &mut BTreeSet<(DependencyName, String, u64)>,
+    ) -> Result<(), RehearsalError> {
+        let polls = |reason: &Reason| matches!(reason, Reason::NotAsked { ever: true, .. });
+        if !reasons.is_empty() && reasons.iter().all(polls) {
+            for poll in self.coordinator.stale_polls() {
+                if released.insert(poll.clone()) {
+                    self.release_polls(&poll.0, &poll.1).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// What keeps it from being quiet at this moment.

@@ -64,40 +64,16 @@ impl Processes {
                 Err(error) => return self.give_up(&slot, error),
             };
             slot.current.send_replace(Some(running.current.clone()));
-            let condition = self.condition(&process, &running);
             let child = running.current.child.clone();
             let incarnation = running.current.incarnation.clone();
             let ordered = Arc::clone(&running.current.cause);
-            let mut was_ready = false;
-            let within = process.ready_within;
-            // A step waits for the first start.
-            let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
-            let at_most = readiness::at_most(within).min(step).max(within);
-            match readiness::ready(&child, within, at_most, condition).await {
-                Ok(()) => {
-                    was_ready = true;
-                    self.0.coordinator.ready(&running.current.incarnation);
-                    slot.now.send_replace(Now::Up);
-                }
-                Err(error) if matches!(error.cause, Cause::Died(_)) => {
-                    let expected = self.0.coordinator.is_expected_to_die(&incarnation);
-                    if starts == 1 && locked(&ordered).is_none() && !expected {
-                        self.settle(&slot, running).await;
-                        return self.give_up(&slot, error.into());
-                    }
-                }
-                Err(mut error) => {
-                    error.seen = self.instead(&process, &incarnation, error.seen);
-                    // Only the settling below, by this same task, tells the end: nothing here
-                    // may wait for it.
-                    locked(&running.current.cause).get_or_insert(DeathCause::Shutdown);
-                    let elsewhere = elsewhere(&running);
-                    let _ = running.current.child.signal(Signal::SIGKILL);
-                    error.seen = elsewhere.or(error.seen);
+            let was_ready = match self.await_ready(&slot, &process, &running).await {
+                Ok(was_ready) => was_ready,
+                Err(error) => {
                     self.settle(&slot, running).await;
-                    return self.give_up(&slot, error.into());
+                    return self.give_up(&slot, error);
                 }
-            }
+            };
             child.exited().await;
             let outcome = self.settle(&slot, running).await;
             let expected = self.0.coordinator.is_expected_to_die(&incarnation);
@@ -134,6 +110,51 @@ impl Processes {
                     _ = wanted.wait_for(|wanted| !*wanted) => {}
                     () = tokio::time::sleep(pause) => {}
                 }
+            }
+        }
+    }
+
+    /// Whether an incarnation became ready before it died. With an error it is dead or killed, and
+    /// is not to be started again.
+    async fn await_ready(
+        &self,
+        slot: &Slot,
+        process: &Process,
+        running: &Running,
+    ) -> Result<bool, ProcessError> {
+        let Current {
+            incarnation,
+            child,
+            cause,
+            ..
+        } = &running.current;
+        let within = process.ready_within;
+        // A step waits for the first start.
+        let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
+        let at_most = readiness::at_most(within).min(step).max(within);
+        let condition = self.condition(process, running);
+        match readiness::ready(child, within, at_most, condition).await {
+            Ok(()) => {
+                self.0.coordinator.ready(incarnation);
+                slot.now.send_replace(Now::Up);
+                Ok(true)
+            }
+            Err(error) if matches!(error.cause, Cause::Died(_)) => {
+                let expected = self.0.coordinator.is_expected_to_die(incarnation);
+                if incarnation.start == 1 && locked(cause).is_none() && !expected {
+                    return Err(error.into());
+                }
+                Ok(false)
+            }
+            Err(mut error) => {
+                error.seen = self.instead(process, incarnation, error.seen);
+                // Only the settling that follows, by this same task, tells the end: nothing here
+                // may wait for it.
+                locked(cause).get_or_insert(DeathCause::Shutdown);
+                let elsewhere = elsewhere(running);
+                let _ = child.signal(Signal::SIGKILL);
+                error.seen = elsewhere.or(error.seen);
+                Err(error.into())
             }
         }
     }

@@ -1,0 +1,133 @@
+
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::json;
+
+use super::*;
+
+const JOB: &str = "0198c9ae-77aa-7d51-b0c8-1d4f0e3a2b11";
+
+fn known() -> Known {
+    Known::from([
+        (JOB.to_owned(), "M1".into()),
+        ("M1".to_owned(), "M1".into()),
+        ("7".to_owned(), "M2".into()),
+    ])
+}
+
+fn places(root: &Root, content: &[u8]) -> Vec<String> {
+    let found = ranked(find(&known(), root, content));
+    found.into_iter().map(|find| find.place).collect()
+}
+
+fn gzip(content: &str) -> Vec<u8> {
+    let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    packer.write_all(content.as_bytes()).unwrap();
+    packer.finish().unwrap()
+}
+
+#[test]
+fn an_id_is_found_however_it_is_wrapped_and_the_place_reads_it_back() {
+    let inner = json!({"job": JOB}).to_string();
+    let celery = json!({"body": BASE64_STANDARD.encode(json!([[JOB], {}]).to_string())});
+    let celery = BASE64_STANDARD.encode(celery.to_string());
+    let packed = json!({"data": BASE64_STANDARD.encode(gzip(&inner))}).to_string();
+    for (content, place) in [
+        (inner.clone(), "{ body: $.job }"),
+        (
+            json!({"Message": inner}).to_string(),
+            r#"{ body: "$.Message | json | $.job" }"#,
+        ),
+        (JOB.to_owned(), "{ body: $ }"),
+        (json!(JOB).to_string(), "{ body: $ }"),
+        (
+            BASE64_STANDARD.encode(&inner),
+            r#"{ body: "$ | base64 | json | $.job" }"#,
+        ),
+        (
+            celery,
+            r#"{ body: "$ | base64 | json | $.body | base64 | json | $[0][0]" }"#,
+        ),
+        (
+            packed,
+            r#"{ body: "$.data | base64 | gzip | json | $.job" }"#,
+        ),
+        (
+            format!("kind=a&job={JOB}"),
+            r#"{ body: "$ | form | $.job" }"#,
+        ),
+        (json!({"n": 7}).to_string(), "{ body: $.n }"),
+    ] {
+        assert_eq!(
+            places(&Root::Body, content.as_bytes()),
+            [place],
+            "{content}"
+        );
+    }
+    let attribute = Root::Named("attribute", "job".to_owned());
+    assert_eq!(places(&attribute, JOB.as_bytes()), ["{ attribute: job }"]);
+    assert_eq!(
+        places(&attribute, inner.as_bytes()),
+        [r#"{ attribute: "job | json | $.job" }"#]
+    );
+}
+
+#[test]
+fn an_id_within_other_bytes_is_told_only_where_none_stands_alone() {
+    let pickled = [
+        b"\x80\x04\x95}\x94\x8c\x03job\x94\x8c$",
+        JOB.as_bytes(),
+        b"\x94s.",
+    ]
+    .concat();
+    let found = find(&known(), &Root::Body, &pickled);
+    assert_eq!(found.len(), 1);
+    assert!(!found[0].exact);
+    let wrapped = BASE64_STANDARD.encode(&pickled);
+    let found = find(&known(), &Root::Body, wrapped.as_bytes());
+    assert_eq!(found[0].place, r#"{ body: "$ | base64" }"#);
+    let both = json!({"job": JOB, "note": format!("about {JOB}")}).to_string();
+    assert_eq!(places(&Root::Body, both.as_bytes()), ["{ body: $.job }"]);
+}
+
+#[test]
+fn the_place_that_names_most_messages_comes_first() {
+    let known = Known::from([("1".to_owned(), "M1".into()), ("2".to_owned(), "M2".into())]);
+    let bodies = [json!({"v": 1, "job": 1}), json!({"v": 1, "job": 2})];
+    let finds = bodies
+        .iter()
+        .flat_map(|body| find(&known, &Root::Body, body.to_string().as_bytes()))
+        .collect();
+    assert_eq!(ranked(finds)[0].place, "{ body: $.job }");
+}
+
+#[test]
+fn a_shape_tells_no_content() {
+    let body = json!({"job": JOB, "secret": "hunter2", "n": 1, "more": {"a": [true]}});
+    assert_eq!(
+        shape(&known(), body.to_string().as_bytes()),
+        format!(
+            r#"{{"job": "{JOB}" (M1), "more": {{"a": [true or false]}}, "n": number, "secret": text of 7 characters}}"#
+        )
+    );
+    let wrapped = BASE64_STANDARD.encode(json!({"a": 1}).to_string());
+    assert_eq!(
+        shape(&known(), wrapped.as_bytes()),
+        r#"base64 of JSON text {"a": number}"#
+    );
+    assert_eq!(shape(&known(), b"\xff\x00"), "2 bytes");
+}
+
+#[test]
+fn nothing_is_searched_without_end() {
+    let deep = "[".repeat(100_000) + &"]".repeat(100_000);
+    assert!(find(&known(), &Root::Body, deep.as_bytes()).is_empty());
+    assert!(shape(&known(), deep.as_bytes()).starts_with("text of"));
+    let mut wrapped = JOB.to_owned();
+    for _ in 0..20 {
+        wrapped = BASE64_STANDARD.encode(wrapped);
+    }
+    assert!(find(&known(), &Root::Body, wrapped.as_bytes()).is_empty());
+}
