@@ -36,8 +36,13 @@ pub use runner::run_id::new_run_id;
 pub use runner::world::{Context, Notes, RunInfo, ScenarioInfo, World};
 pub use runner::{Listener, RunOptions, keep_places_of_panics, rehearse};
 pub use vocabulary::arguments::Arguments;
+pub use vocabulary::error::{VocabularyError, VocabularyErrors};
 pub(crate) use vocabulary::nearness::stem as word_stem;
-pub use vocabulary::parameter::{Names, ProcessRef, Value, read_duration, read_messages};
+pub use vocabulary::parameter::{
+    Form, MESSAGES, Parameters, ProcessRef, Value, read_duration, read_messages,
+};
+pub use vocabulary::phrase::{Below, Deed, Objection, Phrase, StepKind};
 pub use vocabulary::plain::{Meant, PlainSentences};
-pub use vocabulary::step::{Below, Deed, Handler, Objection, Step, StepCheck, StepDraft, StepKind};
-pub use vocabulary::{Compiled, Complaint, Vocabulary, VocabularyError, VocabularyErrors};
+pub use vocabulary::signature::{Action, Argument, Inputs, Reader, Signature};
+pub use vocabulary::step::Step;
+pub use vocabulary::{Compiled, Complaint, Vocabulary};

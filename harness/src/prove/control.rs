@@ -101,24 +101,23 @@ pub(super) fn stem(scenario: &Scenario) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gherkin::{FeatureText, Names, Step, StepDraft, Vocabulary, read};
+    use crate::gherkin::{FeatureText, Parameters, Phrase, ProcessRef, Vocabulary, read};
 
     fn vocabulary() -> Compiled<()> {
-        let step = |draft: StepDraft<()>, example: &str| {
-            let draft = draft.doc("Does it.").example(example).group("all");
-            draft.run(|(): &mut (), _, _, _| Box::pin(async { Ok(()) }))
-        };
-        let names = Names::new().with("process", ["worker", "shop"]);
+        let of_process = async |(): &mut (), _: ProcessRef| Ok(());
+        let names = Parameters::new().with("process", ["worker", "shop"]);
         let steps = [
-            step(
-                Step::given("the {process} is held").a_fault(),
-                "Given the worker is held",
-            ),
-            step(
-                Step::when("the {process} goes on").of_a_fault(),
-                "When the worker goes on",
-            ),
-            step(Step::when("it runs"), "When it runs"),
+            Phrase::given("the {process} is held")
+                .a_fault()
+                .example("Given the worker is held")
+                .run(of_process),
+            Phrase::when("the {process} goes on")
+                .of_a_fault()
+                .example("When the worker goes on")
+                .run(of_process),
+            Phrase::when("it runs")
+                .example("When it runs")
+                .run(async |(): &mut ()| Ok(())),
         ];
         Vocabulary::new(names).with(steps).compile().unwrap()
     }

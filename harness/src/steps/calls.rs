@@ -2,64 +2,50 @@
 
 use std::sync::Arc;
 
-use super::ScenarioWorld;
 use super::call::check_spoken;
 use super::figure::Figure;
-use super::{objections, total};
-use crate::gherkin::{Arguments, Row, Step, StepError, Table};
+use super::parameters::CallText;
+use super::{ScenarioWorld, Step, StepResult, total};
+use crate::gherkin::{Arguments, Phrase, ProcessRef, Row, StepError, Table};
 use crate::ids::{DependencyName, StageName};
 use crate::manifest::{ACTIONS, Binding, Manifest};
 use crate::shape::Wanted;
 use crate::tap::Side;
 
-const GROUP: &str = "calls";
 const COUNT: &str = "the {process} made {figure} call(s) of {call}";
 const RATE: &str = "the {process} made at most {int} call(s) of {call} in any second";
 const SECOND_US: u64 = 1_000_000;
 
-pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
-    let (for_count, for_rate) = (Arc::clone(manifest), Arc::clone(manifest));
+pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Step::then(COUNT)
+        Phrase::then(COUNT)
             .doc("Counts calls of this shape, whatever became of them: an action of SQS, of any queue or of one (`SendMessage of jobs`), a method with its path, or a piece of a statement. One call of many that were never made leaves the scenario unproven.")
             .example("Then the worker made 2 to 40 calls of ReceiveMessage")
-            .group(GROUP)
-            .checked(move |arguments, _| {
-                let figure = Figure::read_checked(arguments.text(1)).map(drop);
-                objections(figure.and_then(|()| wanted(&for_count, arguments.text(2)).map(drop)))
+            .run(async |world: &mut ScenarioWorld, process: ProcessRef, figure: Figure, CallText(call): CallText| {
+                let (shape, at) = made(world, &process, &call).await?;
+                if at.is_empty() && figure.includes(0) && !figure.includes_only(0) {
+                    return none(world, &process, &shape).await;
+                }
+                figure.judge(format!("calls of {shape}"), at.len())
             })
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let figure = Figure::read_checked(arguments.text(1))?;
-                    let (shape, at) = made(world, &arguments, 2).await?;
-                    if at.is_empty() && figure.includes(0) && !figure.includes_only(0) {
-                        return Err(none(world, &arguments, &shape).await?);
-                    }
-                    let seen = i64::try_from(at.len()).unwrap_or(i64::MAX);
-                    figure.judge(format!("calls of {shape}"), seen)
-                })
-            }),
-        Step::then(RATE)
+            .checked(manifest, |manifest: &Manifest, _: ProcessRef, _: Figure, call: CallText| wanted(manifest, &call.0)),
+        Phrase::then(RATE)
             .doc("The most calls of this shape that the process began within one second. If it made none, the scenario is unproven.")
             .example("Then the worker made at most 10 calls of \"POST /charges\" in any second")
-            .group(GROUP)
-            .checked(move |arguments, _| objections(wanted(&for_rate, arguments.text(2))))
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let most = arguments.int(1);
-                    let (shape, at) = made(world, &arguments, 2).await?;
-                    if at.is_empty() {
-                        return Err(none(world, &arguments, &shape).await?);
-                    }
-                    let seen = i64::try_from(busiest(&at)).unwrap_or(i64::MAX);
-                    if seen <= most {
-                        return Ok(());
-                    }
-                    let name = format!("calls of {shape} in one second");
-                    let text = format!("{name}: at most {most} expected, seen {seen}");
-                    Err(StepError::differs(text, vec![Row::new(name, format!("at most {most}"), seen)]))
-                })
-            }),
+            .run(async |world: &mut ScenarioWorld, process: ProcessRef, most: usize, CallText(call): CallText| {
+                let (shape, at) = made(world, &process, &call).await?;
+                if at.is_empty() {
+                    return none(world, &process, &shape).await;
+                }
+                let seen = busiest(&at);
+                if seen <= most {
+                    return Ok(());
+                }
+                let name = format!("calls of {shape} in one second");
+                let text = format!("{name}: at most {most} expected, seen {seen}");
+                Err(StepError::differs(text, vec![Row::new(name, format!("at most {most}"), seen)]))
+            })
+            .checked(manifest, |manifest: &Manifest, _: ProcessRef, _: usize, call: CallText| wanted(manifest, &call.0)),
     ]
 }
 
@@ -79,11 +65,11 @@ pub(super) fn counted_at(
     };
     let argument = |parameter: &str| {
         let (before, _) = phrase.split_once(parameter)?;
-        Some(arguments.text(before.matches('{').count()))
+        Some(arguments.get::<String>(before.matches('{').count()))
     };
     let stages = match phrase {
         COUNT | RATE => {
-            let spoken = wanted(manifest, arguments.text(2))
+            let spoken = wanted(manifest, &arguments.get::<CallText>(2).0)
                 .ok()
                 .map(|call| call.protocol());
             let all = manifest.dependencies.keys();
@@ -98,7 +84,9 @@ pub(super) fn counted_at(
             .collect(),
         _ if phrase.contains("{figure}") => match argument("{stage}") {
             Some(stage) => vec![StageName::new(stage)],
-            None => argument("{total}").map(of_total).unwrap_or_default(),
+            None => argument("{total}")
+                .map(|name| of_total(&name))
+                .unwrap_or_default(),
         },
         _ => Vec::new(),
     };
@@ -126,12 +114,11 @@ fn wanted(manifest: &Manifest, text: &str) -> Result<Wanted, StepError> {
 
 async fn made(
     world: &mut ScenarioWorld,
-    arguments: &Arguments,
-    position: usize,
+    process: &ProcessRef,
+    call: &str,
 ) -> Result<(Wanted, Vec<u64>), StepError> {
-    let wanted = wanted(world.manifest(), arguments.text(position))?;
+    let wanted = wanted(world.manifest(), call)?;
     world.snapshot().await?;
-    let process = arguments.process(0);
     let at = world
         .running()
         .await?
@@ -140,18 +127,10 @@ async fn made(
 }
 
 /// No call at all proves nothing of how few there were.
-async fn none(
-    world: &mut ScenarioWorld,
-    arguments: &Arguments,
-    shape: &Wanted,
-) -> Result<StepError, StepError> {
-    let process = arguments.process(0);
+async fn none(world: &mut ScenarioWorld, process: &ProcessRef, shape: &Wanted) -> StepResult {
     let rehearsal = world.running().await?;
-    Ok(StepError::unproven(rehearsal.no_call_like(
-        &process.role,
-        process.instance,
-        shape,
-    )))
+    let told = rehearsal.no_call_like(&process.role, process.instance, shape);
+    Err(StepError::unproven(told))
 }
 
 /// The most moments, in microseconds and in their order, within one second.

@@ -13,14 +13,6 @@ pub(super) struct Figure {
 }
 
 impl Figure {
-    /// Reads what a phrase says; its form was checked.
-    pub(super) fn read_checked(text: &str) -> Result<Self, StepError> {
-        text.parse().map_err(|_| {
-            StepError::invalid(format!("`{text}` is no figure"))
-                .with_help("write `4`, `2 to 4`, `at most 4` or `at least 2`")
-        })
-    }
-
     /// This number and no other.
     pub(super) const fn exactly(figure: i64) -> Self {
         let (least, most) = (figure, figure);
@@ -38,7 +30,8 @@ impl Figure {
     }
 
     /// Whether what was seen is as expected.
-    pub(super) fn judge(self, name: String, seen: i64) -> Result<(), StepError> {
+    pub(super) fn judge(self, name: String, seen: impl TryInto<i64>) -> Result<(), StepError> {
+        let seen = seen.try_into().unwrap_or(i64::MAX);
         if self.includes(seen) {
             return Ok(());
         }

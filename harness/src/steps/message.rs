@@ -1,95 +1,66 @@
 //! Messages: what they carry, and their submission.
 
-use super::ScenarioWorld;
-use crate::gherkin::{Step, StepError};
-use crate::ids::MessageName;
-use crate::ids::RoleName;
+use super::{Messages, ScenarioWorld, Step, StepResult};
+use crate::gherkin::{Phrase, StepError};
+use crate::ids::{MessageName, RoleName};
 use crate::rehearsal::{Refusal, Rehearsal, Submission};
 
 /// The phrase that declares messages.
 pub(super) const DECLARES: &str = "the messages {messages}";
 
-pub(super) fn pack() -> Vec<Step<ScenarioWorld>> {
+pub(super) fn pack() -> Vec<Step> {
     vec![
-        Step::given(DECLARES)
+        Phrase::given(DECLARES)
             .alias("the message {message}")
             .doc("Declares messages. They carry what the manifest lists first under `messages.kinds`.")
             .example("Given the messages M1 to M5")
-            .group("messages")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let kinds = &world.manifest().messages.kinds;
-                    let kind = kinds.keys().next().cloned().unwrap_or_default();
-                    for message in arguments.messages(0) {
-                        world.plan("messages")?.declare(message, &kind);
-                    }
-                    Ok(())
-                })
+            .run(async |world: &mut ScenarioWorld, messages: Messages| {
+                let kinds = &world.manifest().messages.kinds;
+                let kind = kinds.keys().next().cloned().unwrap_or_default();
+                for message in &messages {
+                    world.plan("messages")?.declare(message, &kind);
+                }
+                Ok(())
             }),
-        Step::given("{messages} carry/carries a {kind} content")
+        Phrase::given("{messages} carry/carries a {kind} content")
             .alias("{messages} carry/carries an {kind} content")
             .alias("{messages} is/are {kind}")
             .doc("Says what messages carry, by a kind of the manifest.")
             .example("Given M3 is poison")
-            .group("messages")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    world.check_declared(arguments.messages(0))?;
-                    for message in arguments.messages(0) {
-                        world.plan("what messages carry")?.declare(message, arguments.text(1));
-                    }
-                    Ok(())
-                })
+            .run(async |world: &mut ScenarioWorld, messages: Messages, kind: String| {
+                world.check_declared(&messages)?;
+                for message in &messages {
+                    world.plan("what messages carry")?.declare(message, &kind);
+                }
+                Ok(())
             }),
-        Step::when("all messages are submitted")
+        Phrase::when("all messages are submitted")
             .alias("I submit all messages")
             .alias("every message is submitted")
             .known_as("submit send post enqueue everything i")
             .doc("The client submits every declared message: one after the other in their order, and 16 at a time where more than 50 are declared, no queue is FIFO and no fault waits for submissions.")
             .example("When all messages are submitted")
-            .group("messages")
-            .run(|world: &mut ScenarioWorld, _, _, _| {
-                Box::pin(async move {
-                    let declared = world.declared();
-                    submit(world, &declared, AtATime::AsManyAsMay).await
-                })
-            }),
-        Step::when("all messages are submitted one after the other")
+            .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), AtATime::AsManyAsMay).await),
+        Phrase::when("all messages are submitted one after the other")
             .known_as("submit send in order sequentially each")
             .doc("The client submits every declared message in their order, however many there are: each after the answer to the one before.")
             .example("When all messages are submitted one after the other")
-            .group("messages")
-            .run(|world: &mut ScenarioWorld, _, _, _| {
-                Box::pin(async move {
-                    let declared = world.declared();
-                    submit(world, &declared, AtATime::Exactly(1)).await
-                })
-            }),
-        Step::when("all messages are submitted {int} at a time")
+            .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), AtATime::Exactly(1)).await),
+        Phrase::when("all messages are submitted {int} at a time")
             .known_as("submit send parallel concurrently at once together")
             .doc("The client submits every declared message, so many at a time.")
             .example("When all messages are submitted 16 at a time")
-            .group("messages")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let declared = world.declared();
-                    let at_a_time = usize::try_from(arguments.count(0)?).unwrap_or(usize::MAX);
-                    if at_a_time == 0 {
-                        return Err(StepError::invalid("0 at a time submits nothing; write 1 or more"));
-                    }
-                    submit(world, &declared, AtATime::Exactly(at_a_time)).await
-                })
+            .run(async |world: &mut ScenarioWorld, at_a_time: usize| {
+                if at_a_time == 0 {
+                    return Err(StepError::invalid("0 at a time submits nothing; write 1 or more"));
+                }
+                submit(world, &world.declared(), AtATime::Exactly(at_a_time)).await
             }),
-        Step::when("{messages} is/are submitted")
+        Phrase::when("{messages} is/are submitted")
             .known_as("submit send sent post posted enqueued")
             .doc("The client submits these messages, one after the other.")
             .example("When M1 and M2 are submitted")
-            .group("messages")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    submit(world, arguments.messages(0), AtATime::Exactly(1)).await
-                })
-            }),
+            .run(async |world: &mut ScenarioWorld, messages: Messages| submit(world, &messages, AtATime::Exactly(1)).await),
     ]
 }
 
@@ -108,7 +79,7 @@ async fn submit(
     world: &mut ScenarioWorld,
     messages: &[MessageName],
     at_a_time: AtATime,
-) -> Result<(), StepError> {
+) -> StepResult {
     world.check_declared(messages)?;
     let (Some(first), Some(last)) = (messages.first(), messages.last()) else {
         return Err(StepError::invalid("there is no message to submit")
@@ -139,7 +110,7 @@ async fn submit_all(
     world: &mut ScenarioWorld,
     messages: &[MessageName],
     at_a_time: usize,
-) -> Result<(), StepError> {
+) -> StepResult {
     let rehearsal = world.running().await?;
     let submitted = rehearsal.submit_all(messages, at_a_time);
     match submitted.await.map_err(StepError::broken)? {

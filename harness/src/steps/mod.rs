@@ -2,27 +2,31 @@
 //! [`crate::rehearsal`].
 
 mod ahead;
-mod barrier;
 mod call;
 mod calls;
 mod checks;
 mod client;
+mod consumption;
 mod durable;
 mod fault;
 mod figure;
-mod fleet;
 mod foreign;
 mod instance;
-mod log;
 mod message;
+mod observation;
 mod operator;
 mod outage;
+mod parameters;
 mod partition;
+mod passage;
 mod plain;
 mod process;
+mod receipt;
 mod setting;
 mod time;
 mod total;
+mod visibility;
+mod waiting;
 mod world;
 
 use std::sync::Arc;
@@ -32,14 +36,18 @@ pub use world::ScenarioWorld;
 use self::checks::{declared, instances, submitted, tags};
 use self::foreign::PUTS;
 use self::message::DECLARES;
-use crate::gherkin::{Deed, Names, Objection, Step, StepError, Vocabulary};
+use crate::gherkin::{self, Deed, StepError, Vocabulary};
+use crate::ids::MessageName;
 use crate::manifest::Manifest;
+
+type Step = gherkin::Step<ScenarioWorld>;
+type StepResult = Result<(), StepError>;
+type Messages = Vec<MessageName>;
 
 /// All phrases, with the names that this manifest gives.
 pub(crate) fn vocabulary(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> {
-    packs(manifest)
-        .into_iter()
-        .fold(Vocabulary::new(names(manifest)), Vocabulary::with)
+    Vocabulary::new(parameters::of(manifest))
+        .with(steps(manifest))
         .checked_by(declared::check)
         .checked_by(submitted::check)
         .checked_by(|scenario, _| tags::check(scenario))
@@ -50,69 +58,69 @@ pub(crate) fn vocabulary(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> 
         .explained_by(plain::Plain::of(manifest))
 }
 
-/// The names that phrases may use.
-fn names(manifest: &Manifest) -> Names {
-    let built_in = crate::manifest::built_in_totals::ALL
-        .iter()
-        .map(ToString::to_string);
-    let stages = manifest
-        .stages
-        .iter()
-        .filter_map(|(name, stage)| Some(("stage", name.as_str(), stage.doc.as_deref()?)));
-    let settings = manifest
-        .settings
-        .iter()
-        .filter_map(|(name, setting)| Some(("setting", name.as_str(), setting.doc.as_deref()?)));
-    let told = |names: Names, (kind, name, doc): (&str, &str, &str)| names.meaning(kind, name, doc);
-    let names = stages.chain(settings).fold(Names::new(), told);
-    names
-        .with("dependency", manifest.dependencies.keys())
-        .with("stage", manifest.stages.keys())
-        .with("setting", manifest.settings.keys())
-        .with("kind", manifest.messages.kinds.keys())
-        .with("process", manifest.processes.keys())
-        .with("total", manifest.totals.keys().cloned().chain(built_in))
-        .with("queue", manifest.queues().map(|(_, queue)| queue))
-        .with("end", manifest.terminal.keys())
-        .with("command", manifest.operator.keys())
-        .with("observation", manifest.observations.keys())
-}
-
-fn packs(manifest: &Arc<Manifest>) -> Vec<Vec<Step<ScenarioWorld>>> {
-    vec![
-        setting::pack(manifest),
-        message::pack(),
-        faults(fault::pack(manifest)),
-        faults(call::pack(manifest)),
-        faults(outage::pack(manifest)),
-        fleet::pack(),
-        client::pack(),
-        foreign::pack(),
-        process::pack(),
-        faults(partition::pack()),
-        faults(instance::pack()),
-        barrier::pack(),
-        ahead::pack(),
-        log::pack(manifest),
-        time::pack(),
-        total::pack(manifest),
-        calls::pack(manifest),
-        operator::pack(),
-        durable::pack(manifest),
-    ]
+/// The steps under their headings, in the order in which they are listed.
+fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
+    const ORDER: &str = "order of events";
+    let packs = [
+        ("settings", setting::values(manifest)),
+        ("messages", message::pack()),
+        ("faults", faults(fault::effects(manifest))),
+        ("faults", faults(fault::others(manifest))),
+        ("faults", faults(call::at_a_side(manifest))),
+        ("faults", faults(call::at_the_call(manifest))),
+        ("faults", faults(call::of_a_child(manifest))),
+        ("outages", faults(outage::at_the_tap(manifest))),
+        ("outages", faults(outage::of_the_server(manifest))),
+        ("consumption", consumption::modes()),
+        ("consumption", consumption::counts()),
+        ("consumption", consumption::in_hand()),
+        ("client", client::faults(manifest)),
+        ("client", client::submissions()),
+        ("client", client::answers()),
+        ("foreign messages", foreign::pack()),
+        ("processes", process::control()),
+        ("processes", process::deaths()),
+        ("processes", faults(partition::pack())),
+        ("processes", faults(instance::pack())),
+        (ORDER, waiting::pack()),
+        (ORDER, observation::in_passing()),
+        (ORDER, waiting::in_passing()),
+        (ORDER, visibility::pack(manifest)),
+        (ORDER, ahead::pack()),
+        (ORDER, passage::counts()),
+        (ORDER, receipt::pack()),
+        (ORDER, passage::captures(manifest)),
+        ("settings", setting::preflight()),
+        (ORDER, process::lifecycle()),
+        (ORDER, time::pack()),
+        ("totals", total::pack(manifest)),
+        ("calls", calls::pack(manifest)),
+        ("operator", operator::pack()),
+        ("operator", observation::at_rest()),
+        ("durability", durable::pack(manifest)),
+    ];
+    packs.into_iter().flat_map(|(heading, pack)| {
+        pack.into_iter().map(move |mut step| {
+            heading.clone_into(&mut step.phrase.group);
+            step
+        })
+    })
 }
 
 /// A pack whose phrases are faults, but for those that say otherwise.
-fn faults(mut pack: Vec<Step<ScenarioWorld>>) -> Vec<Step<ScenarioWorld>> {
+fn faults(mut pack: Vec<Step>) -> Vec<Step> {
     for step in &mut pack {
         if step.deed == Deed::Plain {
-            step.deed = Deed::Fault;
+            step.phrase.deed = Deed::Fault;
         }
     }
     pack
 }
 
-/// What speaks against a step: what would make it invalid when it runs.
-fn objections<T>(result: Result<T, StepError>) -> Vec<Objection> {
-    result.err().map(Objection::from).into_iter().collect()
+/// Fails the step with this text unless it holds.
+fn demand(holds: bool, failure: impl FnOnce() -> String) -> StepResult {
+    if holds {
+        return Ok(());
+    }
+    Err(StepError::failed(failure()))
 }

@@ -6,222 +6,130 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::ScenarioWorld;
 use super::total::check_total;
+use super::{ScenarioWorld, Step, StepResult};
 use crate::fault::{Calls, Effect, Fault, Point, Times, Trigger, TriggerNames, Whose};
-use crate::gherkin::{Arguments, Objection, Step, StepDraft, StepError, StepKind, Table};
+use crate::gherkin::{Argument, Objection, Phrase, StepError, StepKind, Table};
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Manifest, Protocol};
 
-const GROUP: &str = "outages";
+/// What a tap does in place of the dependency.
+pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        phrase("refuses connections", "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.")
+            .alias("the {dependency} is down")
+            .alias("the {dependency} is unavailable")
+            .alias("the {dependency} is unreachable")
+            .alias("the {dependency} goes away")
+            .alias("the {dependency} goes down")
+            .known_as("down unavailable unreachable offline outage away stopped fails lost disconnected")
+            .example("When the outside refuses connections")
+            .read_and_run(manifest, ill(|()| Effect::Refuse), strike),
+        phrase("resets connections", "Connections that are there are reset at once, further ones at their first call.")
+            .known_as("reset drops broken connection")
+            .example("When the outside resets connections")
+            .read_and_run(manifest, ill(|()| Effect::Reset), strike),
+        phrase("hangs", "Nothing gets through and nothing comes back until it is over; then all goes on.")
+            .known_as("slow stuck unresponsive")
+            .example("When the outside hangs")
+            .read_and_run(manifest, ill(|()| Effect::Hang), strike),
+        phrase("swallows everything", "Calls never arrive and are never answered, also after it is over.")
+            .alias("the {dependency} times out")
+            .known_as("timeout times timed out silent drops blackhole hangs")
+            .example("When the outside swallows everything")
+            .read_and_run(manifest, ill(|()| Effect::Swallow), strike),
+        phrase("is read-only", "What writes is refused with SQLSTATE 25006; what reads is answered.")
+            .known_as("readonly failover replica")
+            .example("When the database is read-only")
+            .read_and_run(manifest, ill(|()| Effect::ReadOnly), strike),
+        phrase("answers {int}", "Every call is answered with this status and not performed.")
+            .alias("the {dependency} returns {int}")
+            .alias("the {dependency} responds with {int}")
+            .alias("the {dependency} replies with {int}")
+            .known_as("returns return responds responding replies error errors fails status throttles")
+            .example("When the outside answers 503")
+            .read_and_run(manifest, ill(|code| Effect::Answer(status(code))), strike),
+        phrase("answers {string}", "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.")
+            .known_as("returns return responds responding replies error errors fails status throttles")
+            .example("When the database answers \"53300\"")
+            .read_and_run(manifest, ill(Effect::Answer), strike),
+        phrase("performs and closes", "Calls are performed; the connection closes instead of an answer.")
+            .example("When the outside performs and closes")
+            .read_and_run(manifest, ill(|()| Effect::LoseReply), strike),
+        phrase("performs and hangs", "Calls are performed; the answer comes when it is over.")
+            .example("When the outside performs and hangs")
+            .read_and_run(manifest, ill(|()| Effect::HoldReply), strike),
+        phrase("performs and answers {int}", "Calls are performed; the answer is this status.")
+            .example("When the outside performs and answers 502")
+            .read_and_run(manifest, ill(|code| Effect::ReplaceReply(status(code))), strike),
+        phrase("performs and answers {string}", "Calls are performed; the answer is this error of the protocol.")
+            .example("When the queue performs and answers \"InternalFailure\"")
+            .read_and_run(manifest, ill(Effect::ReplaceReply), strike),
+    ]
+}
 
-/// What a phrase makes of its values.
-type EffectOf = fn(&Arguments) -> Effect;
-
-pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
-    let ways: [(&str, &str, &str, EffectOf); 11] = [
-        (
-            "refuses connections",
-            "refuses connections",
-            "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.",
-            |_| Effect::Refuse,
-        ),
-        (
-            "resets connections",
-            "resets connections",
-            "Connections that are there are reset at once, further ones at their first call.",
-            |_| Effect::Reset,
-        ),
-        (
-            "hangs",
-            "hangs",
-            "Nothing gets through and nothing comes back until it is over; then all goes on.",
-            |_| Effect::Hang,
-        ),
-        (
-            "swallows everything",
-            "swallows everything",
-            "Calls never arrive and are never answered, also after it is over.",
-            |_| Effect::Swallow,
-        ),
-        (
-            "is read-only",
-            "is read-only",
-            "What writes is refused with SQLSTATE 25006; what reads is answered.",
-            |_| Effect::ReadOnly,
-        ),
-        (
-            "answers {int}",
-            "answers 503",
-            "Every call is answered with this status and not performed.",
-            |arguments| Effect::Answer(status(arguments, 1)),
-        ),
-        (
-            "answers {string}",
-            "answers \"53300\"",
-            "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.",
-            |arguments| Effect::Answer(arguments.text(1).to_owned()),
-        ),
-        (
-            "performs and closes",
-            "performs and closes",
-            "Calls are performed; the connection closes instead of an answer.",
-            |_| Effect::LoseReply,
-        ),
-        (
-            "performs and hangs",
-            "performs and hangs",
-            "Calls are performed; the answer comes when it is over.",
-            |_| Effect::HoldReply,
-        ),
-        (
-            "performs and answers {int}",
-            "performs and answers 502",
-            "Calls are performed; the answer is this status.",
-            |arguments| Effect::ReplaceReply(status(arguments, 1)),
-        ),
-        (
-            "performs and answers {string}",
-            "performs and answers \"InternalFailure\"",
-            "Calls are performed; the answer is this error of the protocol.",
-            |arguments| Effect::ReplaceReply(arguments.text(1).to_owned()),
-        ),
-    ];
-    let real: [(&str, &str, &str, EffectOf); 2] = [
-        (
-            "freezes",
-            "freezes",
-            "All processes of its server are stopped (SIGSTOP); it gets a server of its own.",
-            |_| Effect::Freeze,
-        ),
-        (
-            "dies",
-            "dies",
-            "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.",
-            |_| Effect::Die,
-        ),
-    ];
-    let mut pack: Vec<Step<ScenarioWorld>> = ways
-        .into_iter()
-        .chain(real)
-        .map(|(phrase, example, doc, way)| {
-            let manifest = Arc::clone(manifest);
-let is_status = phrase.ends_with("{int}");
-let other =
-                |step, other: &str| StepDraft::alias(step, format!("the {{dependency}} {other}"));
-            let step = Step::given(format!("the {{dependency}} {phrase}"));
-            plain_words(phrase)
-                .iter()
-                .copied()
-                .fold(step, other)
-                .known_as(synonyms(phrase))
-                .also(StepKind::When)
-                .doc(format!(
-                    "{doc} A table may say `only`, `of`, `for`, `one message in`, `from`, `until`, and `| if | it gets there |` where it need not come to it."
-                ))
-                .example(format!("When the {} {example}", whose(phrase)))
-                .group(GROUP)
-                .checked(move |arguments, table| {
-                    let dependency = DependencyName::new(arguments.text(0));
-                    let outage = outage(&manifest, dependency, (way(arguments), is_status), table);
-                    outage.err().unwrap_or_default()
-                })
-                .table()
-                .run(move |world: &mut ScenarioWorld, arguments, table, _| {
-                    Box::pin(async move {
-                        let dependency = DependencyName::new(arguments.text(0));
-                        let way = way(&arguments);
-                        let outage = outage(world.manifest(), dependency, (way, is_status), table.as_ref());
-                        let outage = outage.map_err(|objections| {
-                            let first = objections.into_iter().next();
-                            StepError::from(first.expect("a refusal has a reason"))
-                        })?;
-                        world.strike(outage).await
-                    })
-                })
-        })
-        .collect();
-    pack.push(
-        Step::given("the {dependency} has a server of its own")
+/// What is done to the server itself, and the end of all outages.
+pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        phrase("freezes", "All processes of its server are stopped (SIGSTOP); it gets a server of its own.")
+            .known_as("frozen paused pause")
+            .example("When the database freezes")
+            .read_and_run(manifest, ill(|()| Effect::Freeze), strike),
+        phrase("dies", "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.")
+            .known_as("crashes crash killed restarted")
+            .example("When the database dies")
+            .read_and_run(manifest, ill(|()| Effect::Die), strike),
+        Phrase::given("the {dependency} has a server of its own")
             .of_a_fault()
             .doc("No other rehearsal uses its server, so that it may be frozen or killed while the system runs.")
             .example("Given the database has a server of its own")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let dependency = DependencyName::new(arguments.text(0));
-                    world.plan("who has a server of its own")?.own(dependency);
-                    Ok(())
-                })
+            .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
+                world.plan("who has a server of its own")?.own(dependency);
+                Ok(())
             }),
-    );
-    pack.push(
-        Step::when("the {dependency} is well again")
+        Phrase::when("the {dependency} is well again")
             .of_a_fault()
             .doc("Ends every outage of a dependency and waits until it can be reached.")
             .example("When the outside is well again")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let dependency = DependencyName::new(arguments.text(0));
-                    if world.running().await?.heal(&dependency).await == 0 {
-                        return Err(StepError::invalid(format!("the {dependency} was not ill")));
-                    }
-                    Ok(())
-                })
+            .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
+                if world.running().await?.heal(&dependency).await == 0 {
+                    return Err(StepError::invalid(format!("the {dependency} was not ill")));
+                }
+                Ok(())
             }),
-    );
-    pack
+    ]
 }
 
-/// What people say that can only mean this.
-fn plain_words(phrase: &str) -> &'static [&'static str] {
-    match phrase {
-        "refuses connections" => &[
-            "is down",
-            "is unavailable",
-            "is unreachable",
-            "goes away",
-            "goes down",
-        ],
-        "swallows everything" => &["times out"],
-        "answers {int}" => &["returns {int}", "responds with {int}", "replies with {int}"],
-        _ => &[],
+#[track_caller]
+fn phrase(way: &str, doc: &str) -> Phrase {
+    let table = "A table may say `only`, `of`, `for`, `one message in`, `from`, `until`, and `| if | it gets there |` where it need not come to it.";
+    let phrase = Phrase::given(format!("the {{dependency}} {way}"));
+    phrase.also(StepKind::When).doc(format!("{doc} {table}"))
+}
+
+/// Reads a [`phrase`] whose effect is made of its `Own` value.
+fn ill<Own: Argument>(
+    effect: fn(Own) -> Effect,
+) -> impl Fn(&Manifest, DependencyName, Own, Option<Table>) -> Result<Fault, Vec<Objection>> + Clone
+{
+    let is_status = Own::KINDS.contains(&"int");
+    move |manifest, dependency, own, table| {
+        outage(
+            manifest,
+            dependency,
+            (effect(own), is_status),
+            table.as_ref(),
+        )
     }
 }
 
-fn synonyms(phrase: &str) -> &'static str {
-    match phrase {
-        "refuses connections" => {
-            "down unavailable unreachable offline outage away stopped fails lost disconnected"
-        }
-        "resets connections" => "reset drops broken connection",
-        "hangs" => "slow stuck unresponsive",
-        "swallows everything" => "timeout times timed out silent drops blackhole hangs",
-        "is read-only" => "readonly failover replica",
-        "answers {int}" | "answers {string}" => {
-            "returns return responds responding replies error errors fails status throttles"
-        }
-        "freezes" => "frozen paused pause",
-        "dies" => "crashes crash killed restarted",
-        _ => "",
-    }
+async fn strike(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
+    world.strike(outage).await
 }
 
-/// Whose example it is: not every way suits every protocol.
-fn whose(phrase: &str) -> &'static str {
-    match phrase {
-        "freezes" | "dies" | "is read-only" | "answers {string}" => "database",
-        "performs and answers {string}" => "queue",
-        _ => "outside",
-    }
-}
-
-fn status(arguments: &Arguments, position: usize) -> String {
+fn status(code: i64) -> String {
     // What is out of range is refused by the check of the step.
-    u16::try_from(arguments.int(position))
-        .unwrap_or(0)
-        .to_string()
+    u16::try_from(code).unwrap_or(0).to_string()
 }
 
 /// Whether a dependency can answer so.
@@ -230,7 +138,7 @@ fn check_reply(
     dependency: &DependencyName,
     code: &str,
     is_status: bool,
-) -> Result<(), StepError> {
+) -> StepResult {
     if !is_status {
         return super::fault::check_code(manifest.protocol_of(dependency), code);
     }
@@ -259,9 +167,9 @@ fn outage(
     (effect, is_status): (Effect, bool),
     table: Option<&Table>,
 ) -> Result<Fault, Vec<Objection>> {
-    let mut wrong = super::objections(check_effect(manifest, &dependency, &effect, is_status));
+    let mut wrong = objections(check_effect(manifest, &dependency, &effect, is_status));
     if let Effect::Answer(reply) | Effect::ReplaceReply(reply) = &effect {
-        wrong.extend(super::objections(check_reply(
+        wrong.extend(objections(check_reply(
             manifest,
             &dependency,
             reply,
@@ -313,7 +221,7 @@ fn read_row(
     names: &TriggerNames,
     outage: &mut Rows,
     (key, value): (&str, &str),
-) -> Result<(), StepError> {
+) -> StepResult {
     match key {
         "only" => outage.calls.only = Some(value.to_owned()),
         "of" if value == "who passes it" => outage.calls.of_passer = true,
@@ -348,7 +256,7 @@ fn check_effect(
     dependency: &DependencyName,
     effect: &Effect,
     is_status: bool,
-) -> Result<(), StepError> {
+) -> StepResult {
     let protocol = &manifest.dependencies[dependency].protocol;
     if let (Protocol::Amqp { .. }, Effect::Answer(error) | Effect::ReplaceReply(error)) =
         (protocol, effect)
@@ -436,4 +344,8 @@ fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
         )));
     }
     Ok(words.into_iter().map(MessageName::new).collect())
+}
+
+fn objections<T>(result: Result<T, StepError>) -> Vec<Objection> {
+    result.err().map(Objection::from).into_iter().collect()
 }

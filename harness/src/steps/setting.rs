@@ -2,110 +2,107 @@
 
 use std::sync::Arc;
 
-use super::ScenarioWorld;
 use super::checks::instances;
-use super::objections;
-use crate::gherkin::{Objection, ProcessRef, Step, StepError, StepKind, read_duration};
+use super::{ScenarioWorld, Step, StepResult, demand};
+use crate::gherkin::{Objection, Phrase, ProcessRef, StepError, StepKind, read_duration};
 use crate::ids::RoleName;
 use crate::manifest::{MOST_INSTANCES, Manifest, OPERATOR};
 
-pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
-    let (settings, of_one) = (Arc::clone(manifest), Arc::clone(manifest));
+pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Step::given("the {setting} is {word}")
-            .checked(move |arguments, _| {
-                let (name, value) = (arguments.text(0), arguments.text(1));
-                let default = settings.settings.get(name).map(|setting| setting.default.as_str());
-                let form = default.and_then(|default| another_form(name, default, value));
-                let unused = settings.unused_settings.iter().any(|unused| unused == name);
-                form.into_iter().chain(unused.then(|| changes_nothing(name))).collect()
-            })
+        Phrase::given("the {setting} is {word}")
             .doc("Sets a setting of the manifest for this scenario.")
             .example("Given the attempt limit is 5")
-            .group("settings")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let (setting, value) = (arguments.text(0), arguments.text(1));
-                    world.plan(setting)?.set(setting, value);
-                    Ok(())
-                })
-            }),
-        Step::given("the {setting} of the {process} is {word}")
-            .known_as("one instance only other different worker-2 differs own")
-            .checked(move |arguments, _| {
-                let (name, role, value) = (arguments.text(0), arguments.process(1).role, arguments.text(2));
-                let default = of_one.settings.get(name).map(|setting| setting.default.as_str());
-                let form = default.and_then(|default| another_form(name, default, value));
-                form.into_iter().chain(unused(&of_one, name, &role)).collect()
+            .run(async |world: &mut ScenarioWorld, setting: String, value: String| {
+                world.plan(&setting)?.set(&setting, &value);
+                Ok(())
             })
+            .checked(manifest, |manifest: &Manifest, name: String, value: String| {
+                let unused = manifest.unused_settings.contains(&name).then(|| changes_nothing(&name));
+                check_value(manifest, &name, &value, unused)
+            }),
+        Phrase::given("the {setting} of the {process} is {word}")
+            .known_as("one instance only other different worker-2 differs own")
             .doc("Sets a setting of the manifest for one process, or for one instance of it, in this scenario: its command and environment get this value.")
             .example("Given the attempt limit of the worker-2 is 5")
-            .group("settings")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let (setting, value) = (arguments.text(0), arguments.text(2));
-                    let ProcessRef { role, instance } = arguments.process(1);
-                    let overrides = world.plan(setting)?.overrides();
-                    overrides.set(role, instance, setting, value);
-                    Ok(())
-                })
+            .run(async |world: &mut ScenarioWorld, setting: String, of: ProcessRef, value: String| {
+                world.plan(&setting)?.overrides().set(of.role, of.instance, &setting, &value);
+                Ok(())
+            })
+            .checked(manifest, |manifest: &Manifest, name: String, role: RoleName, value: String| {
+                check_value(manifest, &name, &value, unused(manifest, &name, &role))
             }),
-        Step::given("the variable {word} of the {process} is {string}")
+        Phrase::given("the variable {word} of the {process} is {string}")
             .known_as("environment env one instance only different")
             .doc("Sets an environment variable of one process, or of one instance of it, in this scenario.")
             .example("Given the variable TZ of the worker-2 is \"Asia/Tokyo\"")
-            .group("settings")
-            .checked(|arguments, _| check_variable(arguments.text(0)))
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let (name, value) = (arguments.text(0), arguments.text(2));
-                    let ProcessRef { role, instance } = arguments.process(1);
-                    let overrides = world.plan("what processes get")?.overrides();
-                    overrides.set_variable(role, instance, name, value);
-                    Ok(())
-                })
-            }),
-        Step::given("the variable {word} of every process is {string}")
+            .run(async |world: &mut ScenarioWorld, name: String, of: ProcessRef, value: String| {
+                let overrides = world.plan("what processes get")?.overrides();
+                overrides.set_variable(of.role, of.instance, &name, &value);
+                Ok(())
+            })
+            .checked(manifest, |_: &Manifest, name: String, _: RoleName, _: String| check_variable(&name)),
+        Phrase::given("the variable {word} of every process is {string}")
             .known_as("environment env all processes everywhere")
             .doc("Sets an environment variable of all processes, and of what the operator runs, in this scenario.")
             .example("Given the variable TZ of every process is \"Asia/Tokyo\"")
-            .group("settings")
-            .checked(|arguments, _| check_variable(arguments.text(0)))
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let (name, value) = (arguments.text(0), arguments.text(1));
-                    let mut roles: Vec<RoleName> = world.manifest().processes.keys().cloned().collect();
-                    roles.push(OPERATOR.into());
-                    let overrides = world.plan("what processes get")?.overrides();
-                    for role in roles {
-                        overrides.set_variable(role, None, name, value);
-                    }
-                    Ok(())
-                })
-            }),
-        Step::given(instances::RUN)
-            .known_as("two three several workers parallel scale concurrent copies replicas")
-            .checked(|arguments, _| {
-                too_many(arguments.int(0)).err().map(Objection::from).into_iter().collect()
+            .run(async |world: &mut ScenarioWorld, name: String, value: String| {
+                let mut roles: Vec<RoleName> = world.manifest().processes.keys().cloned().collect();
+                roles.push(OPERATOR.into());
+                let overrides = world.plan("what processes get")?.overrides();
+                for role in roles {
+                    overrides.set_variable(role, None, &name, &value);
+                }
+                Ok(())
             })
+            .checked(manifest, |_: &Manifest, name: String, _: String| check_variable(&name)),
+        Phrase::given(instances::RUN)
+            .known_as("two three several workers parallel scale concurrent copies replicas")
             .doc("Sets how many instances of a process run.")
             .example("Given 2 instances of the worker run")
-            .group("settings")
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let count = too_many(arguments.int(0))?;
-                    let process = arguments.process(1);
-                    world.plan("the number of instances")?.run(process.role, count);
-                    Ok(())
-                })
-            }),
-        Step::given("the system is running")
+            .run(async |world: &mut ScenarioWorld, count: i64, role: RoleName| {
+                world.plan("the number of instances")?.run(role, too_many(count)?);
+                Ok(())
+            })
+            .checked(manifest, |_: &Manifest, count: i64, _: RoleName| too_many(count)),
+        Phrase::given("the system is running")
             .also(StepKind::When)
             .doc("Starts every process and waits until all are ready. Other steps do so by themselves.")
             .example("Given the system is running")
-            .group("settings")
-            .run(|world: &mut ScenarioWorld, _, _, _| Box::pin(async move { world.running().await.map(drop) })),
+            .run(async |world: &mut ScenarioWorld| world.running().await.map(drop)),
     ]
+}
+
+pub(super) fn preflight() -> Vec<Step> {
+    vec![
+        Phrase::then("the preflight warned {string}")
+            .doc("Before anything ran, the harness found that the scenario's settings leave no room for what it does.")
+            .example("Then the preflight warned \"maxReceiveCount is 3\"")
+            .run(async |world: &mut ScenarioWorld, text: String| {
+                let warnings = world.running().await?.warnings();
+                let warned = warnings.iter().any(|warning| warning.contains(&text));
+                demand(warned, || format!("the preflight's warnings were {warnings:?}"))
+            }),
+        Phrase::then("the preflight had nothing to warn of")
+            .doc("The scenario's settings leave room for all that it does.")
+            .example("Then the preflight had nothing to warn of")
+            .run(async |world: &mut ScenarioWorld| {
+                let warnings = world.running().await?.warnings();
+                demand(warnings.is_empty(), || format!("the preflight warned: {warnings:?}"))
+            }),
+    ]
+}
+
+fn check_value(
+    manifest: &Manifest,
+    name: &str,
+    value: &str,
+    unused: Option<Objection>,
+) -> Result<(), Vec<Objection>> {
+    let setting = manifest.settings.get(name);
+    let form = setting.and_then(|setting| another_form(name, &setting.default, value));
+    let wrong: Vec<Objection> = form.into_iter().chain(unused).collect();
+    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
 fn too_many(count: i64) -> Result<u32, StepError> {
@@ -118,15 +115,15 @@ fn too_many(count: i64) -> Result<u32, StepError> {
     })
 }
 
-fn check_variable(name: &str) -> Vec<Objection> {
+fn check_variable(name: &str) -> StepResult {
     let starts = |first: char| first.is_ascii_alphabetic() || first == '_';
     let others = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    objections(if name.starts_with(starts) && name.chars().all(others) {
+    if name.starts_with(starts) && name.chars().all(others) {
         Ok(())
     } else {
         let error = format!("`{name}` is no name of an environment variable");
         Err(StepError::invalid(error))
-    })
+    }
 }
 
 /// A setting that a process never sees does nothing for it alone.

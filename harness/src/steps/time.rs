@@ -2,33 +2,43 @@
 
 use std::time::Duration;
 
-use super::ScenarioWorld;
-use crate::gherkin::{Arguments, Row, Step, StepError};
+use super::{Messages, ScenarioWorld, Step, StepResult};
+use crate::gherkin::{Phrase, Row, StepError};
 use crate::history::{Entry, Event};
 use crate::ids::{MessageName, StageName};
 
-const GROUP: &str = "order of events";
-
-pub(super) fn pack() -> Vec<Step<ScenarioWorld>> {
+pub(super) fn pack() -> Vec<Step> {
     vec![
-        Step::then("{messages} passed {stage} within {duration} of {stage}")
+        Phrase::then("{messages} passed {stage} within {duration} of {stage}")
             .known_as("soon quickly promptly seconds later deadline latency after time")
             .doc("Each time one of these messages passed the first stage, it had passed the second at most so long before. One that never passed the second leaves the scenario unproven; one that never passed the first after it fails.")
             .example("Then M1 passed committed within 2s of received")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move { judge(world, &arguments, &Rule::within).await })
+            .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
+                judge(world, &messages, (&earlier, &later), Rule::within(limit)).await
             }),
-        Step::then("{messages} passed {stage} not before {duration} after {stage}")
+        Phrase::then("{messages} passed {stage} not before {duration} after {stage}")
             .alias("{messages} passed {stage} no sooner than {duration} after {stage}")
             .known_as("waits waited backoff back-off delay delayed pause earliest least sooner later")
             .doc("Each time one of these messages passed the first stage after the second, at least so long lay between. One that never did leaves the scenario unproven.")
             .example("Then M1 passed received not before 1s after released")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move { judge(world, &arguments, &Rule::not_before).await })
+            .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
+                judge(world, &messages, (&earlier, &later), Rule::not_before(limit)).await
             }),
     ]
+}
+
+async fn judge(
+    world: &mut ScenarioWorld,
+    messages: &[MessageName],
+    (earlier, later): (&StageName, &StageName),
+    rule: Rule,
+) -> StepResult {
+    world.check_known(messages).await?;
+    let history = world.at_rest().await?.history();
+    messages.iter().try_for_each(|message| {
+        let between = history.read(|entries| Between::of(entries, message, later, earlier));
+        between.judge(message, later, earlier, rule)
+    })
 }
 
 /// What the time between two passages has to be.
@@ -61,23 +71,6 @@ impl Rule {
         let bound = if self.at_most { "at most" } else { "at least" };
         format!("{bound} {}", seconds(self.limit))
     }
-}
-
-async fn judge(
-    world: &mut ScenarioWorld,
-    arguments: &Arguments,
-    rule: &(dyn Fn(Duration) -> Rule + Sync),
-) -> Result<(), StepError> {
-    let (messages, rule) = (arguments.messages(0), rule(arguments.duration(2)));
-    let (later, earlier) = (arguments.stage(1), arguments.stage(3));
-    world.check_known(messages).await?;
-    world.snapshot().await?;
-    for message in messages {
-        let history = world.running().await?.history();
-        let between = history.read(|entries| Between::of(entries, message, &later, &earlier));
-        between.judge(message, &later, &earlier, rule)?;
-    }
-    Ok(())
 }
 
 /// A later passage, and the last of the earlier stage before it.
@@ -133,7 +126,7 @@ impl Between {
         later: &StageName,
         earlier: &StageName,
         rule: Rule,
-    ) -> Result<(), StepError> {
+    ) -> StepResult {
         if self.gaps.is_empty() {
             return Err(match self.earlier {
                 Some(at) if rule.at_most => StepError::failed(format!(

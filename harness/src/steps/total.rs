@@ -4,140 +4,117 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::ScenarioWorld;
 use super::figure::Figure;
-use super::objections;
-use crate::gherkin::{Objection, Row, Step, StepError, StepKind, Table};
+use super::{Messages, ScenarioWorld, Step, StepResult};
+use crate::gherkin::{Objection, Phrase, Row, StepError, StepKind, Table};
 use crate::history::Event;
 use crate::ids::MessageName;
-use crate::judge::Ledger;
-use crate::manifest::built_in_totals;
-use crate::manifest::{Manifest, nearest};
+use crate::manifest::{Manifest, built_in_totals, nearest};
 
-const GROUP: &str = "totals";
 pub(super) const TOTALS: &str = "the totals are";
 
-pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step<ScenarioWorld>> {
-    let (for_table, for_message) = (Arc::clone(manifest), Arc::clone(manifest));
+pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Step::when("everything is quiet")
+        Phrase::when("everything is quiet")
             .known_as("wait until done idle finished settled settles calm")
             .also(StepKind::Then)
             .doc("Waits until nothing more will happen by itself. Steps that compare figures do so by themselves.")
             .example("When everything is quiet")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, _, _, _| Box::pin(async move { world.snapshot().await.map(drop) })),
-        Step::then(TOTALS)
+            .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
+        Phrase::then(TOTALS)
             .known_as("there are empty count counts left none no messages jobs number")
             .doc("Compares totals; a label stands in parentheses: `quarantined (attempt limit)`. Totals may be added: `completed + quarantined`; a figure may be a range: `10 to 20`, `at most 20`, `at least 10`.")
             .example("Then the totals are")
-            .group(GROUP)
-            .checked(move |_, table| expected_totals(&for_table, table).err().unwrap_or_default())
-            .table()
-            .run(|world: &mut ScenarioWorld, _, table, _| {
-                Box::pin(async move {
-                    let expected = expected_totals(world.manifest(), table.as_ref())
-                        .map_err(|mut objections| StepError::from(objections.remove(0)))?;
-                    let snapshot = world.snapshot().await?;
-                    let (mut rows, mut differing) = (Vec::new(), Vec::new());
-                    for Expected { name, terms, figure } in expected {
-                        let mut seen = 0;
-                        for (total, label) in &terms {
-                            check_seen(world, total)?;
-                            seen += snapshot.total(total, label.as_deref());
-                        }
-                        let row = figure.row(&name, seen);
-                        if !row.agrees() {
-                            differing.extend(terms.into_iter().map(|(total, _)| total));
-                        }
-                        rows.push(row);
-                    }
-                    if rows.iter().all(Row::agrees) {
-                        return Ok(());
-                    }
-                    let cited = counted(world, &differing);
-                    Err(StepError::differs("the totals differ", rows).shown_by(cited))
-                })
-            }),
-        Step::then("{messages} has/have {figure} {total}")
+            .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| expected_totals(manifest, table.as_ref()), compare),
+        Phrase::then("{messages} has/have {figure} {total}")
             .doc("Compares a total of each of these messages with a figure or a range.")
             .example("Then M3 has 3 attempts started")
-            .group(GROUP)
-            .checked(move |arguments, _| objections(check_witnessed(&for_message, arguments.text(2))))
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let (messages, total) = (arguments.messages(0), arguments.text(2));
-                    let expected = Figure::read_checked(arguments.text(1))?;
-                    world.check_countable(messages, expected).await?;
-                    world.snapshot().await?;
-                    let figures = world.running().await?.total_of_each(total, messages);
-                    let Some(figures) = figures else {
-                        return check_witnessed(world.manifest(), total);
-                    };
-                    for (message, seen) in messages.iter().zip(figures) {
-                        let judged = expected.judge(format!("{total} of {message}"), seen);
-                        judged.map_err(|error| {
-                            error.shown_by(counted_of(world, total, Some(message)))
-                        })?;
-                    }
-                    Ok(())
-                })
-            }),
-        Step::then("{messages} was/were received {figure} time(s)")
+            .run(of_each)
+            .checked(manifest, |manifest: &Manifest, _: Messages, _: Figure, total: String| check_witnessed(manifest, &total)),
+        Phrase::then("{messages} was/were received {figure} time(s)")
             .known_as("delivered redelivered delivery retried again attempts redelivery")
             .doc("Counts deliveries of each of these messages, as witnessed at the queue: a figure, or a range like `2 to 4`, `at least 2`, `at most 4`.")
             .example("Then M3 was received 2 to 4 times")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let messages = arguments.messages(0);
-                    let expected = Figure::read_checked(arguments.text(1))?;
-                    world.check_countable(messages, expected).await?;
-                    world.snapshot().await?;
-                    let received = received(world, messages).await?;
-                    for (message, seen) in messages.iter().zip(received) {
-                        let judged = expected.judge(format!("receives of {message}"), seen);
-                        judged.map_err(|error| {
-                            let is_receive = |event: &Event| {
-                                matches!(event, Event::Delivered { message: Some(of), .. } if of == message)
-                            };
-                            error.shown_by(world.cite(is_receive))
-                        })?;
-                    }
-                    Ok(())
-                })
-            }),
-        Step::then("{messages} ended as {end}")
+            .run(received),
+        Phrase::then("{messages} ended as {end}")
             .alias("{messages} is/are {end}")
             .alias("{messages} has/have ended as {end}")
             .known_as("finished done finally")
             .doc("Each of these messages has this end, and no other in its series.")
             .example("Then M4 and M5 ended as completed")
-            .group(GROUP)
-            .run(|world: &mut ScenarioWorld, arguments, _, _| {
-                Box::pin(async move {
-                    let (messages, end) = (arguments.messages(0), arguments.text(1));
-                    world.check_declared(messages)?;
-                    world.snapshot().await?;
-                    let other = world.running().await?.ledger(|ledger: &Ledger| {
-                        let ended = ledger.ended(end);
-                        let mut messages = messages.iter();
-                        messages.find(|message| !ended.contains(message)).cloned()
-                    });
-                    match other {
-                        Some(message) => {
-                            let error = StepError::failed(format!("{message} did not end as {end}"));
-                            Err(error.shown_by(last_of(world, &message)))
-                        }
-                        None => Ok(()),
-                    }
+            .run(async |world: &mut ScenarioWorld, messages: Messages, end: String| {
+                world.check_declared(&messages)?;
+                let other = world.at_rest().await?.ledger(|ledger| {
+                    let ended = ledger.ended(&end);
+                    messages.iter().find(|message| !ended.contains(message)).cloned()
+                });
+                other.map_or(Ok(()), |message| {
+                    let error = StepError::failed(format!("{message} did not end as {end}"));
+                    Err(error.shown_by(last_of(world, &message)))
                 })
             }),
     ]
 }
 
+async fn compare(world: &mut ScenarioWorld, expected: Vec<Expected>) -> StepResult {
+    let snapshot = world.snapshot().await?;
+    let (mut rows, mut differing) = (Vec::new(), Vec::new());
+    for one in expected {
+        let mut seen = 0;
+        for (total, label) in &one.terms {
+            check_seen(world, total)?;
+            seen += snapshot.total(total, label.as_deref());
+        }
+        let row = one.figure.row(&one.name, seen);
+        if !row.agrees() {
+            differing.extend(one.terms.into_iter().map(|(total, _)| total));
+        }
+        rows.push(row);
+    }
+    if rows.iter().all(Row::agrees) {
+        return Ok(());
+    }
+    Err(StepError::differs("the totals differ", rows).shown_by(counted(world, &differing)))
+}
+
+async fn of_each(
+    world: &mut ScenarioWorld,
+    messages: Messages,
+    expected: Figure,
+    total: String,
+) -> StepResult {
+    world.check_countable(&messages, expected).await?;
+    let Some(figures) = world.at_rest().await?.total_of_each(&total, &messages) else {
+        return check_witnessed(world.manifest(), &total);
+    };
+    for (message, seen) in messages.iter().zip(figures) {
+        let judged = expected.judge(format!("{total} of {message}"), seen);
+        judged.map_err(|error| error.shown_by(counted_of(world, &total, Some(message))))?;
+    }
+    Ok(())
+}
+
+/// A copy that was named late counts from its first delivery on.
+async fn received(world: &mut ScenarioWorld, messages: Messages, expected: Figure) -> StepResult {
+    world.check_countable(&messages, expected).await?;
+    world.snapshot().await?;
+    world.check_queues_are_seen()?;
+    let received: Vec<usize> = world.running().await?.ledger(|ledger| {
+        let accounts = messages.iter().map(|message| ledger.accounts.get(message));
+        accounts
+            .map(|it| it.map_or(0, |account| account.delivered.len()))
+            .collect()
+    });
+    for (message, seen) in messages.iter().zip(received) {
+        let is_receive = |event: &Event| matches!(event, Event::Delivered { message: Some(of), .. } if of == message);
+        let judged = expected.judge(format!("receives of {message}"), seen);
+        judged.map_err(|error| error.shown_by(world.cite(is_receive)))?;
+    }
+    Ok(())
+}
+
 /// A system with a settle time has a broker that nobody sees; one without a queue has nothing left there.
-fn check_seen(world: &ScenarioWorld, total: &str) -> Result<(), StepError> {
+fn check_seen(world: &ScenarioWorld, total: &str) -> StepResult {
     let of_queues = [
         built_in_totals::LEFT_IN_QUEUE,
         built_in_totals::DEAD_LETTERS,
@@ -156,7 +133,7 @@ pub(super) fn named_in(manifest: &Manifest, table: Option<&Table>) -> Vec<String
 }
 
 /// A figure of single messages is counted by the harness.
-fn check_witnessed(manifest: &Manifest, total: &str) -> Result<(), StepError> {
+fn check_witnessed(manifest: &Manifest, total: &str) -> StepResult {
     let witnessed = [
         built_in_totals::OUTSIDE_REQUESTS,
         built_in_totals::OUTSIDE_REPETITIONS,
@@ -243,11 +220,7 @@ fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expect
 }
 
 /// Whether there is such a total, and it may have a label.
-pub(super) fn check_total(
-    manifest: &Manifest,
-    total: &str,
-    label: Option<&str>,
-) -> Result<(), StepError> {
+pub(super) fn check_total(manifest: &Manifest, total: &str, label: Option<&str>) -> StepResult {
     let built_in = built_in_totals::ALL.contains(&total);
     let of_manifest = manifest.totals.get(total);
     if !built_in && of_manifest.is_none() {
@@ -349,27 +322,6 @@ fn last_of(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
         .next_back()
         .into_iter()
         .collect()
-}
-
-/// How often each of these messages was delivered. A copy that was named late counts from
-/// its first delivery on.
-async fn received(
-    world: &mut ScenarioWorld,
-    messages: &[MessageName],
-) -> Result<Vec<i64>, StepError> {
-    world.check_queues_are_seen()?;
-    let rehearsal = world.running().await?;
-    let counts = rehearsal.ledger(|ledger: &Ledger| {
-        let count = |message: &MessageName| {
-            let account = ledger.accounts.get(message);
-            account.map_or(0, |account| account.delivered.len())
-        };
-        messages.iter().map(count).collect::<Vec<_>>()
-    });
-    let counts = counts.into_iter();
-    Ok(counts
-        .map(|count| i64::try_from(count).unwrap_or(i64::MAX))
-        .collect())
 }
 
 #[cfg(test)]

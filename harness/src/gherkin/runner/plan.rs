@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use super::event::ScenarioId;
 use super::world::ScenarioInfo;
-use crate::gherkin::vocabulary::Found;
+use crate::gherkin::vocabulary::lookup::Found;
+use crate::gherkin::vocabulary::step::Handler;
 use crate::gherkin::{
-    Arguments, Compiled, Complaint, Handler, Objection, Problem, ProblemKind, Problems, Scenario,
+    Arguments, Compiled, Complaint, Inputs, Objection, Problem, ProblemKind, Problems, Scenario,
     StepText,
 };
 
@@ -68,7 +69,7 @@ impl<W> Plan<W> {
                         arguments,
                     } => {
                         let definition = &vocabulary.steps()[index];
-                        let objections = vocabulary.objections(index, &arguments, step);
+                        let objections = definition.objections(Inputs::new(&arguments, step));
                         problems.extend(objections.into_iter().map(|objection| {
                             let Objection { row, message, help } = objection;
                             complaint(scenario, Some(step), row, message, help)

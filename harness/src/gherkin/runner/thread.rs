@@ -15,6 +15,7 @@ use super::plan::Planned;
 use super::project::Limits;
 use super::world::{Context, World};
 use crate::gherkin::Exit;
+use crate::gherkin::Inputs;
 
 /// The steps of a scenario as records of steps that did not run yet.
 pub(super) fn steps<W>(scenario: &Planned<W>) -> Vec<StepRecord> {
@@ -150,11 +151,10 @@ impl<W: World> Act<'_, W> {
                 step: position,
                 text: text.clone(),
             });
-            let (table, doc_string) = (step.text.table.clone(), step.text.doc_string.clone());
             // The handler itself is inside, so that its panic before the first await is
             // caught as well.
             let running =
-                async { (step.run)(world, step.arguments.clone(), table, doc_string).await };
+                async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(running, limit, context.interrupt.raised()).await;
             let evidence = match ended {
                 Ended::Well(Ok(())) => None,

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use super::parameter::Names;
-use super::step::{Step, StepKind};
+use super::parameter::Parameters;
+use super::phrase::StepKind;
+use super::step::Step;
 
 /// Phrases below this are not like the sentence at all.
 const ALIKE: f64 = 0.3;
@@ -32,7 +33,7 @@ enum Token {
 /// the same.
 pub(crate) fn nearest<'v, W>(
     steps: &'v [Step<W>],
-    names: &Names,
+    names: &Parameters,
     (kind, sentence): (StepKind, &str),
 ) -> Vec<(f64, &'v str)> {
     let weights = Weights::of(steps);
@@ -174,7 +175,7 @@ fn expected(expression: &str) -> Vec<Vec<Token>> {
 }
 
 /// A sentence in pieces.
-fn tokens(names: &Names, sentence: &str) -> Vec<Token> {
+fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
     let words: Vec<&str> = sentence.split_whitespace().collect();
     let mut tokens = Vec::new();
     let mut rest = words.as_slice();
@@ -191,7 +192,7 @@ fn tokens(names: &Names, sentence: &str) -> Vec<Token> {
 }
 
 /// The longest known name at the beginning of these words, and what it may name.
-fn name_at(names: &Names, words: &[&str]) -> Option<(usize, Vec<String>)> {
+fn name_at(names: &Parameters, words: &[&str]) -> Option<(usize, Vec<String>)> {
     let longest = words.len().min(6);
     (1..=longest).rev().find_map(|length| {
         let written = words[..length].join(" ");

@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::fault::{Times, Whose};
 use crate::ids::{MessageName, RoleName};
 
-/// The names that phrases may use, by kind of parameter: `stage` → the manifest's
-/// stages. Any kind can be added; `process` is the one that also takes an instance
-/// (`worker-2`).
+/// The kinds of parameter that phrases may use: those built in, further [`Form`]s, and kinds
+/// of names, such as `stage` for the manifest's stages. `process` is the one kind of name that
+/// also takes an instance (`worker-2`).
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub struct Parameters {
+    forms: Vec<Form>,
     kinds: BTreeMap<String, Vec<String>>,
     /// What some of them mean, by kind and name.
     docs: BTreeMap<(String, String), String>,
 }
 
-impl Names {
-    /// No kinds at all.
+impl Parameters {
+    /// Only what is built in.
     pub fn new() -> Self {
         Self::default()
     }
@@ -38,6 +38,13 @@ impl Names {
     ) -> Self {
         let names = names.into_iter().map(|name| name.to_string());
         self.kinds.entry(kind.into()).or_default().extend(names);
+        self
+    }
+
+    /// Adds kinds that have a form of their own.
+    #[must_use]
+    pub fn with_forms(mut self, forms: impl IntoIterator<Item = Form>) -> Self {
+        self.forms.extend(forms);
         self
     }
 
@@ -83,7 +90,7 @@ pub enum Value {
     Int(i64),
     /// `{float}`
     Float(f64),
-    /// `{word}`, `{figure}`, `{string}` and `{call}` (without their quotes)
+    /// `{word}` and `{string}`, without their quotes
     Text(String),
     /// `{duration}`
     Duration(Duration),
@@ -91,15 +98,6 @@ pub enum Value {
     Signal(Signal),
     /// `{message}` and `{messages}`
     Messages(Vec<MessageName>),
-    /// `{whose}`
-    Whose(Whose),
-    /// `{times}`
-    Times {
-        /// How often.
-        times: Times,
-        /// Whether it need not come to it: `once, if it gets there`.
-        may: bool,
-    },
     /// `{process}`
     Process(ProcessRef),
     /// A name of any other kind.
@@ -118,190 +116,172 @@ pub(crate) enum NotAValue {
     Form(&'static str),
 }
 
-/// A kind of parameter.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Parameter {
-    Int,
-    Float,
-    Word,
-    String,
-    Duration,
-    Signal,
-    Message,
-    Messages,
-    Whose,
-    Times,
-    Figure,
-    Call,
-    Name { kind: String, known: Vec<String> },
-}
-
 const ANYTHING: &str = ".+?";
 const NOTHING: &str = r"[^\s\S]";
 const MESSAGE: &str = r"M\d+";
-const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
-const TIMES: &str =
-    r"(?:every time|once|the first time|the first \d+ times|on time \d+)(?:, if it gets there)?";
-/// Stands after a number of times where it need not come to it.
-const MAY: &str = ", if it gets there";
-const FIGURE: &str = r"(?:at least \d+|at most \d+|\d+ to \d+|\d+)";
-const CALL: &str = r#"(?:"[^"]*"|'[^']*'|[A-Z][A-Za-z]+(?: of [A-Za-z0-9_-]+)?)"#;
+/// The pattern of `{messages}`.
+pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
 const DURATION: &str = r"\d+(?:\.\d+)? ?(?:ms|milliseconds?|s|seconds?|m|minutes?|h|hours?)";
 
+/// A kind of parameter whose values are told by how they are written.
+#[derive(Clone, Debug)]
+pub struct Form {
+    /// What a phrase writes between the braces.
+    pub kind: &'static str,
+    /// How it is called in a report.
+    pub called: &'static str,
+    /// The pattern of its values, without a capturing group.
+    pub pattern: String,
+    /// How a value is written, for whoever wrote none.
+    pub expected: &'static str,
+    /// Reads any text, also one that the pattern does not take.
+    pub read: fn(&str) -> Option<Value>,
+}
+
+/// Kinds whose patterns take all that could be meant as one of their values.
+const SELF_EVIDENT: [&str; 4] = ["int", "float", "word", "string"];
+
+fn built_in() -> [Form; 7] {
+    [
+        Form {
+            kind: "int",
+            called: "whole number",
+            pattern: r"-?\d+".to_owned(),
+            expected: "a whole number from 0 that fits in 64 bits",
+            read: |text| text.parse().ok().filter(|it| *it >= 0).map(Value::Int),
+        },
+        Form {
+            kind: "float",
+            called: "number",
+            pattern: r"-?\d+(?:\.\d+)?".to_owned(),
+            expected: "a number: 0.5",
+            read: |text| text.parse().ok().map(Value::Float),
+        },
+        Form {
+            kind: "word",
+            called: "word",
+            pattern: r#"(?:"[^"]*"|'[^']*'|\S+)"#.to_owned(),
+            expected: "a word",
+            read: |text| Some(Value::Text(unquoted(text).to_owned())),
+        },
+        Form {
+            kind: "string",
+            called: "quoted text",
+            pattern: r#""[^"]*"|'[^']*'"#.to_owned(),
+            expected: "a text in quotes",
+            read: |text| Some(Value::Text(unquoted(text).to_owned())),
+        },
+        Form {
+            kind: "duration",
+            called: "duration",
+            pattern: DURATION.to_owned(),
+            expected: "a duration: `2s`, `150 ms` or `2 seconds`",
+            read: |text| read_duration(text).map(Value::Duration),
+        },
+        Form {
+            kind: "message",
+            called: "message",
+            pattern: MESSAGE.to_owned(),
+            expected: "a message: `M3`",
+            read: |text| {
+                read_messages(text)
+                    .filter(|it| it.len() == 1)
+                    .map(Value::Messages)
+            },
+        },
+        Form {
+            kind: "messages",
+            called: "list of messages",
+            pattern: MESSAGES.to_owned(),
+            expected: "messages: `M1`, `M1 to M5` or `M1, M2 and M4`, each once and at most 10000 in a row",
+            read: |text| read_messages(text).map(Value::Messages),
+        },
+    ]
+}
+
+/// One parameter of a phrase.
+#[derive(Clone, Debug)]
+pub(super) enum Parameter {
+    Form(Form),
+    Signal,
+    Name { kind: String, known: Vec<String> },
+}
+
 impl Parameter {
-    pub(crate) fn of(kind: &str, names: &Names) -> Option<Self> {
-        Some(match kind {
-            "int" => Self::Int,
-            "float" => Self::Float,
-            "word" => Self::Word,
-            "string" => Self::String,
-            "duration" => Self::Duration,
-            "signal" => Self::Signal,
-            "message" => Self::Message,
-            "messages" => Self::Messages,
-            "whose" => Self::Whose,
-            "times" => Self::Times,
-            "figure" => Self::Figure,
-            "call" => Self::Call,
-            _ => Self::Name {
+    pub(super) fn of(kind: &str, parameters: &Parameters) -> Option<Self> {
+        let mut forms = built_in()
+            .into_iter()
+            .chain(parameters.forms.iter().cloned());
+        Some(match forms.find(|form| form.kind == kind) {
+            Some(form) => Self::Form(form),
+            None if kind == "signal" => Self::Signal,
+            None => Self::Name {
                 kind: kind.to_owned(),
-                known: names.of(kind)?.to_vec(),
+                known: parameters.of(kind)?.to_vec(),
             },
         })
     }
 
-    /// How it is called in a report.
-    pub(crate) fn kind(&self) -> &str {
+    /// What a phrase writes between the braces.
+    pub(super) fn kind(&self) -> &str {
         match self {
-            Self::Int => "whole number",
-            Self::Float => "number",
-            Self::Word => "word",
-            Self::String => "quoted text",
-            Self::Duration => "duration",
+            Self::Form(form) => form.kind,
             Self::Signal => "signal",
-            Self::Message => "message",
-            Self::Messages => "list of messages",
-            Self::Whose => "messages that a fault waits for",
-            Self::Times => "number of times",
-            Self::Figure => "figure",
-            Self::Call => "call",
             Self::Name { kind, .. } => kind,
         }
     }
 
-    /// The pattern of its values. It has no capturing group.
-    pub(crate) fn strict(&self) -> String {
+    /// How it is called in a report.
+    pub(super) fn called(&self) -> &str {
         match self {
-            Self::Int => r"-?\d+".to_owned(),
-            Self::Float => r"-?\d+(?:\.\d+)?".to_owned(),
-            Self::Word => r#"(?:"[^"]*"|'[^']*'|\S+)"#.to_owned(),
-            Self::String => r#""[^"]*"|'[^']*'"#.to_owned(),
-            Self::Duration => DURATION.to_owned(),
+            Self::Form(form) => form.called,
+            _ => self.kind(),
+        }
+    }
+
+    /// Whether its values are [`Value::Name`]s.
+    pub(super) fn is_plain_name(&self) -> bool {
+        matches!(self, Self::Name { kind, .. } if kind != "process")
+    }
+
+    /// The pattern of its values. It has no capturing group.
+    pub(super) fn strict(&self) -> String {
+        match self {
+            Self::Form(form) => form.pattern.clone(),
             Self::Signal => alternatives(Signal::iterator().map(Signal::as_str)),
-            Self::Message => MESSAGE.to_owned(),
-            Self::Messages => MESSAGES.to_owned(),
-            Self::Whose => format!("(?:{MESSAGES}|any message|each message)"),
-            Self::Times => TIMES.to_owned(),
-            Self::Figure => FIGURE.to_owned(),
-            Self::Call => CALL.to_owned(),
             Self::Name { kind, known } => {
-                let mut pattern = alternatives(known.iter().map(String::as_str));
-                if kind == "process" {
-                    let _ = write!(pattern, r"(?:-\d+)?");
-                }
-                pattern
+                let instance = if kind == "process" { r"(?:-\d+)?" } else { "" };
+                alternatives(known.iter().map(String::as_str)) + instance
             }
         }
     }
 
     /// A pattern that also takes values that are wrong.
-    pub(crate) fn lenient(&self) -> String {
-        match self {
-            Self::Int | Self::Float | Self::Word | Self::String => self.strict(),
-            Self::Duration
-            | Self::Signal
-            | Self::Message
-            | Self::Messages
-            | Self::Whose
-            | Self::Times
-            | Self::Figure
-            | Self::Call
-            | Self::Name { .. } => ANYTHING.to_owned(),
+    pub(super) fn lenient(&self) -> String {
+        if SELF_EVIDENT.contains(&self.kind()) {
+            return self.strict();
         }
+        ANYTHING.to_owned()
     }
 
-    /// Reads a value.
-    pub(crate) fn read(&self, text: &str) -> Result<Value, NotAValue> {
+    pub(super) fn read(&self, text: &str) -> Result<Value, NotAValue> {
         match self {
-            Self::Int => text
-                .parse()
-                .ok()
-                .filter(|number| *number >= 0)
-                .map(Value::Int)
-                .ok_or(NotAValue::Form("a whole number from 0 that fits in 64 bits")),
-            Self::Float => text
-                .parse()
-                .map(Value::Float)
-                .map_err(|_| NotAValue::Form("a number: 0.5")),
-            Self::Word => Ok(Value::Text(unquoted(text).to_owned())),
-            Self::String => Ok(Value::Text(text[1..text.len() - 1].to_owned())),
-            Self::Duration => read_duration(text)
-                .map(Value::Duration)
-                .ok_or(NotAValue::Form("a duration: `2s`, `150 ms` or `2 seconds`")),
+            Self::Form(form) => (form.read)(text).ok_or(NotAValue::Form(form.expected)),
             Self::Signal => text.parse().map(Value::Signal).map_err(|_| {
-                unknown(
-                    text,
-                    Signal::iterator().map(|signal| signal.as_str().to_owned()),
-                )
+                let known = Signal::iterator().map(|signal| signal.as_str().to_owned());
+                unknown(text, known)
             }),
-            Self::Message => match read_messages(text) {
-                Some(messages) if messages.len() == 1 => Ok(Value::Messages(messages)),
-                _ => Err(NotAValue::Form("a message: `M3`")),
-            },
-            Self::Messages => read_messages(text)
-                .map(Value::Messages)
-                .ok_or(NotAValue::Form(
-                    "messages: `M1`, `M1 to M5` or `M1, M2 and M4`, each once and at most 10000 in a row",
-                )),
-            Self::Whose => match text {
-                "any message" => Some(Whose::Any),
-                "each message" => Some(Whose::Each),
-                _ => read_messages(text).map(Whose::These),
-            }
-            .map(Value::Whose)
-            .ok_or(NotAValue::Form(
-                "`M3`, `M1 to M5`, `any message` or `each message`",
-            )),
-            Self::Times => {
-                let (times, may) = match text.strip_suffix(MAY) {
-                    Some(times) => (times, true),
-                    None => (text, false),
-                };
-                read_times(times)
-                    .map(|times| Value::Times { times, may })
-                    .ok_or(NotAValue::Form(
-                        "`every time`, `once`, `the first 2 times` or `on time 2`, each also with `, if it gets there`",
-                    ))
-            }
-            Self::Figure => is_figure(text)
-                .then(|| Value::Text(text.to_owned()))
-                .ok_or(NotAValue::Form(
-                    "`4`, `2 to 4` (the smaller first), `at most 4` or `at least 2`",
-                )),
-            Self::Call => regex_is(CALL, text)
-                .then(|| Value::Text(text.trim_matches(['"', '\'']).to_owned()))
-                .ok_or(NotAValue::Form(
-                    "`ReceiveMessage`, `SendMessage of jobs`, `\"POST /charges\"` or `\"update parcels\"`",
-                )),
-            Self::Name { kind, known } if kind == "process" => read_process(text, known)
-                .map(Value::Process)
-                .ok_or_else(|| unknown(text, known.iter().cloned())),
-            Self::Name { known, .. } => {
-                if known.iter().any(|name| name == text) {
-                    Ok(Value::Name(text.to_owned()))
+            Self::Name { kind, known } => {
+                let value = if kind == "process" {
+                    read_process(text, known).map(Value::Process)
                 } else {
-                    Err(unknown(text, known.iter().cloned()))
-                }
+                    known
+                        .iter()
+                        .find(|name| *name == text)
+                        .cloned()
+                        .map(Value::Name)
+                };
+                value.ok_or_else(|| unknown(text, known.iter().cloned()))
             }
         }
     }
@@ -311,20 +291,6 @@ impl Parameter {
 fn unquoted(text: &str) -> &str {
     let quoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     quoted('"').or_else(|| quoted('\'')).unwrap_or(text)
-}
-
-/// A number of 64 bits, or a range of such.
-fn is_figure(text: &str) -> bool {
-    let numbers: Vec<i64> = text
-        .split(' ')
-        .filter_map(|word| word.parse().ok())
-        .collect();
-    let fits = text.contains(" to ") == (numbers.len() == 2) && !numbers.is_empty();
-    regex_is(FIGURE, text) && fits && numbers.is_sorted()
-}
-
-fn regex_is(pattern: &str, text: &str) -> bool {
-    regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|regex| regex.is_match(text))
 }
 
 fn alternatives<'a>(names: impl Iterator<Item = &'a str>) -> String {
@@ -414,22 +380,6 @@ pub fn read_messages(text: &str) -> Option<Vec<MessageName>> {
     Some(messages)
 }
 
-/// Reads `every time`, `once`, `the first time`, `the first 2 times`, `on time 2`.
-fn read_times(text: &str) -> Option<Times> {
-    let count = |text: &str| text.parse::<u32>().ok().filter(|count| *count > 0);
-    match text {
-        "every time" => Some(Times::Every),
-        "once" | "the first time" => Some(Times::First(1)),
-        _ => {
-            if let Some(number) = text.strip_prefix("on time ") {
-                return count(number).map(Times::Nth);
-            }
-            let first = text.strip_prefix("the first ")?.strip_suffix(" times")?;
-            count(first).map(Times::First)
-        }
-    }
-}
-
 fn number(text: &str) -> Option<u32> {
     let digits = text.strip_prefix('M')?;
     digits
@@ -439,99 +389,4 @@ fn number(text: &str) -> Option<u32> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(text: &str) -> Option<Vec<String>> {
-        Some(
-            read_messages(text)?
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-        )
-    }
-
-    #[test]
-    fn a_word_in_quotes_is_the_word() {
-        for (written, meant) in [
-            ("broken", "broken"),
-            ("\"broken\"", "broken"),
-            ("''", ""),
-            ("\"", "\""),
-        ] {
-            let Ok(Value::Text(read)) = Parameter::Word.read(written) else {
-                panic!("{written}")
-            };
-            assert_eq!(read, meant);
-        }
-    }
-
-    #[test]
-    fn messages_are_listed_as_people_write_them() {
-        assert_eq!(names("M3").unwrap(), ["M3"]);
-        assert_eq!(names("M1 to M3").unwrap(), ["M1", "M2", "M3"]);
-        assert_eq!(names("M1, M2 and M4").unwrap(), ["M1", "M2", "M4"]);
-        assert_eq!(names("M1 and M4 to M5").unwrap(), ["M1", "M4", "M5"]);
-        assert_eq!(names("M3 to M1"), None);
-        assert_eq!(names("M1 and M1"), None);
-        assert_eq!(names("X1"), None);
-    }
-
-    #[test]
-    fn times_are_read_as_people_say_them() {
-        assert_eq!(read_times("every time"), Some(Times::Every));
-        assert_eq!(read_times("once"), Some(Times::First(1)));
-        assert_eq!(read_times("the first 3 times"), Some(Times::First(3)));
-        assert_eq!(read_times("on time 2"), Some(Times::Nth(2)));
-        assert_eq!(read_times("on time 0"), None);
-    }
-
-    #[test]
-    fn durations_carry_their_unit() {
-        assert_eq!(read_duration("2s"), Some(Duration::from_secs(2)));
-        assert_eq!(read_duration("150 ms"), Some(Duration::from_millis(150)));
-        assert_eq!(read_duration("2 seconds"), Some(Duration::from_secs(2)));
-        assert_eq!(read_duration("0.5 s"), Some(Duration::from_millis(500)));
-        assert_eq!(read_duration("2"), None);
-        assert_eq!(read_duration("2 parsecs"), None);
-    }
-
-    #[test]
-    fn a_process_may_name_its_instance() {
-        let known = ["worker".to_owned(), "dead-letter-reader".to_owned()];
-        let reference =
-            |text| read_process(text, &known).map(|one| (one.role.to_string(), one.instance));
-        assert_eq!(reference("worker"), Some(("worker".to_owned(), None)));
-        assert_eq!(reference("worker-2"), Some(("worker".to_owned(), Some(2))));
-        assert_eq!(
-            reference("dead-letter-reader"),
-            Some(("dead-letter-reader".to_owned(), None))
-        );
-        assert_eq!(reference("waiter-2"), None);
-    }
-
-    #[test]
-    fn a_wrong_name_is_told_with_its_nearest() {
-        let names = Names::new().with("stage", ["processing", "received"]);
-        let stage = Parameter::of("stage", &names).unwrap();
-        assert_eq!(
-            stage.read("received"),
-            Ok(Value::Name("received".to_owned()))
-        );
-        let NotAValue::Unknown { nearest, .. } = stage.read("procesing").unwrap_err() else {
-            panic!("a name is unknown, not malformed");
-        };
-        assert_eq!(nearest.as_deref(), Some("processing"));
-        assert!(Parameter::of("settings", &names).is_none());
-    }
-
-    #[test]
-    fn signals_are_written_with_their_prefix() {
-        let signal = Parameter::Signal;
-        assert_eq!(signal.read("SIGKILL"), Ok(Value::Signal(Signal::SIGKILL)));
-        let NotAValue::Unknown { nearest, .. } = signal.read("SIGKIL").unwrap_err() else {
-            panic!("a signal is unknown, not malformed");
-        };
-        assert_eq!(nearest.as_deref(), Some("SIGKILL"));
-    }
-}
+mod tests;

@@ -1,4 +1,3 @@
-
 use super::*;
 
 fn told(reason: Reason) -> Told {

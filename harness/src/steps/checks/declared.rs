@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::fault::Whose;
 use crate::gherkin::{Arguments, Complaint, Scenario, Table, Value};
 use crate::ids::MessageName;
 use crate::steps::{DECLARES, PUTS};
@@ -13,11 +12,11 @@ pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)])
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
         if *phrase == DECLARES {
-            known.extend(arguments.messages(0));
+            known.extend(named(arguments));
             continue;
         }
         if phrase.starts_with(PUTS) {
-            known.extend(arguments.messages(0));
+            known.extend(named(arguments));
         }
         let strangers = named(arguments).filter(|message| !known.contains(message));
         complaints.extend(strangers.map(|message| complaint(step, None, message, &known)));
@@ -39,7 +38,7 @@ pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)])
 
 fn named(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
     arguments.values().iter().flat_map(|value| match value {
-        Value::Messages(messages) | Value::Whose(Whose::These(messages)) => messages.as_slice(),
+        Value::Messages(messages) => messages.as_slice(),
         _ => &[],
     })
 }

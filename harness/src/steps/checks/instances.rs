@@ -17,7 +17,7 @@ pub(in crate::steps) fn check(
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
         if *phrase == RUN {
-            running.insert(arguments.process(1).role, arguments.int(0));
+            running.insert(arguments.get(1), arguments.get(0));
             continue;
         }
         let named = arguments.values().iter().filter_map(|value| match value {

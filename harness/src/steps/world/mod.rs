@@ -20,10 +20,9 @@ use crate::gherkin::{
     Table, World,
 };
 use crate::history::Event;
-use crate::ids::{DependencyName, MessageName};
+use crate::ids::{DependencyName, MessageName, StageName};
 use crate::judge;
 use crate::manifest::Manifest;
-
 use crate::rehearsal::{
     Blame, ClientAnswer, Environment, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot,
     Title, Unrest,
@@ -80,7 +79,10 @@ impl ScenarioWorld {
         Ok(())
     }
 
-    pub(super) fn check_declared(&self, messages: &[MessageName]) -> Result<(), StepError> {
+    pub(super) fn check_declared<'m>(
+        &self,
+        messages: impl IntoIterator<Item = &'m MessageName>,
+    ) -> Result<(), StepError> {
         for message in messages {
             self.plan
                 .knows(message)
@@ -218,6 +220,19 @@ impl ScenarioWorld {
         Ok(snapshot)
     }
 
+    /// The running system, once everything is quiet and counted.
+    pub(super) async fn at_rest(&mut self) -> Result<&mut Rehearsal, StepError> {
+        self.snapshot().await?;
+        self.running().await
+    }
+
+    /// How long to wait for what must come: shorter than the step itself, so that what did
+    /// not come is told.
+    pub(super) fn patience(&self) -> Duration {
+        let limits = &self.manifest().limits;
+        limits.quiet.min(limits.step.mul_f64(0.75))
+    }
+
     /// So many different numbers from 1 to `among`, by the scenario's seed.
     pub(super) fn choose(&self, count: u64, among: u64) -> Result<BTreeSet<u32>, StepError> {
         let (Ok(count), Ok(among)) = (usize::try_from(count), u32::try_from(among)) else {
@@ -258,6 +273,14 @@ impl ScenarioWorld {
         rehearsal.history().read(|entries| {
             let wanted = entries.iter().filter(|entry| wanted(&entry.event));
             wanted.map(|entry| entry.seq).collect()
+        })
+    }
+
+    /// The entries at which a stage was passed, with this message or with any.
+    pub(super) fn passages(&self, wanted: &StageName, with: Option<&MessageName>) -> Vec<u64> {
+        self.cite(|event| {
+            matches!(event, Event::Stage { stage, message, .. }
+                if stage == wanted && (with.is_none() || message.as_ref() == with))
         })
     }
 
@@ -302,6 +325,12 @@ fn restless(unrest: &Unrest) -> StepError {
             Blame::System => StepError::late(unrest.to_string()),
         },
         Unrest::Stopped(_) => StepError::failed(unrest.to_string()),
+    }
+}
+
+impl AsRef<Manifest> for ScenarioWorld {
+    fn as_ref(&self) -> &Manifest {
+        self.manifest()
     }
 }
 

@@ -14,10 +14,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use rehearsal::gherkin::{
-    Closing, Complaint, Context, Evidence, Exit, Interrupt, Limits, Names, Notes, Project, Row,
-    RunInfo, ScenarioInfo, ScenarioOutcome, Step, StepError, Vocabulary, World,
+    Closing, Complaint, Context, Evidence, Exit, Interrupt, Limits, Notes, Parameters, Phrase,
+    Project, Row, RunInfo, ScenarioInfo, ScenarioOutcome, Step, StepError, Table, Vocabulary,
+    World,
 };
+use rehearsal::ids::{MessageName, RoleName, StageName};
 
 /// What the toy worlds of one run share: a diary, optionally also kept in a file.
 #[derive(Default)]
@@ -121,23 +124,26 @@ impl Project for ToyProject {
     }
 
     fn vocabulary(&self) -> Vocabulary<Toy> {
-        let names = Names::new()
+        let names = Parameters::new()
             .with("stage", ["attempt-recorded", "processing", "outside sent"])
             .with("setting", ["attempt limit", "concurrency"])
             .with("process", ["api", "worker"]);
-        Vocabulary::new(names).with(steps()).checked_by(|_, steps| {
-            let twice = steps.iter().enumerate().skip(1).filter(|(position, step)| {
-                step.0.starts_with("the {setting}") && steps[..*position].contains(step)
-            });
-            let complain = |(step, _)| Complaint {
-                step: Some(step),
-                row: None,
-                line: None,
-                message: "the setting is set twice".to_owned(),
-                help: Some("take one away".to_owned()),
-            };
-            twice.map(complain).collect()
-        })
+        Vocabulary::new(names)
+            .with(steps())
+            .with(ends())
+            .checked_by(|_, steps| {
+                let twice = steps.iter().enumerate().skip(1).filter(|(position, step)| {
+                    step.0.starts_with("the {setting}") && steps[..*position].contains(step)
+                });
+                let complain = |(step, _)| Complaint {
+                    step: Some(step),
+                    row: None,
+                    line: None,
+                    message: "the setting is set twice".to_owned(),
+                    help: Some("take one away".to_owned()),
+                };
+                twice.map(complain).collect()
+            })
     }
 
     fn limits(&self) -> Limits {
@@ -164,146 +170,124 @@ impl Project for ToyProject {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of phrases")]
 fn steps() -> Vec<Step<Toy>> {
     vec![
-        Step::<Toy>::given("the {setting} is {int}")
+        Phrase::given("the {setting} is {int}")
             .doc("Sets a value for this scenario.")
             .example("Given the attempt limit is 3")
             .group("settings")
-            .run(|_, arguments, _, _| {
-                Box::pin(async move {
-                    match arguments.int(1) {
-                        0 => Err(StepError::invalid(format!(
-                            "the {} cannot be 0",
-                            arguments.text(0)
-                        ))
+            .run(
+                async |_: &mut Toy, setting: String, value: i64| match value {
+                    0 => Err(StepError::invalid(format!("the {setting} cannot be 0"))
                         .with_help("write 1 or more")),
-                        _ => Ok(()),
-                    }
-                })
-            }),
-        Step::<Toy>::when("{messages} is/are handled")
+                    _ => Ok(()),
+                },
+            ),
+        Phrase::when("{messages} is/are handled")
             .doc("Handles messages.")
             .example("When M1 to M5 are handled")
             .group("messages")
-            .run(|toy, arguments, _, _| {
-                Box::pin(async move {
-                    toy.notes.say("handling");
-                    toy.handled += arguments.messages(0).len() as u64;
-                    Ok(())
-                })
+            .run(async |toy: &mut Toy, messages: Vec<MessageName>| {
+                toy.notes.say("handling");
+                toy.handled += messages.len() as u64;
+                Ok(())
             }),
-        Step::<Toy>::when("the {process} is killed with {signal} at {stage} of {message}")
+        Phrase::when("the {process} is killed with {signal} at {stage} of {message}")
             .doc("Kills a process at a stage.")
             .example("When the worker is killed with SIGKILL at processing of M3")
             .group("faults")
-            .run(|_, _, _, _| Box::pin(async { Ok(()) })),
-        Step::<Toy>::when("nothing happens for {duration}")
+            .run(async |_: &mut Toy, _: RoleName, _: Signal, _: StageName, _: MessageName| Ok(())),
+        Phrase::when("nothing happens for {duration}")
             .doc("Waits.")
             .example("When nothing happens for 2s")
             .group("time")
-            .run(|_, arguments, _, _| {
-                Box::pin(async move {
-                    tokio::time::sleep(arguments.duration(0)).await;
-                    Ok(())
-                })
+            .run(async |_: &mut Toy, time: Duration| {
+                tokio::time::sleep(time).await;
+                Ok(())
             }),
-        Step::<Toy>::when("the thread is blocked for {duration}")
+        Phrase::when("the thread is blocked for {duration}")
             .doc("Blocks the thread.")
             .example("When the thread is blocked for 2s")
             .group("time")
-            .run(|_, arguments, _, _| {
-                Box::pin(async move {
-                    std::thread::sleep(arguments.duration(0));
-                    Ok(())
-                })
+            .run(async |_: &mut Toy, time: Duration| {
+                std::thread::sleep(time);
+                Ok(())
             }),
-        Step::<Toy>::when("the closing takes {duration}")
+        Phrase::when("the closing takes {duration}")
             .doc("Makes the closing slow.")
             .example("When the closing takes 2s")
             .group("time")
-            .run(|toy, arguments, _, _| {
-                Box::pin(async move {
-                    toy.slow_close = Some(arguments.duration(0));
-                    Ok(())
-                })
+            .run(async |toy: &mut Toy, time: Duration| {
+                toy.slow_close = Some(time);
+                Ok(())
             }),
-        Step::<Toy>::when("the harness panics")
+    ]
+}
+
+fn ends() -> Vec<Step<Toy>> {
+    vec![
+        Phrase::when("the harness panics")
             .doc("Panics.")
             .example("When the harness panics")
             .group("ends")
-            .run(|_, _, _, _| Box::pin(async { panic!("a bug of ours") })),
-        Step::<Toy>::when("a task of the harness panics")
+            .run(async |_: &mut Toy| -> Result<(), StepError> { panic!("a bug of ours") }),
+        Phrase::when("a task of the harness panics")
             .doc("Panics in a task that nobody awaits.")
             .example("When a task of the harness panics")
             .group("ends")
-            .run(|_, _, _, _| {
-                Box::pin(async {
-                    let _ = tokio::task::spawn_local(async { panic!("a bug in a task") }).await;
-                    Ok(())
-                })
+            .run(async |_: &mut Toy| {
+                let _ = tokio::task::spawn_local(async { panic!("a bug in a task") }).await;
+                Ok(())
             }),
-        Step::<Toy>::when("the environment fails")
+        Phrase::when("the environment fails")
             .doc("Fails as the environment can.")
             .example("When the environment fails")
             .group("ends")
-            .run(|_, _, _, _| {
-                Box::pin(async {
-                    Err(StepError::broken(std::io::Error::other(
-                        "cannot start `worker`: port 8081 is in use",
-                    )))
-                })
+            .run(async |_: &mut Toy| {
+                let error = std::io::Error::other("cannot start `worker`: port 8081 is in use");
+                Err(StepError::broken(error))
             }),
-        Step::<Toy>::then("the end is {word}")
+        Phrase::then("the end is {word}")
             .doc("Decides what the closing says: failed, unproven or error.")
             .example("Then the end is unproven")
             .group("ends")
-            .run(|toy, arguments, _, _| {
-                Box::pin(async move {
-                    let verdict = Exit::ALL
-                        .into_iter()
-                        .find(|exit| exit.to_string() == arguments.text(0));
-                    let verdict = verdict.ok_or_else(|| StepError::invalid("no such end"))?;
-                    toy.at_close = Some(Evidence::new(verdict, "the fault never landed"));
-                    Ok(())
-                })
+            .run(async |toy: &mut Toy, end: String| {
+                let verdict = Exit::ALL.into_iter().find(|exit| exit.to_string() == end);
+                let verdict = verdict.ok_or_else(|| StepError::invalid("no such end"))?;
+                toy.at_close = Some(Evidence::new(verdict, "the fault never landed"));
+                Ok(())
             }),
-        Step::<Toy>::then("the totals are")
+        Phrase::then("the totals are")
             .doc("Compares figures.")
             .example("Then the totals are\n  | handled | 5 |")
             .group("totals")
-            .table()
-            .run(|toy, _, table, _| {
-                Box::pin(async move {
-                    let table =
-                        table.ok_or_else(|| StepError::invalid("the totals need a table"))?;
-                    let pairs = table.pairs().unwrap_or_default();
-                    let seen = |name: &str| match name {
-                        "handled" => toy.handled.to_string(),
-                        _ => "0".to_owned(),
-                    };
-                    let rows: Vec<Row> = pairs
-                        .iter()
-                        .map(|(name, value)| Row::new(*name, value, seen(name)))
-                        .collect();
-                    if rows.iter().all(Row::agrees) {
-                        Ok(())
-                    } else {
-                        Err(StepError::differs("the totals differ", rows))
-                    }
-                })
+            .run(async |toy: &mut Toy, table: Option<Table>| {
+                let table = table.ok_or_else(|| StepError::invalid("the totals need a table"))?;
+                let pairs = table.pairs().unwrap_or_default();
+                let seen = |name: &str| match name {
+                    "handled" => toy.handled.to_string(),
+                    _ => "0".to_owned(),
+                };
+                let rows: Vec<Row> = pairs
+                    .iter()
+                    .map(|(name, value)| Row::new(*name, value, seen(name)))
+                    .collect();
+                if rows.iter().all(Row::agrees) {
+                    Ok(())
+                } else {
+                    Err(StepError::differs("the totals differ", rows))
+                }
             }),
-        Step::<Toy>::then("it is the {word}")
+        Phrase::then("it is the {word}")
             .also(rehearsal::gherkin::StepKind::When)
             .doc("Stands for one half of an ambiguity.")
             .example("Then it is the end")
             .group("ends")
-            .run(|_, _, _, _| Box::pin(async { Ok(()) })),
-        Step::<Toy>::then("it is {word} same")
+            .run(async |_: &mut Toy, _: String| Ok(())),
+        Phrase::then("it is {word} same")
             .doc("Stands for the other half of an ambiguity.")
             .example("Then it is quite same")
             .group("ends")
-            .run(|_, _, _, _| Box::pin(async { Ok(()) })),
+            .run(async |_: &mut Toy, _: String| Ok(())),
     ]
 }
