@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::run::{Picked, SelectionArguments, nothing_again};
+use super::selection::{Picked, SelectionArguments, nothing_again};
 use super::{Application, Examination, Halt, ManifestArgument, Surroundings};
 use crate::gherkin::{Exit, Plan, Project as _};
 use crate::report::terminal::ending::plural;

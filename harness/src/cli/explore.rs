@@ -1,5 +1,6 @@
 //! `rehearse explore`: every point of a system is found and tried.
 
+mod conclusion;
 mod scope;
 
 use std::collections::BTreeMap;
@@ -11,19 +12,18 @@ use std::time::Instant;
 
 use clap::Args;
 
+use self::conclusion::{conclude, defaults, findings, resumption, told};
 use self::scope::{Scope, request};
 use super::{Application, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::explore::{
     Accepted, Answer, Course, ExploreError, Outcome, Progress, Proven, Request, explore as run,
-    keep_report, proofs, write_counterexamples,
+    proofs, write_counterexamples,
 };
 use crate::gherkin::{
-    self, Exit, Interrupt, Place, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection,
+    self, Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, Selector,
     Shard, new_run_id,
 };
-use crate::manifest::Manifest;
-use crate::report::command_line;
 use crate::suite::Suite;
 
 /// Where accepted points are listed.
@@ -115,34 +115,9 @@ pub(super) fn explore<A: Application>(
         outcomes: &course.outcomes,
         proven,
     };
-    let mut text = format!("\n{}{}\n", answer.tables(), answer.failures());
-    text += &answer.summary(course.tried, course.took);
-    let _ = writeln!(
-        text,
-        "without faults {:.2} s, points {:.2} s, counterexamples {:.2} s",
-        course.survey.as_secs_f64(),
-        course.took.as_secs_f64(),
-        proving.as_secs_f64(),
-    );
-    text += &answer.limits();
-    let report = format!("{text}\n{}", answer.merged());
-    let report = keep_report(&request.directory, report.trim_start(), &answer.proven)
-        .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
-    let _ = writeln!(text, "what was merged, and why: {}", report.display());
-    let _ = writeln!(text, "results: {}", request.directory.display());
+    let mut text = findings(&answer, &course, proving, &request)?;
     if course.interrupted {
-        let mut words = vec![
-            "--resume".to_owned(),
-            request.directory.display().to_string(),
-        ];
-        if let Some(shard) = request.shard {
-            words.extend([
-                "--shard".to_owned(),
-                format!("{}/{}", shard.number, shard.of),
-            ]);
-        }
-        words.extend(same_deployment(arguments));
-        let command = command_line("explore", &words);
+        let command = resumption(arguments, &request);
         let _ = writeln!(text, "interrupted; go on with `{command}`");
     }
     surroundings.say(&text);
@@ -181,41 +156,6 @@ fn listed(arguments: &ExploreArguments, file: &Path) -> PathBuf {
     }
 }
 
-/// Writes or compares the list of accepted points.
-fn conclude(
-    arguments: &ExploreArguments,
-    request: &Request,
-    accepted: Option<&Accepted>,
-    answer: &Answer<'_>,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let found = Accepted::of(answer.outcomes);
-    let mut exit = answer.exit(request.shard);
-    if let Some(accepted) = accepted {
-        let asked = accepted.only(&request.strikes, &request.processes);
-        if asked.points.len() < accepted.points.len() {
-            surroundings.say(&format!(
-                "compared with {} of {} accepted points: the others are of other effects or processes\n",
-                asked.points.len(),
-                accepted.points.len()
-            ));
-        }
-        exit = Exit::Passed;
-        for (worse, regression) in asked.regressions(&found, answer.plan, request.shard) {
-            surroundings.say(&format!("worse than accepted: {regression}\n"));
-            exit = exit.max(worse);
-        }
-    }
-    if let Some(file) = arguments.accept.as_deref() {
-        let file = listed(arguments, file);
-        found
-            .write(&file)
-            .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
-        surroundings.say(&format!("accepted: {}\n", file.display()));
-    }
-    Ok(exit)
-}
-
 /// A run's directory, or its name alone.
 pub(super) fn run_directory(run: &Path, reports: &Path) -> PathBuf {
     if run.is_dir() {
@@ -223,25 +163,6 @@ pub(super) fn run_directory(run: &Path, reports: &Path) -> PathBuf {
     } else {
         reports.join(run)
     }
-}
-
-/// What holds because nobody said otherwise.
-fn defaults(request: &Request, manifest: &Manifest) -> String {
-    let effects: Vec<&str> = request.strikes.iter().map(|strike| strike.name()).collect();
-    let mut text = format!(
-        "exploring {}: {} message{}, struck at {}, effect {}, {} at a time, seed {}\n",
-        manifest.name,
-        request.messages,
-        if request.messages == 1 { "" } else { "s" },
-        request.of,
-        effects.join(", "),
-        request.jobs,
-        request.seed,
-    );
-    if manifest.terminal.is_empty() {
-        text += "no ends in the manifest (`terminal`): what is durable is compared alone\n";
-    }
-    text
 }
 
 /// Explores on an environment of its own, which is closed whatever happens.
@@ -309,66 +230,6 @@ fn halt(error: &ExploreError) -> Halt {
     Halt { exit, report }
 }
 
-fn told(progress: &Progress<'_>) -> String {
-    match progress {
-        Progress::Planned {
-            plan,
-            here,
-            done,
-            took,
-            left_out,
-        } => {
-            let mut text = String::new();
-            for line in left_out {
-                let _ = writeln!(text, "{line}");
-            }
-            let _ = write!(
-                text,
-                "two rehearsals without faults: {:.2} s; {} boundaries, {} points",
-                took.as_secs_f64(),
-                plan.order.len(),
-                plan.points.len(),
-            );
-            if here < &plan.points.len() {
-                let _ = write!(text, ", {here} of them here");
-            }
-            if *done > 0 {
-                let _ = write!(
-                    text,
-                    ", {done} known from an earlier run, whatever has changed since"
-                );
-            }
-            text + "\n"
-        }
-        Progress::Tried {
-            outcome,
-            done,
-            of,
-            left,
-        } => format!(
-            "[{done:>3}/{of}] {:<9}  {}: the {}  {:.2} s, some {} s left\n",
-            outcome.mark,
-            outcome.point.strike,
-            place(outcome),
-            outcome.took.as_secs_f64(),
-            left.as_secs(),
-        ),
-    }
-}
-
-/// Where a point is, with its second fault.
-fn place(outcome: &Outcome) -> String {
-    let mut place = outcome.point.class.boundary.to_string();
-    if let Some(then) = &outcome.point.then {
-        let _ = write!(
-            place,
-            ", and then {}: the {}",
-            then.strike, then.class.boundary
-        );
-    }
-    place
-}
-
 /// Writes a counterexample for each failure and runs all of them once more.
 fn prove(
     arguments: &ExploreArguments,
@@ -407,7 +268,7 @@ fn rerun(
     interrupt: &Interrupt,
 ) -> Result<gherkin::RunResult, Halt> {
     let selection = Selection {
-        places: vec![Place::Path(directory.to_owned())],
+        places: vec![Selector::Path(directory.to_owned())],
         ..Selection::default()
     };
     let scenarios = selection.pick().map_err(Halt::invalid)?;

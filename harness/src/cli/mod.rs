@@ -18,6 +18,7 @@ mod record;
 mod rehearsals;
 mod report;
 mod run;
+mod selection;
 mod serve;
 mod serve_database;
 pub mod serve_queue;
@@ -32,7 +33,7 @@ use std::path::{Path, PathBuf};
 use clap::{ColorChoice, CommandFactory as _, Parser, Subcommand};
 use miette::Report;
 
-use self::profile::Refused;
+use self::profile::BadArguments;
 pub use self::surroundings::Surroundings;
 use crate::dependency::postgres::Search;
 use crate::deployment::{RunError, RunGuard};
@@ -311,11 +312,11 @@ pub fn main<A: Application>(
     let parsed = profile::parse(application, command, words);
     let arguments = match parsed {
         Ok(arguments) => arguments,
-        Err(Refused::Halt(Halt { exit, report })) => {
+        Err(BadArguments::Halt(Halt { exit, report })) => {
             surroundings.report(&report);
             return exit;
         }
-        Err(Refused::Words(error)) => {
+        Err(BadArguments::Words(error)) => {
             let text = error.render();
             let text = if colour == ColorChoice::Always {
                 text.ansi().to_string()

@@ -10,14 +10,14 @@ use super::{Application, Arguments, Command, Halt};
 use crate::gherkin::{ProfileOptions, Project as _};
 
 /// Why arguments were not taken.
-pub(super) enum Refused {
+pub(super) enum BadArguments {
     /// They make no sense, or ask for help.
     Words(clap::Error),
     /// A profile that there is not, or a manifest that cannot be read.
     Halt(Halt),
 }
 
-impl From<clap::Error> for Refused {
+impl From<clap::Error> for BadArguments {
     fn from(error: clap::Error) -> Self {
         Self::Words(error)
     }
@@ -28,7 +28,7 @@ pub(super) fn parse<A: Application>(
     application: &A,
     command: impl Fn() -> clap::Command,
     words: Vec<OsString>,
-) -> Result<Arguments, Refused> {
+) -> Result<Arguments, BadArguments> {
     let matches = command().try_get_matches_from(&words)?;
     let arguments = Arguments::from_arg_matches(&matches)?;
     let (run, at) = match &arguments.command {
@@ -41,10 +41,10 @@ pub(super) fn parse<A: Application>(
     };
     let project = application
         .load(&run.manifest.path())
-        .map_err(|report| Refused::Halt(Halt::invalid(report)))?;
+        .map_err(|report| BadArguments::Halt(Halt::invalid(report)))?;
     let profiles = project.profiles();
     let Some((_, options)) = profiles.iter().find(|(known, _)| known == name) else {
-        return Err(Refused::Halt(unknown(name, &profiles)));
+        return Err(BadArguments::Halt(unknown(name, &profiles)));
     };
     let own = matches.subcommand_matches("run").unwrap_or(&matches);
     let mut all = words;

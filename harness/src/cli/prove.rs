@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use super::{Application, FEATURES, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::gherkin::{
-    Exit, Place, Project as _, RunInfo, RunOptions, Selection, SelectionError, Shard, new_run_id,
+    Exit, Project as _, RunInfo, RunOptions, Selection, SelectionError, Selector, Shard, new_run_id,
 };
 use crate::manifest::Manifest;
 use crate::prove::{
@@ -288,7 +288,7 @@ fn selection(arguments: &ProveArguments) -> Result<Selection, Halt> {
         &arguments.places
     };
     Ok(Selection {
-        places: all::<Place>(places)?,
+        places: all::<Selector>(places)?,
         tags: all(&arguments.tags)?,
         ..Selection::default()
     })

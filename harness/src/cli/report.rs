@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::{Halt, Surroundings};
 use crate::gherkin::Exit;
-use crate::report::{self, Recorded, Repeat, ReportRequest, Stream, Target};
+use crate::report::{self, Destination, Recorded, Repeat, ReportRequest, Stream};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReportArguments {
@@ -37,8 +37,8 @@ pub(super) fn report(
     let told = requests.is_empty();
     for ReportRequest { kind, path } in requests {
         let to = match path {
-            Some(path) => Target::File(path),
-            None => Target::Stream(out.clone()),
+            Some(path) => Destination::File(path),
+            None => Destination::Stream(out.clone()),
         };
         report::add(&mut reports, kind, to, &repeat);
     }

@@ -14,11 +14,11 @@ use crate::gherkin::Exit;
 #[derive(Clone, Debug, Args)]
 pub(super) struct ServeArguments {
     #[command(subcommand)]
-    what: What,
+    what: Served,
 }
 
 #[derive(Clone, Debug, Subcommand)]
-enum What {
+enum Served {
     /// Serve SQS standard queues on 127.0.0.1
     Queue(ServeQueue),
     /// Serve a PostgreSQL database on 127.0.0.1
@@ -36,14 +36,14 @@ pub(super) fn serve<A: Application>(
         .map_err(|error| Halt::broken(miette::miette!("cannot start threads: {error}")))?;
     let interrupt = surroundings.interrupt.clone();
     match arguments.what {
-        What::Queue(arguments) => {
+        Served::Queue(arguments) => {
             let announce = |line: &str| surroundings.say(&format!("{line}\n"));
             let serving = serve_queue::run(arguments, announce, interrupt.raised());
             runtime
                 .block_on(serving)
                 .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
         }
-        What::Database(arguments) => {
+        Served::Database(arguments) => {
             let (guard, search) = application
                 .begin_serving()
                 .map_err(|error| Halt::broken(miette::miette!("{error}")))?;

@@ -45,8 +45,8 @@ pub(super) fn show(
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
     let text = match history_in(&arguments.history)? {
-        Place::History(path) => course(&path, arguments, surroundings)?,
-        Place::Run(recorded) => of_run(&recorded, arguments, surroundings)?,
+        Shown::History(path) => course(&path, arguments, surroundings)?,
+        Shown::Run(recorded) => of_run(&recorded, arguments, surroundings)?,
     };
     surroundings
         .out
@@ -55,7 +55,7 @@ pub(super) fn show(
     Ok(Exit::Passed)
 }
 
-enum Place {
+enum Shown {
     History(PathBuf),
     Run(Recorded),
 }
@@ -68,14 +68,14 @@ fn history_of(folder: &Path) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-fn history_in(path: &Path) -> Result<Place, Halt> {
+fn history_in(path: &Path) -> Result<Shown, Halt> {
     if !path.is_dir() {
-        return Ok(Place::History(path.to_owned()));
+        return Ok(Shown::History(path.to_owned()));
     }
     if let Some(history) = history_of(path) {
-        return Ok(Place::History(history));
+        return Ok(Shown::History(history));
     }
-    Recorded::read(path).map(Place::Run).map_err(Halt::invalid)
+    Recorded::read(path).map(Shown::Run).map_err(Halt::invalid)
 }
 
 /// What did not pass in a run: the whole course of one scenario, or what convicts each of

@@ -6,13 +6,13 @@ pub const REFERENCE: &str = include_str!("../../reference/manifest.md");
 
 /// What the reference says of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry<'r> {
+pub(super) struct Explanation<'r> {
     pub(super) key: &'r str,
     pub(super) meaning: String,
     pub(super) default: String,
 }
 
-impl Entry<'_> {
+impl Explanation<'_> {
     /// Whether it must be there in every such table.
     pub(super) fn is_required(&self) -> bool {
         self.default == "required"
@@ -36,13 +36,13 @@ pub(super) fn title(table: &str) -> Option<&'static str> {
 }
 
 /// What the reference says of each key of a table.
-pub(super) fn entries(table: &str) -> Vec<Entry<'static>> {
+pub(super) fn entries(table: &str) -> Vec<Explanation<'static>> {
     let lines = section(table).into_iter().flat_map(str::lines);
     let rows = lines.filter(|line| line.starts_with("| `"));
     rows.filter_map(|row| {
         let cells = cells(row);
         let key = row.strip_prefix("| `")?.split_once('`')?.0;
-        Some(Entry {
+        Some(Explanation {
             key,
             meaning: cells.get(1)?.clone(),
             default: cells.get(2)?.clone(),

@@ -11,8 +11,8 @@ use super::course::{Progress, ProveError, Request};
 use super::variant::{Made, Variant};
 use super::wire;
 use crate::gherkin::{
-    self, Compiled, Exit, Interrupt, Place, Plan, Project as _, RunEvent, RunInfo, RunOptions,
-    Scenario, ScenarioOutcome, Selection, new_run_id,
+    self, Compiled, Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Scenario,
+    ScenarioOutcome, Selection, Selector, new_run_id,
 };
 use crate::manifest::{Command, Template};
 use crate::steps::ScenarioWorld;
@@ -50,7 +50,7 @@ impl Stage<'_> {
         let file = directory.join("wire.feature");
         fs::write(&file, wire::PLAIN).map_err(broken)?;
         let selection = Selection {
-            places: vec![Place::Path(file)],
+            places: vec![Selector::Path(file)],
             ..Selection::default()
         };
         let picked = selection.pick();

@@ -6,18 +6,18 @@ use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
 use super::repeat::Repeat;
 use super::terminal::table;
-use super::{Report, ReportError, Target};
+use super::{Destination, Report, ReportError};
 use crate::gherkin::{Evidence, Exit, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// Writes the XML that CI systems read.
 pub struct Junit {
-    to: Target,
+    to: Destination,
     repeat: Repeat,
 }
 
 impl Junit {
     /// Writes there.
-    pub fn new(to: impl Into<Target>, repeat: Repeat) -> Self {
+    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
             repeat,

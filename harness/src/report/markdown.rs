@@ -4,12 +4,12 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Repeat, Report, ReportError, Target, counts};
+use super::{Destination, Repeat, Report, ReportError, counts};
 use crate::gherkin::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// Writes the summary.
 pub struct Markdown {
-    to: Target,
+    to: Destination,
     repeat: Repeat,
     run: Option<Arc<RunInfo>>,
 }
@@ -22,7 +22,7 @@ const LINES: usize = 12;
 
 impl Markdown {
     /// Writes there.
-    pub fn new(to: impl Into<Target>, repeat: Repeat) -> Self {
+    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
             repeat,
@@ -32,7 +32,7 @@ impl Markdown {
 
     /// Appends to what a CI system shows of a step: others may write there, too.
     pub fn appended(path: impl Into<PathBuf>, repeat: Repeat) -> Self {
-        Self::new(Target::Appended(path.into()), repeat)
+        Self::new(Destination::Appended(path.into()), repeat)
     }
 
     fn page(&self, run: &RunInfo, result: &RunResult) -> String {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use super::{Report, ReportError, Target};
+use super::{Destination, Report, ReportError};
 use crate::gherkin::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The version of the protocol that is spoken.
@@ -19,7 +19,7 @@ const HOOK: &str = "judged";
 
 /// Writes the messages.
 pub struct Messages {
-    to: Target,
+    to: Destination,
     run: Option<Arc<RunInfo>>,
     began: OffsetDateTime,
     /// When each scenario began, by its number.
@@ -28,7 +28,7 @@ pub struct Messages {
 
 impl Messages {
     /// Writes there.
-    pub fn new(to: impl Into<Target>) -> Self {
+    pub fn new(to: impl Into<Destination>) -> Self {
         Self {
             to: to.into(),
             run: None,

@@ -50,7 +50,7 @@ pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
 pub use set::{Wanted, add, files};
 pub use summary::Summary;
-pub use target::{Stream, Target};
+pub use target::{Destination, Stream};
 pub use terminal::{Terminal, TerminalOptions};
 pub use unwritten::unwritten;
 

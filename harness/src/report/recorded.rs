@@ -64,7 +64,7 @@ struct Version {
 }
 
 #[derive(Deserialize)]
-struct Whole {
+struct RecordedRun {
     run: RunId,
     #[serde(default)]
     system: String,
@@ -75,11 +75,11 @@ struct Whole {
     evidence: Vec<Evidence>,
     #[serde(default)]
     remarks: Vec<String>,
-    scenarios: Vec<Entry>,
+    scenarios: Vec<RecordedScenario>,
 }
 
 #[derive(Deserialize)]
-struct Entry {
+struct RecordedScenario {
     #[serde(flatten)]
     info: ScenarioInfo,
     #[serde(default)]
@@ -110,11 +110,11 @@ impl Recorded {
                 found: version,
             });
         }
-        let whole: Whole = serde_json::from_str(&text).map_err(content)?;
+        let whole: RecordedRun = serde_json::from_str(&text).map_err(content)?;
         Ok(Self::of(directory, whole))
     }
 
-    fn of(directory: &Path, whole: Whole) -> Self {
+    fn of(directory: &Path, whole: RecordedRun) -> Self {
         let (mut scenarios, mut repeat) = (Vec::new(), Vec::new());
         for entry in whole.scenarios {
             let outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::left_out);

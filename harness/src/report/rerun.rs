@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
-use super::{Report, ReportError, Target, is_passed, state};
+use super::{Destination, Report, ReportError, is_passed, state};
 use crate::gherkin::{RunEvent, RunResult};
 
 /// Writes the places of what did not pass, what never ran among them.
 pub struct Rerun {
-    to: Target,
+    to: Destination,
     /// Whether the run is a part of all: what others left on the list stays on it then.
     part: bool,
 }
 
 impl Rerun {
     /// Writes there.
-    pub fn new(to: impl Into<Target>) -> Self {
+    pub fn new(to: impl Into<Destination>) -> Self {
         Self {
             to: to.into(),
             part: false,

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::{
-    Annotations, Ci, Html, Junit, Keep, Keeper, Markdown, Messages, Repeat, ReportKind,
-    ReportRequest, Reports, Rerun, Stream, Summary, Target,
+    Annotations, Ci, Destination, Html, Junit, Keep, Keeper, Markdown, Messages, Repeat,
+    ReportKind, ReportRequest, Reports, Rerun, Stream, Summary,
 };
 use crate::gherkin::RunInfo;
 
@@ -31,8 +31,8 @@ impl Wanted {
         let mut reports = files(&run.directory, &self.repeat, true);
         for ReportRequest { kind, path } in self.requests {
             let to = match path {
-                Some(path) => Target::File(path),
-                None => Target::Stream(self.out.clone()),
+                Some(path) => Destination::File(path),
+                None => Destination::Stream(self.out.clone()),
             };
             add(&mut reports, kind, to, &self.repeat);
         }
@@ -62,14 +62,14 @@ pub fn files(directory: &std::path::Path, repeat: &Repeat, with_summary: bool) -
         (ReportKind::Markdown, "summary.md"),
         (ReportKind::Html, "report.html"),
     ] {
-        let to = Target::File(directory.join(name));
+        let to = Destination::File(directory.join(name));
         add(&mut reports, kind, to, repeat);
     }
     reports
 }
 
 /// Adds a report of this kind.
-pub fn add(reports: &mut Reports, kind: ReportKind, to: Target, repeat: &Repeat) {
+pub fn add(reports: &mut Reports, kind: ReportKind, to: Destination, repeat: &Repeat) {
     match kind {
         ReportKind::Junit => reports.add(Junit::new(to, repeat.clone())),
         ReportKind::Json => reports.add(Summary::new(to, repeat.clone())),

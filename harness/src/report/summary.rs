@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::{Repeat, Report, ReportError, Target, state};
+use super::{Destination, Repeat, Report, ReportError, state};
 use crate::gherkin::{
     Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds,
 };
@@ -18,7 +18,7 @@ pub(super) const VERSION: u32 = 1;
 
 /// Writes the summary.
 pub struct Summary {
-    to: Target,
+    to: Destination,
     repeat: Repeat,
     begun: Instant,
     run: Option<Arc<RunInfo>>,
@@ -29,7 +29,7 @@ pub struct Summary {
 }
 
 #[derive(Serialize)]
-struct Whole<'a> {
+struct SummaryFile<'a> {
     version: u32,
     run: &'a RunId,
     system: &'a str,
@@ -43,11 +43,11 @@ struct Whole<'a> {
     counts: BTreeMap<String, usize>,
     evidence: &'a [Evidence],
     remarks: &'a [String],
-    scenarios: Vec<Entry<'a>>,
+    scenarios: Vec<SummaryEntry<'a>>,
 }
 
 #[derive(Serialize)]
-struct Entry<'a> {
+struct SummaryEntry<'a> {
     place: String,
     /// The command that repeats it.
     repeat: String,
@@ -59,7 +59,7 @@ struct Entry<'a> {
 
 impl Summary {
     /// Writes there.
-    pub fn new(to: impl Into<Target>, repeat: Repeat) -> Self {
+    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
             repeat,
@@ -92,13 +92,13 @@ impl Summary {
         for outcome in self.outcomes.values() {
             *counts.entry(state(outcome)).or_default() += 1;
         }
-        let entry = |(number, info)| Entry {
+        let entry = |(number, info)| SummaryEntry {
             place: ScenarioInfo::selector(info),
             repeat: self.repeat.of(info),
             info,
             outcome: self.outcomes.get(&number).map(|outcome| &**outcome),
         };
-        let whole = Whole {
+        let whole = SummaryFile {
             version: VERSION,
             run: &run.id,
             system: &run.system,

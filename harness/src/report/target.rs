@@ -32,7 +32,7 @@ impl Write for Stream {
 
 /// Where a report goes.
 #[derive(Clone)]
-pub enum Target {
+pub enum Destination {
     /// A file, whole or not at all.
     File(PathBuf),
     /// The end of a file that others write to, too.
@@ -41,13 +41,13 @@ pub enum Target {
     Stream(Stream),
 }
 
-impl<P: Into<PathBuf>> From<P> for Target {
+impl<P: Into<PathBuf>> From<P> for Destination {
     fn from(path: P) -> Self {
         Self::File(path.into())
     }
 }
 
-impl Target {
+impl Destination {
     /// Whether a part of a report may be written, to be written anew later.
     pub(super) fn takes_drafts(&self) -> bool {
         matches!(self, Self::File(_))

@@ -14,7 +14,7 @@ pub(super) fn pack() -> Vec<Step> {
             .doc("Each time one of these messages passed the first stage, it had passed the second at most so long before. One that never passed the second leaves the scenario unproven; one that never passed the first after it fails.")
             .example("Then M1 passed committed within 2s of received")
             .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
-                judge(world, &messages, (&earlier, &later), Rule::within(limit)).await
+                judge(world, &messages, (&earlier, &later), Bound::within(limit)).await
             }),
         Phrase::then("{messages} passed {stage} not before {duration} after {stage}")
             .alias("{messages} passed {stage} no sooner than {duration} after {stage}")
@@ -22,7 +22,7 @@ pub(super) fn pack() -> Vec<Step> {
             .doc("Each time one of these messages passed the first stage after the second, at least so long lay between. One that never did leaves the scenario unproven.")
             .example("Then M1 passed received not before 1s after released")
             .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
-                judge(world, &messages, (&earlier, &later), Rule::not_before(limit)).await
+                judge(world, &messages, (&earlier, &later), Bound::not_before(limit)).await
             }),
     ]
 }
@@ -31,7 +31,7 @@ async fn judge(
     world: &mut ScenarioWorld,
     messages: &[MessageName],
     (earlier, later): (&StageName, &StageName),
-    rule: Rule,
+    rule: Bound,
 ) -> StepResult {
     world.check_known(messages).await?;
     let history = world.at_rest().await?.history();
@@ -43,12 +43,12 @@ async fn judge(
 
 /// What the time between two passages has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Rule {
+struct Bound {
     limit: Duration,
     at_most: bool,
 }
 
-impl Rule {
+impl Bound {
     fn within(limit: Duration) -> Self {
         let at_most = true;
         Self { limit, at_most }
@@ -125,7 +125,7 @@ impl Between {
         message: &MessageName,
         later: &StageName,
         earlier: &StageName,
-        rule: Rule,
+        rule: Bound,
     ) -> StepResult {
         if self.gaps.is_empty() {
             return Err(match self.earlier {
@@ -165,7 +165,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// One passage after the other, each at its second.
-    fn found(passages: &[(u64, &str, &str)], rule: Rule) -> &'static str {
+    fn found(passages: &[(u64, &str, &str)], rule: Bound) -> &'static str {
         let mut story = Story::new();
         for (_, stage, message) in passages {
             story = story.passed(stage, message);
@@ -193,10 +193,10 @@ mod tests {
             (9, "shipped", "M2"),
             (10, "shipped", "M1"),
         ];
-        assert_eq!(found(&story, Rule::within(2 * SECOND)), "held");
-        assert_eq!(found(&story, Rule::within(SECOND)), "failed");
-        assert_eq!(found(&story, Rule::not_before(2 * SECOND)), "held");
-        let late = Rule::not_before(3 * SECOND);
+        assert_eq!(found(&story, Bound::within(2 * SECOND)), "held");
+        assert_eq!(found(&story, Bound::within(SECOND)), "failed");
+        assert_eq!(found(&story, Bound::not_before(2 * SECOND)), "held");
+        let late = Bound::not_before(3 * SECOND);
         assert_eq!(found(&story, late), "failed");
     }
 
@@ -208,18 +208,18 @@ mod tests {
             (3, "tried", "M1"),
             (9, "shipped", "M1"),
         ];
-        assert_eq!(found(&story, Rule::within(2 * SECOND)), "failed");
-        let late = Rule::not_before(2 * SECOND);
+        assert_eq!(found(&story, Bound::within(2 * SECOND)), "failed");
+        let late = Bound::not_before(2 * SECOND);
         assert_eq!(found(&story, late), "failed");
     }
 
     #[test]
     fn what_never_came_fails_a_limit_and_proves_no_wait() {
         let story = [(1, "shipped", "M1"), (2, "tried", "M1")];
-        assert_eq!(found(&story, Rule::within(SECOND)), "failed");
-        let wait = Rule::not_before(SECOND);
+        assert_eq!(found(&story, Bound::within(SECOND)), "failed");
+        let wait = Bound::not_before(SECOND);
         assert_eq!(found(&story, wait), "unproven");
         let other = [(1, "shipped", "M1"), (2, "tried", "M2")];
-        assert_eq!(found(&other, Rule::within(SECOND)), "unproven");
+        assert_eq!(found(&other, Bound::within(SECOND)), "unproven");
     }
 }

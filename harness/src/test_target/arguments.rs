@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
     clippy::struct_excessive_bools,
     reason = "each is an option of its own in libtest"
 )]
-pub(super) struct Arguments {
+pub(super) struct TestOptions {
     pub(super) list: bool,
     pub(super) terse: bool,
     pub(super) threads: Option<NonZeroUsize>,
@@ -32,7 +32,7 @@ pub(super) enum ArgumentError {
     Format(String),
 }
 
-impl Arguments {
+impl TestOptions {
     pub(super) fn parse(words: impl Iterator<Item = String>) -> Result<Self, ArgumentError> {
         let mut arguments = Self::default();
         let mut words = words;
@@ -99,8 +99,8 @@ impl Arguments {
 mod tests {
     use super::*;
 
-    fn parse(words: &str) -> Arguments {
-        Arguments::parse(words.split(' ').map(str::to_owned)).unwrap()
+    fn parse(words: &str) -> TestOptions {
+        TestOptions::parse(words.split(' ').map(str::to_owned)).unwrap()
     }
 
     #[test]
@@ -116,6 +116,6 @@ mod tests {
         let ignored = parse("--list --format terse --ignored");
         assert!(ignored.list && ignored.terse);
         assert!(ignored.choose("a::poison", true) && !ignored.choose("a::poison", false));
-        assert!(Arguments::parse(["--nope".to_owned()].into_iter()).is_err());
+        assert!(TestOptions::parse(["--nope".to_owned()].into_iter()).is_err());
     }
 }

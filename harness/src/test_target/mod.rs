@@ -17,12 +17,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use self::arguments::Arguments;
+use self::arguments::TestOptions;
 use self::progress::Progress;
 use crate::cli::{self, Application as _, Rehearsals, watch_if_asked};
 use crate::gherkin::{
-    self, Exit, Interrupt, Place, Plan, Project, RunEvent, RunInfo, RunOptions, Scenario,
-    Selection, new_run_id,
+    self, Exit, Interrupt, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario,
+    Selection, Selector, new_run_id,
 };
 use crate::report::diagnostic::diagnostic;
 use crate::report::{Annotations, Ci, Keep, Repeat, Report as _, Stream, Wanted, test_name};
@@ -133,7 +133,7 @@ pub fn run<P: Project>(
     out: &mut (dyn Write + Send),
     err: &mut dyn Write,
 ) -> Exit {
-    let arguments = match Arguments::parse(arguments) {
+    let arguments = match TestOptions::parse(arguments) {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = writeln!(err, "error: {error}");
@@ -149,7 +149,7 @@ pub fn run<P: Project>(
 
 fn attempt<P: Project>(
     target: &Target,
-    arguments: &Arguments,
+    arguments: &TestOptions,
     project: impl FnOnce() -> Result<P, miette::Report>,
     interrupt: &Interrupt,
     out: &mut (dyn Write + Send),
@@ -157,7 +157,7 @@ fn attempt<P: Project>(
     let invalid = |report: miette::Report| (Exit::Invalid, report);
     let broken = |error: io::Error| (Exit::Broken, miette::miette!("cannot write: {error}"));
     let selection = Selection {
-        places: vec![Place::Path(target.features.clone())],
+        places: vec![Selector::Path(target.features.clone())],
         ..Selection::default()
     };
     let scenarios = selection.pick().map_err(|error| invalid(error.into()))?;
@@ -167,12 +167,8 @@ fn attempt<P: Project>(
         .into_iter()
         .partition(|scenario| arguments.choose(&name(scenario), is_ignored(&scenario.tags)));
     if arguments.list {
-        for scenario in &chosen {
-            writeln!(out, "{}: test", name(scenario)).map_err(broken)?;
-        }
-        if !arguments.terse {
-            writeln!(out, "\n{} tests, 0 benchmarks", chosen.len()).map_err(broken)?;
-        }
+        let names: Vec<String> = chosen.iter().map(|scenario| name(scenario)).collect();
+        list(&names, arguments.terse, out).map_err(broken)?;
         return Ok(Exit::Passed);
     }
     let (running, ignored): (Vec<_>, Vec<_>) = chosen
@@ -198,35 +194,17 @@ fn attempt<P: Project>(
         .map_err(|errors| (Exit::Broken, miette::miette!("{errors}")))?;
     let plan = Plan::new(&running, &vocabulary, target.seed)
         .map_err(|problems| invalid(problems.into()))?;
-    let id = new_run_id();
-    let run = Arc::new(RunInfo {
-        directory: target.reports.join(id.as_str()),
-        id,
-        system: project.system(),
-        whole: others.is_empty() && ignored.is_empty(),
-        seed: target.seed,
-        real_time: false,
-        driver: None,
-    });
+    let run = run_of(
+        target,
+        project.system(),
+        others.is_empty() && ignored.is_empty(),
+    );
     let options = RunOptions {
         jobs: arguments.threads.unwrap_or_else(RunOptions::default_jobs),
         fail_fast: None,
         limits: project.limits(),
     };
-    let ci = target.ci.clone().unwrap_or_default();
-    let wanted = Wanted {
-        reports: target.reports.clone(),
-        repeat: repeat.clone(),
-        keep: Keep::default(),
-        // Annotations come after what the target itself prints.
-        ci: Ci {
-            annotations: false,
-            ..ci.clone()
-        },
-        requests: Vec::new(),
-        out: Stream::new(Box::new(io::sink())),
-    };
-    let mut reports = wanted.of(&run);
+    let mut reports = wanted(target, repeat).of(&run);
     let result = gherkin::rehearse(
         &project,
         &plan,
@@ -239,18 +217,57 @@ fn attempt<P: Project>(
         },
     );
     progress.end(others.len()).map_err(broken)?;
-    if ci.annotations {
-        let ended = RunEvent::RunEnded {
-            result: Arc::new(result.clone()),
-        };
-        Annotations::new(&mut *out)
-            .event(&ended)
-            .map_err(|error| (Exit::Broken, miette::miette!("{error}")))?;
+    if target.ci.as_ref().is_some_and(|ci| ci.annotations) {
+        annotate(&result, out).map_err(|report| (Exit::Broken, report))?;
     }
-    let unwritten = reports.errors().first();
-    match unwritten {
+    match reports.errors().first() {
         Some(error) => Err((Exit::Broken, miette::miette!("{error}"))),
         None => Ok(result.exit),
+    }
+}
+
+fn annotate(result: &RunResult, out: &mut (dyn Write + Send)) -> Result<(), miette::Report> {
+    let result = Arc::new(result.clone());
+    let annotated = Annotations::new(out).event(&RunEvent::RunEnded { result });
+    annotated.map_err(|error| miette::miette!("{error}"))
+}
+
+fn list(names: &[String], terse: bool, out: &mut dyn Write) -> io::Result<()> {
+    for name in names {
+        writeln!(out, "{name}: test")?;
+    }
+    if !terse {
+        writeln!(out, "\n{} tests, 0 benchmarks", names.len())?;
+    }
+    Ok(())
+}
+
+fn run_of(target: &Target, system: String, whole: bool) -> Arc<RunInfo> {
+    let id = new_run_id();
+    Arc::new(RunInfo {
+        directory: target.reports.join(id.as_str()),
+        id,
+        system,
+        whole,
+        seed: target.seed,
+        real_time: false,
+        driver: None,
+    })
+}
+
+fn wanted(target: &Target, repeat: Repeat) -> Wanted {
+    let ci = target.ci.clone().unwrap_or_default();
+    Wanted {
+        reports: target.reports.clone(),
+        repeat,
+        keep: Keep::default(),
+        // Annotations come after what the target itself prints.
+        ci: Ci {
+            annotations: false,
+            ..ci
+        },
+        requests: Vec::new(),
+        out: Stream::new(Box::new(io::sink())),
     }
 }
 

@@ -37,7 +37,7 @@ pub enum Part {
 
 /// A place, and the messages there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct Whereabouts {
     /// What kind of place.
     pub part: Part,
     /// Its name: a queue, a process, an end, a service.
@@ -55,7 +55,7 @@ struct Copy<'e> {
 }
 
 /// Where every message was when the rehearsal's deployment was ended.
-pub(super) fn ended(evidence: Evidence<'_>) -> Vec<Place> {
+pub(super) fn ended(evidence: Evidence<'_>) -> Vec<Whereabouts> {
     let ledger = Ledger::of(evidence);
     let mut copies = copies(evidence.entries);
     move_dead_letters(evidence, &mut copies);
@@ -81,7 +81,7 @@ pub(super) fn ended(evidence: Evidence<'_>) -> Vec<Place> {
     }
     places
         .into_iter()
-        .map(|((part, name), messages)| Place {
+        .map(|((part, name), messages)| Whereabouts {
             part,
             name,
             messages: messages.into_iter().collect(),

@@ -1,5 +1,7 @@
 //! One line an entry.
 
+mod queue;
+mod scenario;
 mod words;
 
 use std::collections::HashMap;
@@ -260,7 +262,12 @@ fn first_line(what: String) -> String {
 fn told(event: &Event, context: &Context<'_>) -> Draft {
     words::of_process(event, context)
         .or_else(|| words::of_call(event, context))
-        .or_else(|| words::of_queue(event, context))
+        .or_else(|| words::of_handling(event))
+        .or_else(|| words::of_dependency(event))
+        .or_else(|| queue::of_sending(event, context))
+        .or_else(|| queue::of_queue(event, context))
+        .or_else(|| scenario::of_client(event))
+        .or_else(|| scenario::of_count(event))
         .or_else(|| words::of_fault(event, context))
-        .unwrap_or_else(|| words::of_course(event))
+        .unwrap_or_else(|| scenario::of_course(event))
 }

@@ -8,9 +8,9 @@ mod printed;
 mod record;
 mod spans;
 
-pub use ended::{Part, Place};
+pub use ended::{Part, Whereabouts};
 pub use excerpt::{Excerpt, LEGEND, excerpt, leading_to};
 pub use line::{Kind, Line, Weight, lines};
 pub use printed::{Mark, printed};
-pub use record::{Figure, Lane, LaneOf, Log, Moment, RECORD, Record};
+pub use record::{CountedTotal, Lane, LaneOf, Log, Moment, RECORD, Record};
 pub use spans::{Lasting, Span};

@@ -10,7 +10,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
-use super::ended::{self, Place};
+use super::ended::{self, Whereabouts};
 use super::line::{Kind, Line, Weight, lines};
 use super::spans::{self, Span};
 use crate::history::Event;
@@ -38,9 +38,9 @@ pub struct Record {
     /// What happens at a moment.
     pub marks: Vec<Moment>,
     /// Where every message was at the end.
-    pub places: Vec<Place>,
+    pub places: Vec<Whereabouts>,
     /// The figures that were counted last.
-    pub figures: Vec<Figure>,
+    pub figures: Vec<CountedTotal>,
     /// What processes wrote last that nobody had told to end.
     pub logs: Vec<Log>,
 }
@@ -85,7 +85,7 @@ pub struct Moment(
 
 /// A figure as the harness counted it and as the system says it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Figure {
+pub struct CountedTotal {
     /// The total, with its label in parentheses.
     pub name: String,
     /// What the harness counted.
@@ -294,8 +294,8 @@ fn moment(
     )
 }
 
-fn figures(evidence: Evidence<'_>) -> Vec<Figure> {
-    let mut figures: Vec<Figure> = Vec::new();
+fn figures(evidence: Evidence<'_>) -> Vec<CountedTotal> {
+    let mut figures: Vec<CountedTotal> = Vec::new();
     for entry in evidence.entries {
         let Event::Counted {
             total,
@@ -315,9 +315,9 @@ fn figures(evidence: Evidence<'_>) -> Vec<Figure> {
         };
         let position = figures.iter().position(|figure| figure.name == name);
         let position = position.unwrap_or_else(|| {
-            figures.push(Figure {
+            figures.push(CountedTotal {
                 name,
-                ..Figure::default()
+                ..CountedTotal::default()
             });
             figures.len() - 1
         });

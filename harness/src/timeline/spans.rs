@@ -68,7 +68,7 @@ enum Key {
     Mode,
 }
 
-struct Course<'a, 'l> {
+struct SpanBuilder<'a, 'l> {
     evidence: Evidence<'a>,
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
@@ -85,7 +85,7 @@ pub(super) fn of(
     lanes: &mut Lanes,
     positions: &HashMap<MessageName, usize>,
 ) -> Vec<Span> {
-    let mut course = Course {
+    let mut course = SpanBuilder {
         evidence,
         lanes,
         positions,
@@ -139,7 +139,7 @@ pub(super) fn lane_of_dependency(
     lanes.at(of, dependency.as_str())
 }
 
-impl Course<'_, '_> {
+impl SpanBuilder<'_, '_> {
     fn begin(
         &mut self,
         key: Key,

@@ -119,35 +119,7 @@ pub(super) fn request(
     run: &str,
     directory: PathBuf,
 ) -> Result<Request, Halt> {
-    let mut strikes = Vec::new();
-    for effect in &scope.effect {
-        if effect == "all" {
-            strikes.extend(Strike::ALL);
-            continue;
-        }
-        let strike: Strike = effect
-            .parse()
-            .map_err(|error| Halt::invalid(miette::miette!("--effect: {error}")))?;
-        strikes.push(strike);
-    }
-    strikes.sort_unstable();
-    strikes.dedup();
-    let mut processes = Vec::new();
-    for process in &scope.process {
-        let role = RoleName::new(process.as_str());
-        if !manifest.processes.contains_key(&role) {
-            let known = manifest.processes.keys().map(RoleName::as_str);
-            let help = match nearest(process, known.clone()) {
-                Some(nearest) => format!("did you mean `{nearest}`?"),
-                None => format!("known: {}", known.collect::<Vec<_>>().join(", ")),
-            };
-            return Err(Halt::invalid(miette::miette!(
-                help = help,
-                "--process: the manifest has no process `{process}`"
-            )));
-        }
-        processes.push(role);
-    }
+    let (strikes, processes) = (strikes(scope)?, processes(scope, manifest)?);
     let until = scope.until.as_deref().map(|written| {
         crate::manifest::parse_duration(written).map_err(|fault| {
             Halt::invalid(miette::miette!(
@@ -193,4 +165,41 @@ pub(super) fn request(
         directory,
         done,
     })
+}
+
+fn strikes(scope: &Scope) -> Result<Vec<Strike>, Halt> {
+    let mut strikes = Vec::new();
+    for effect in &scope.effect {
+        if effect == "all" {
+            strikes.extend(Strike::ALL);
+            continue;
+        }
+        let strike: Strike = effect
+            .parse()
+            .map_err(|error| Halt::invalid(miette::miette!("--effect: {error}")))?;
+        strikes.push(strike);
+    }
+    strikes.sort_unstable();
+    strikes.dedup();
+    Ok(strikes)
+}
+
+fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, Halt> {
+    let mut processes = Vec::new();
+    for process in &scope.process {
+        let role = RoleName::new(process.as_str());
+        if !manifest.processes.contains_key(&role) {
+            let known = manifest.processes.keys().map(RoleName::as_str);
+            let help = match nearest(process, known.clone()) {
+                Some(nearest) => format!("did you mean `{nearest}`?"),
+                None => format!("known: {}", known.collect::<Vec<_>>().join(", ")),
+            };
+            return Err(Halt::invalid(miette::miette!(
+                help = help,
+                "--process: the manifest has no process `{process}`"
+            )));
+        }
+        processes.push(role);
+    }
+    Ok(processes)
 }

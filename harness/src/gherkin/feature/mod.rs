@@ -80,14 +80,14 @@ impl Reading<'_> {
         let backgrounds = self.feature.background.iter();
         let backgrounds = backgrounds.chain(rule.and_then(|rule| rule.background.as_ref()));
         let background: Vec<StepText> = backgrounds
-            .flat_map(|background| self.steps(&background.steps, &Row::NONE))
+            .flat_map(|background| self.steps(&background.steps, &ExampleRow::NONE))
             .collect();
         let extent = Extent {
             examples: None,
             scenario: self.lines(scenario.span),
             rule: rule.map(|rule| self.lines(rule.span)),
         };
-        let unfold = |row: &Row<'_>, tags: Tags, line: usize, extent: Extent| {
+        let unfold = |row: &ExampleRow<'_>, tags: Tags, line: usize, extent: Extent| {
             let own = self.steps(&scenario.steps, row);
             Scenario {
                 text: Arc::clone(self.text),
@@ -102,7 +102,7 @@ impl Reading<'_> {
         };
         if scenario.examples.is_empty() {
             let line = self.text.line(scenario.span.start);
-            return vec![unfold(&Row::NONE, tags, line, extent)];
+            return vec![unfold(&ExampleRow::NONE, tags, line, extent)];
         }
         let mut scenarios = Vec::new();
         for examples in &scenario.examples {
@@ -123,7 +123,7 @@ impl Reading<'_> {
                     ..extent.clone()
                 };
                 scenarios.push(unfold(
-                    &Row {
+                    &ExampleRow {
                         heading,
                         cells: row,
                     },
@@ -137,7 +137,7 @@ impl Reading<'_> {
     }
 
     /// The steps of one block. The parser takes each `*` as Given, and what continues one.
-    fn steps(&self, steps: &[gherkin::Step], row: &Row<'_>) -> Vec<StepText> {
+    fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut before = StepKind::Given;
         let mut starred = false;
         let read = steps.iter().map(|step| {
@@ -166,7 +166,7 @@ impl Reading<'_> {
                     .any(|other| other.keyword.trim() == keyword && other.ty != StepType::Given)
     }
 
-    fn step(&self, step: &gherkin::Step, row: &Row<'_>) -> StepText {
+    fn step(&self, step: &gherkin::Step, row: &ExampleRow<'_>) -> StepText {
         let table = step.table.as_ref().map(|table| Table {
             rows: table
                 .rows
@@ -231,19 +231,19 @@ impl Tags {
 }
 
 /// The values of one row of the examples.
-struct Row<'a> {
+struct ExampleRow<'a> {
     heading: &'a [String],
     cells: &'a [String],
 }
 
-impl Row<'static> {
+impl ExampleRow<'static> {
     const NONE: Self = Self {
         heading: &[],
         cells: &[],
     };
 }
 
-impl Row<'_> {
+impl ExampleRow<'_> {
     /// Fills in placeholders in one pass, so that a value never becomes one.
     fn fill(&self, text: &str) -> String {
         let mut filled = String::with_capacity(text.len());

@@ -1,5 +1,7 @@
 //! Which scenarios run: places, tags, names, a share of them, and in which order.
 
+mod error;
+
 use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,12 +10,12 @@ use std::sync::Arc;
 
 use cucumber::gherkin::tagexpr::TagOperation;
 use cucumber::tag::Ext as _;
-use miette::Diagnostic;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use regex::Regex;
 
+pub use self::error::SelectionError;
 use super::problem::{FeatureText, Problem, Problems};
 use super::read;
 use super::scenario::{Feature, Scenario};
@@ -22,9 +24,9 @@ use super::scenario::{Feature, Scenario};
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// Where to look; nothing means nowhere.
-    pub places: Vec<Place>,
+    pub places: Vec<Selector>,
     /// Tags that must hold.
-    pub tags: Vec<Tags>,
+    pub tags: Vec<TagExpression>,
     /// Names must match one of these.
     pub names: Vec<Regex>,
     /// A share of the scenarios.
@@ -35,7 +37,7 @@ pub struct Selection {
 
 /// Where to look for scenarios.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Selector {
     /// A feature file, or a directory with all below it.
     Path(PathBuf),
     /// What a line of a file means: a scenario, a row, a rule, a feature.
@@ -44,7 +46,7 @@ pub enum Place {
     List(PathBuf),
 }
 
-impl FromStr for Place {
+impl FromStr for Selector {
     type Err = SelectionError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -75,15 +77,17 @@ impl FromStr for Place {
 
 /// A tag expression: `@slow and not @docker`.
 #[derive(Clone, Debug)]
-pub struct Tags(TagOperation);
+pub struct TagExpression(TagOperation);
 
-impl FromStr for Tags {
+impl FromStr for TagExpression {
     type Err = SelectionError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.parse().map(Self).map_err(|_| SelectionError::Tags {
-            text: text.to_owned(),
-        })
+        text.parse()
+            .map(Self)
+            .map_err(|_| SelectionError::TagExpression {
+                text: text.to_owned(),
+            })
     }
 }
 
@@ -142,108 +146,6 @@ impl FromStr for Order {
     }
 }
 
-/// Why nothing can be selected.
-#[derive(Debug, thiserror::Error, Diagnostic)]
-pub enum SelectionError {
-    /// There is no such file or directory.
-    #[error("`{}` does not exist", .path.display())]
-    #[diagnostic(help("name a feature file, a directory with features, `FILE:LINE`, or `@LIST`"))]
-    Missing {
-        /// The path.
-        path: PathBuf,
-    },
-    /// It cannot be read.
-    #[error("cannot read `{}`", .path.display())]
-    #[diagnostic(help("a feature is a text file in UTF-8 that this user may read"))]
-    Unreadable {
-        /// The path.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// It is no feature file.
-    #[error("`{}` is no feature file", .path.display())]
-    #[diagnostic(help("feature files end in `.feature`; a list of places is written `@{}`", .path.display()))]
-    NotAFeature {
-        /// The path.
-        path: PathBuf,
-    },
-    /// What follows the colon is no line.
-    #[error("`{text}` names no line")]
-    #[diagnostic(help("write `FILE:LINE`, with a line from 1"))]
-    Line {
-        /// As given.
-        text: String,
-    },
-    /// Nothing stands on that line.
-    #[error("no scenario stands on line {line} of `{}`", .path.display())]
-    #[diagnostic(help("{}", nearby(.lines)))]
-    NoScenario {
-        /// The file.
-        path: PathBuf,
-        /// The line.
-        line: usize,
-        /// Where its scenarios are.
-        lines: Vec<usize>,
-    },
-    /// No tag expression.
-    #[error("`{text}` is no tag expression")]
-    #[diagnostic(help("write `@slow`, `not @slow`, `@a and @b`, `(@a or @b) and not @c`"))]
-    Tags {
-        /// As given.
-        text: String,
-    },
-    /// No share.
-    #[error("`{text}` is no share")]
-    #[diagnostic(help("write `1/3`, `2/3`, `3/3`"))]
-    Shard {
-        /// As given.
-        text: String,
-    },
-    /// No order.
-    #[error("`{text}` is no order")]
-    #[diagnostic(help("write `defined` or `random:SEED` with a number"))]
-    Order {
-        /// As given.
-        text: String,
-    },
-    /// Everything was filtered away.
-    #[error("nothing is selected: {}", reason(*.scenarios, *.features))]
-    #[diagnostic(help("`rehearse --list` shows what a selection means"))]
-    Nothing {
-        /// In how many files.
-        features: usize,
-        /// How many scenarios there were before tags, names and shares.
-        scenarios: usize,
-    },
-    /// A list of what is to run again holds nothing.
-    #[error("nothing is to run again: `{}` lists nothing", .path.display())]
-    NothingAgain {
-        /// The list.
-        path: PathBuf,
-    },
-    /// The features are faulty.
-    #[error(transparent)]
-    #[diagnostic(transparent)]
-    Problems(#[from] Problems),
-}
-
-fn nearby(lines: &[usize]) -> String {
-    let lines: Vec<String> = lines.iter().take(20).map(ToString::to_string).collect();
-    match lines.as_slice() {
-        [] => "the file has no scenario".to_owned(),
-        lines => format!("its scenarios are on the lines {}", lines.join(", ")),
-    }
-}
-
-fn reason(scenarios: usize, features: usize) -> String {
-    match (features, scenarios) {
-        (0, _) => "there is no feature file in the places given".to_owned(),
-        (_, 0) => "the places given hold no scenario".to_owned(),
-        (_, scenarios) => format!("none of {scenarios} scenarios has these tags, names and share"),
-    }
-}
-
 impl Selection {
     /// Reads the features and picks the scenarios. Paths are relative to the current
     /// directory.
@@ -255,11 +157,11 @@ impl Selection {
         let mut places = Vec::new();
         for place in &self.places {
             match place {
-                Place::List(path) => places.extend(read_list(path)?),
+                Selector::List(path) => places.extend(read_list(path)?),
                 other => places.push(other.clone()),
             }
         }
-        if let ([], [Place::List(path), ..]) = (places.as_slice(), self.places.as_slice()) {
+        if let ([], [Selector::List(path), ..]) = (places.as_slice(), self.places.as_slice()) {
             return Err(SelectionError::NothingAgain { path: path.clone() });
         }
         let mut library = Library::default();
@@ -267,8 +169,8 @@ impl Selection {
         let mut known: HashSet<*const Scenario> = HashSet::new();
         for place in &places {
             let (path, line) = match place {
-                Place::Line(path, line) => (path, Some(*line)),
-                Place::Path(path) | Place::List(path) => (path, None),
+                Selector::Line(path, line) => (path, Some(*line)),
+                Selector::Path(path) | Selector::List(path) => (path, None),
             };
             for file in feature_files(path)? {
                 let Some(feature) = library.feature(&file)? else {
@@ -328,7 +230,9 @@ impl Selection {
     }
 
     fn keeps(&self, scenario: &Scenario) -> bool {
-        self.tags.iter().all(|Tags(tags)| tags.eval(&scenario.tags))
+        self.tags
+            .iter()
+            .all(|TagExpression(tags)| tags.eval(&scenario.tags))
             && (self.names.is_empty()
                 || self.names.iter().any(|name| name.is_match(&scenario.name)))
     }
@@ -363,7 +267,7 @@ impl Library {
     }
 }
 
-fn read_list(path: &Path) -> Result<Vec<Place>, SelectionError> {
+fn read_list(path: &Path) -> Result<Vec<Selector>, SelectionError> {
     let text = fs::read_to_string(path).map_err(|source| match source.kind() {
         std::io::ErrorKind::NotFound => SelectionError::Missing {
             path: path.to_owned(),
@@ -459,90 +363,4 @@ fn on_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FEATURE: &str = "Feature: F\n\n  @fast\n  Scenario: one\n    Given it\n\n  Scenario Outline: two\n    Given it\n    Examples:\n      | n |\n      | 1 |\n      | 2 |\n\n  @slow\n  Rule: R\n    Scenario: three\n      Given it\n";
-
-    fn selected(arrange: impl Fn(&mut Selection, &str)) -> Result<Vec<String>, SelectionError> {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("a.feature");
-        fs::write(&file, FEATURE).unwrap();
-        let mut selection = Selection {
-            places: vec![Place::Path(directory.path().to_owned())],
-            ..Selection::default()
-        };
-        arrange(&mut selection, file.to_str().unwrap());
-        let picked = selection.pick()?;
-        Ok(picked
-            .iter()
-            .map(|scenario| scenario.name.clone())
-            .collect())
-    }
-
-    fn line(line: usize) -> Vec<String> {
-        selected(|selection, file| {
-            selection.places = vec![format!("{file}:{line}").parse().unwrap()];
-        })
-        .unwrap()
-    }
-
-    #[test]
-    fn a_line_selects_the_nearest_thing_it_stands_in() {
-        assert_eq!(line(1).len(), 4);
-        assert_eq!(line(3), ["one"]);
-        assert_eq!(line(5), ["one"]);
-        assert_eq!(line(8), ["two (n: 1)", "two (n: 2)"]);
-        assert_eq!(line(10), ["two (n: 1)", "two (n: 2)"]);
-        assert_eq!(line(12), ["two (n: 2)"]);
-        assert_eq!(line(15), ["three"]);
-        let missing = selected(|selection, file| {
-            selection.places = vec![format!("{file}:99").parse().unwrap()];
-        });
-        assert!(matches!(missing, Err(SelectionError::NoScenario { .. })));
-    }
-
-    #[test]
-    fn tags_names_and_shares_narrow_each_other() {
-        let tags = |text: &str| selected(|selection, _| selection.tags.push(text.parse().unwrap()));
-        assert_eq!(tags("@slow").unwrap(), ["three"]);
-        assert_eq!(tags("not @slow and not @fast").unwrap().len(), 2);
-        assert!(matches!(
-            tags("@no"),
-            Err(SelectionError::Nothing { scenarios: 4, .. })
-        ));
-        let named = selected(|selection, _| selection.names.push(Regex::new("^t").unwrap()));
-        assert_eq!(named.unwrap().len(), 3);
-        let shard = |text: &str| {
-            selected(|selection, _| selection.shard = Some(text.parse().unwrap())).unwrap()
-        };
-        assert_eq!(
-            (shard("1/3").len(), shard("2/3").len(), shard("3/3").len()),
-            (2, 1, 1)
-        );
-        let shuffled = selected(|selection, _| selection.order = Order::Random(7)).unwrap();
-        assert_eq!(shuffled.len(), 4);
-    }
-
-    #[test]
-    fn a_scenario_named_twice_runs_once() {
-        let twice = selected(|selection, file| {
-            selection.places.push(format!("{file}:4").parse().unwrap());
-        });
-        assert_eq!(twice.unwrap().len(), 4);
-    }
-
-    #[test]
-    fn what_cannot_be_meant_is_refused() {
-        assert!("a.feature:0".parse::<Place>().is_err());
-        let line = Place::Line("a.feature".into(), 3);
-        assert_eq!("./a.feature:3:14".parse::<Place>().unwrap(), line);
-        assert!("a.feature:x".parse::<Place>().is_err());
-        assert!("@a @b".parse::<Tags>().is_err());
-        assert!("0/3".parse::<Shard>().is_err());
-        assert!("4/3".parse::<Shard>().is_err());
-        assert!("random".parse::<Order>().is_err());
-        let missing = selected(|selection, _| selection.places.push("none".parse().unwrap()));
-        assert!(matches!(missing, Err(SelectionError::Missing { .. })));
-    }
-}
+mod tests;

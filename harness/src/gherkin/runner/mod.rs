@@ -7,6 +7,7 @@
 //! signals ───────────┘              (starts scenarios, watches the clock)
 //! ```
 
+mod active;
 pub(super) mod event;
 mod guard;
 pub(super) mod interrupt;
@@ -14,7 +15,6 @@ pub(super) mod outcome;
 pub(super) mod plan;
 pub(super) mod project;
 pub(super) mod run_id;
-mod stage;
 mod thread;
 pub(super) mod world;
 
@@ -24,12 +24,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
+use self::active::Active;
 use self::event::{Message, RunEvent, RunResult, ScenarioId};
 use self::interrupt::Interrupt;
 use self::outcome::{Evidence, ScenarioOutcome};
 use self::plan::Plan;
 use self::project::{Limits, Project, Shared};
-use self::stage::Stage;
 use self::world::{Context, Notes, RunInfo};
 use crate::gherkin::Exit;
 
@@ -84,7 +84,7 @@ pub fn rehearse<P: Project>(
 ) -> RunResult {
     keep_places_of_panics();
     let (to, messages) = channel();
-    let mut course = Course {
+    let mut course = Dispatcher {
         begun: Instant::now(),
         limits: options.limits,
         fail_fast: options.fail_fast,
@@ -126,7 +126,7 @@ pub fn rehearse<P: Project>(
     course.end(plan, run)
 }
 
-struct Course<'a> {
+struct Dispatcher<'a> {
     begun: Instant,
     limits: Limits,
     fail_fast: Option<NonZeroUsize>,
@@ -139,7 +139,7 @@ struct Course<'a> {
     outcomes: Vec<Option<Arc<ScenarioOutcome>>>,
 }
 
-impl Course<'_> {
+impl Dispatcher<'_> {
     fn tell(&mut self, event: &RunEvent) {
         self.listener.event(event);
     }
@@ -293,9 +293,9 @@ impl Course<'_> {
         to: &Sender<Message>,
     ) {
         let mut waiting = plan.scenarios.iter();
-        let mut stage = Stage::new(self.limits);
+        let mut active = Active::new(self.limits);
         loop {
-            while stage.has_room(jobs.get()) && !self.interrupt.is_raised() && !self.is_enough() {
+            while active.has_room(jobs.get()) && !self.interrupt.is_raised() && !self.is_enough() {
                 let Some(scenario) = waiting.next() else {
                     break;
                 };
@@ -314,7 +314,7 @@ impl Course<'_> {
                 });
                 let spawned = thread::spawn(scenario, context, self.limits, to.clone());
                 match spawned {
-                    Ok(handle) => stage.enter(scenario, handle),
+                    Ok(handle) => active.enter(scenario, handle),
                     Err(error) => {
                         let mut outcome = ScenarioOutcome::begun(thread::steps(scenario));
                         outcome.add(Evidence::new(
@@ -325,23 +325,23 @@ impl Course<'_> {
                     }
                 }
             }
-            if stage.is_empty() {
+            if active.is_empty() {
                 return;
             }
             match self.next() {
-                Some(Message::Event(event)) if stage.follow(&event) => self.tell(&event),
+                Some(Message::Event(event)) if active.follow(&event) => self.tell(&event),
                 Some(Message::Phase {
                     scenario,
                     what,
                     within,
-                }) => stage.phase(scenario, what, within),
-                Some(Message::Lingers { scenario }) => stage.linger(scenario),
-                Some(Message::Done { scenario, outcome }) if stage.leave(scenario) => {
+                }) => active.phase(scenario, what, within),
+                Some(Message::Lingers { scenario }) => active.linger(scenario),
+                Some(Message::Done { scenario, outcome }) if active.leave(scenario) => {
                     self.ended(scenario, *outcome);
                 }
                 Some(Message::Event(_) | Message::Done { .. }) | None => {}
             }
-            for (scenario, outcome) in stage.abandon_blocked(&self.interrupt) {
+            for (scenario, outcome) in active.abandon_blocked(&self.interrupt) {
                 self.ended(scenario, outcome);
             }
         }

@@ -112,14 +112,14 @@ pub struct Warning {
 
 /// A figure of a scenario: `completed` 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Figure {
+pub struct ClosingFigure {
     /// What was counted.
     pub name: String,
     /// The value as it prints.
     pub value: String,
 }
 
-impl Figure {
+impl ClosingFigure {
     /// A figure.
     pub fn new(name: impl Into<String>, value: impl std::fmt::Display) -> Self {
         Self {
@@ -158,7 +158,7 @@ pub struct ScenarioOutcome {
     /// Its steps.
     pub steps: Vec<StepRecord>,
     /// Its key figures.
-    pub figures: Vec<Figure>,
+    pub figures: Vec<ClosingFigure>,
     /// Its history, if it wrote one.
     pub history: Option<PathBuf>,
     /// The lines of its history that show what speaks against it.
@@ -244,7 +244,7 @@ pub struct Closing {
     /// What is worth a word, whatever the verdict.
     pub warnings: Vec<Warning>,
     /// The key figures of the scenario.
-    pub figures: Vec<Figure>,
+    pub figures: Vec<ClosingFigure>,
     /// Where the history is.
     pub history: Option<PathBuf>,
     /// The lines of the history that show what speaks against the scenario.
@@ -278,7 +278,7 @@ impl Closing {
     /// Adds a key figure.
     #[must_use]
     pub fn with_figure(mut self, name: impl Into<String>, value: impl std::fmt::Display) -> Self {
-        self.figures.push(Figure::new(name, value));
+        self.figures.push(ClosingFigure::new(name, value));
         self
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use serde::Serialize;
 
-use super::{Repeat, Report, ReportError, Target, counts};
+use super::{Destination, Repeat, Report, ReportError, counts};
 use crate::gherkin::{
     Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds,
 };
@@ -27,13 +27,13 @@ const ROOM: usize = 4_000_000;
 
 /// Writes the page.
 pub struct Html {
-    to: Target,
+    to: Destination,
     repeat: Repeat,
     run: Option<Arc<RunInfo>>,
 }
 
 #[derive(Serialize)]
-struct Whole<'a> {
+struct PageData<'a> {
     run: &'a str,
     seed: u64,
     directory: String,
@@ -45,11 +45,11 @@ struct Whole<'a> {
     counts: BTreeMap<String, usize>,
     evidence: &'a [Evidence],
     remarks: &'a [String],
-    scenarios: Vec<Scenario<'a>>,
+    scenarios: Vec<PageScenario<'a>>,
 }
 
 #[derive(Serialize)]
-struct Scenario<'a> {
+struct PageScenario<'a> {
     place: String,
     repeat: String,
     /// The command that shows its course.
@@ -64,7 +64,7 @@ struct Scenario<'a> {
 
 impl Html {
     /// Writes there.
-    pub fn new(to: impl Into<Target>, repeat: Repeat) -> Self {
+    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
             repeat,
@@ -80,7 +80,7 @@ impl Html {
             .collect();
         let timelines = timelines(result, &folders);
         let scenarios = result.scenarios.iter().zip(&folders).enumerate();
-        let scenarios = scenarios.map(|(index, ((info, outcome), folder))| Scenario {
+        let scenarios = scenarios.map(|(index, ((info, outcome), folder))| PageScenario {
             place: info.selector(),
             repeat: self.repeat.of(info),
             show: folder
@@ -90,7 +90,7 @@ impl Html {
             info,
             outcome,
         });
-        let whole = Whole {
+        let whole = PageData {
             run: run.id.as_str(),
             seed: run.seed,
             directory: result.directory.display().to_string(),

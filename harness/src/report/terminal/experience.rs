@@ -19,12 +19,12 @@ pub(super) struct Experience {
 }
 
 #[derive(Deserialize)]
-struct Summary {
-    scenarios: Vec<Scenario>,
+struct PastRun {
+    scenarios: Vec<PastScenario>,
 }
 
 #[derive(Deserialize)]
-struct Scenario {
+struct PastScenario {
     feature: String,
     name: String,
     #[serde(default)]
@@ -49,7 +49,7 @@ impl Experience {
         let mut experience = Self::default();
         for summary in summaries.iter().rev().take(RUNS) {
             let text = fs::read_to_string(summary).unwrap_or_default();
-            let Ok(summary) = serde_json::from_str::<Summary>(&text) else {
+            let Ok(summary) = serde_json::from_str::<PastRun>(&text) else {
                 continue;
             };
             for scenario in summary.scenarios.into_iter().filter(|one| one.ran) {

@@ -18,7 +18,6 @@ use regex::{Captures, Regex};
 use crate::gherkin::{Meant, PlainSentences, StepKind};
 use crate::manifest::Manifest;
 use nouns::Nouns;
-use rules::RULES;
 
 /// What is known of plain sentences about one system.
 pub(super) struct Plain {
@@ -33,23 +32,23 @@ impl Plain {
     }
 }
 
-struct Compiled {
+struct CompiledRule {
     kinds: &'static [StepKind],
     pattern: Regex,
     answer: &'static str,
 }
 
-static COMPILED: LazyLock<Vec<Compiled>> = LazyLock::new(|| {
+static COMPILED: LazyLock<Vec<CompiledRule>> = LazyLock::new(|| {
     let compile = |(kinds, pattern, answer): &(&'static [StepKind], &str, &'static str)| {
         let pattern = rules::spelled_out(pattern);
         let pattern = Regex::new(&format!("(?i)^(?:{pattern})$"));
-        Compiled {
+        CompiledRule {
             kinds,
             pattern: pattern.expect("each rule is compiled in a test"),
             answer,
         }
     };
-    RULES.iter().map(compile).collect()
+    rules::all().map(compile).collect()
 });
 
 impl PlainSentences for Plain {
@@ -70,7 +69,7 @@ impl PlainSentences for Plain {
 
 impl Plain {
     /// None where a noun of the sentence is no such thing.
-    fn answer(&self, rule: &Compiled, found: &Captures<'_>) -> Option<Meant> {
+    fn answer(&self, rule: &CompiledRule, found: &Captures<'_>) -> Option<Meant> {
         let mut values: BTreeMap<&str, String> = BTreeMap::new();
         for name in rule.pattern.capture_names().flatten() {
             if let Some(text) = found.name(name) {

@@ -1,4 +1,4 @@
-//! What an entry says, in words.
+//! What happens to processes and calls, and what faults do, in words.
 
 use std::fmt::Write as _;
 
@@ -71,6 +71,14 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
         Event::Drained { incarnation } => {
             Draft::new(Kind::Detail, Noise, "its connections have ended").of_process(incarnation)
         }
+        _ => return None,
+    })
+}
+
+/// What processes do with messages.
+pub(super) fn of_handling(event: &Event) -> Option<Draft> {
+    use Weight::{Noise, Notable};
+    Some(match event {
         Event::Stage {
             stage,
             incarnation,
@@ -100,6 +108,52 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
     })
 }
 
+/// Connections, and what dependencies do or tell by themselves.
+pub(super) fn of_dependency(event: &Event) -> Option<Draft> {
+    use Weight::{Noise, Notable, Plain};
+    Some(match event {
+        Event::Connected {
+            author, dependency, ..
+        } => Draft::new(Kind::Detail, Noise, format!("connected to {dependency}"))
+            .of_author(Some(author)),
+        Event::Disconnected { reason, .. } => {
+            Draft::new(Kind::Detail, Noise, format!("a connection ended: {reason}"))
+        }
+        Event::Notified {
+            author,
+            channel,
+            payload,
+            messages,
+            ..
+        } => {
+            let what = one_line(&format!("is notified on `{channel}` {payload}"));
+            Draft::new(Kind::Detail, Plain, what)
+                .of_process(author.incarnation()?)
+                .about(messages)
+        }
+        Event::Performed {
+            dependency,
+            request,
+            write,
+            repeated,
+            message,
+            status,
+            ..
+        } => {
+            let what = match (write, repeated) {
+                (true, _) => format!("performed {request}, answers {status}"),
+                (false, true) => format!("{request} again by its key, answers {status}"),
+                (false, false) => format!("{request}, answers {status}"),
+            };
+            let weight = if *write || *repeated { Notable } else { Plain };
+            Draft::new(Kind::Performed, weight, what)
+                .by(dependency.as_str())
+                .about(message)
+        }
+        _ => return None,
+    })
+}
+
 /// Calls, and what became of them.
 pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::{Grave, Noise, Plain};
@@ -114,13 +168,6 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
         of(Draft::new(Kind::Injected, weight, what), call)
     };
     Some(match event {
-        Event::Connected {
-            author, dependency, ..
-        } => Draft::new(Kind::Detail, Noise, format!("connected to {dependency}"))
-            .of_author(Some(author)),
-        Event::Disconnected { reason, .. } => {
-            Draft::new(Kind::Detail, Noise, format!("a connection ended: {reason}"))
-        }
         Event::Called {
             call,
             author,
@@ -174,133 +221,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 *call,
             )
         }
-        Event::Notified {
-            author,
-            channel,
-            payload,
-            messages,
-            ..
-        } => {
-            let what = one_line(&format!("is notified on `{channel}` {payload}"));
-            Draft::new(Kind::Detail, Plain, what)
-                .of_process(author.incarnation()?)
-                .about(messages)
-        }
         Event::Abandoned { call, .. } => cut("went away before its reply", *call),
-        Event::Performed {
-            dependency,
-            request,
-            write,
-            repeated,
-            message,
-            status,
-            ..
-        } => {
-            let what = match (write, repeated) {
-                (true, _) => format!("performed {request}, answers {status}"),
-                (false, true) => format!("{request} again by its key, answers {status}"),
-                (false, false) => format!("{request}, answers {status}"),
-            };
-            let weight = if *write || *repeated {
-                Weight::Notable
-            } else {
-                Plain
-            };
-            Draft::new(Kind::Performed, weight, what)
-                .by(dependency.as_str())
-                .about(message)
-        }
-        _ => return None,
-    })
-}
-
-/// What queues do.
-pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
-    use Weight::{Noise, Notable};
-    let by = |draft: Draft, call: CallId| draft.of_author(context.asked(call).0);
-    Some(match event {
-        Event::Sent {
-            call,
-            queue,
-            message,
-            ..
-        } => by(
-            Draft::new(
-                Kind::Sent,
-                Notable,
-                format!("sent a copy to {}", context.bare(queue)),
-            )
-            .about(message),
-            *call,
-        ),
-        Event::Placed {
-            call,
-            group,
-            sequence,
-            ..
-        } => by(
-            Draft::new(
-                Kind::Detail,
-                Noise,
-                format!("it puts it into group {group} as {sequence}"),
-            ),
-            *call,
-        ),
-        Event::Delivered {
-            author,
-            queue,
-            message,
-            deliverable,
-            ..
-        } => {
-            let lost = if *deliverable {
-                ""
-            } else {
-                ", and was gone before it arrived"
-            };
-            Draft::new(
-                Kind::Delivered,
-                Notable,
-                format!("received a copy from {}{lost}", context.bare(queue)),
-            )
-            .of_author(Some(author))
-            .about(message)
-        }
-        Event::Deleted {
-            author,
-            message,
-            kept,
-            ..
-        } => {
-            let what = match kept {
-                Some(true) => "deleted its copy by a receipt that was over: the queue kept it",
-                _ => "deleted its copy",
-            };
-            Draft::new(Kind::Deleted, Notable, what)
-                .of_author(Some(author))
-                .about(message)
-        }
-        Event::VisibilityChanged {
-            call,
-            message,
-            seconds,
-            ..
-        } => {
-            let what = match seconds {
-                0 => "gave its copy back".to_owned(),
-                _ => format!("hides its copy for {seconds} s more"),
-            };
-            by(
-                Draft::new(Kind::Visible, Notable, what).about(message),
-                *call,
-            )
-        }
-        Event::Expired { message, owner, .. } => Draft::new(
-            Kind::Visible,
-            Notable,
-            format!("makes the copy of {owner}, which is gone, visible at once"),
-        )
-        .about(message),
         _ => return None,
     })
 }
@@ -344,121 +265,6 @@ pub(super) fn of_fault(event: &Event, context: &Context<'_>) -> Option<Draft> {
         Event::Warned { warning } => Draft::new(Kind::Trouble, Notable, warning),
         _ => return None,
     })
-}
-
-/// The scenario's own course.
-pub(super) fn of_course(event: &Event) -> Draft {
-    use Weight::{Grave, Noise, Notable, Plain};
-    match event {
-        Event::Began { scenario, seed, .. } => Draft::new(
-            Kind::Course,
-            Notable,
-            format!("begins: {scenario} (seed {seed})"),
-        ),
-        Event::Step { text } => Draft::new(Kind::Step, Notable, text),
-        Event::Declared {
-            message,
-            kind,
-            kills,
-            ..
-        } => {
-            let kills = kills
-                .as_ref()
-                .map_or_else(String::new, |role| format!(", and kills the {role}"));
-            Draft::new(Kind::Client, Noise, format!("is {kind}{kills}")).about([message])
-        }
-        Event::Submitting { message } => Draft::new(Kind::Client, Noise, "submits it")
-            .by("client")
-            .about([message]),
-        Event::Accepted { message, job } => {
-            Draft::new(Kind::Client, Notable, format!("knows it as job {job}"))
-                .by("client")
-                .about([message])
-        }
-        Event::Refused { message, reason } => {
-            Draft::new(Kind::Client, Notable, format!("was refused: {reason}"))
-                .by("client")
-                .about([message])
-        }
-        Event::Operator { command, code, .. } => {
-            let code = code.map_or_else(String::new, |code| format!(" → {code}"));
-            Draft::new(Kind::Course, Plain, format!("{command}{code}")).by("operator")
-        }
-        Event::Consumption { mode, .. } => {
-            Draft::new(Kind::Course, Notable, format!("consumption is {mode}")).by("system")
-        }
-        Event::StopExpected => Draft::new(Kind::Course, Plain, "consumption may stop now"),
-        Event::DeathExpected { role, instance } => {
-            let which = instance.map_or(String::new(), |instance| format!("-{instance}"));
-            Draft::new(
-                Kind::Course,
-                Plain,
-                format!("the {role}{which} may die now"),
-            )
-        }
-        Event::LeftStanding { incarnation } => {
-            Draft::new(Kind::Signal, Grave, "stands still for good").of_process(incarnation)
-        }
-        Event::CutOff { incarnation } => {
-            Draft::new(Kind::Fault, Grave, "is cut off").of_process(incarnation)
-        }
-        Event::Reached { role, instance } => {
-            Draft::new(Kind::Fault, Grave, "is reached again").by(format!("{role}-{instance}"))
-        }
-        Event::Redriven { from, to, message } => {
-            Draft::new(Kind::Sent, Notable, format!("sends {from} again as {to}"))
-                .by("harness")
-                .about(message)
-        }
-        Event::Concluded { verdict, .. } => {
-            Draft::new(Kind::Course, Notable, format!("its steps: {verdict}"))
-        }
-        Event::Quiet => Draft::new(Kind::Course, Notable, "everything is quiet"),
-        Event::Lingers => Draft::new(Kind::Course, Plain, "watches what comes later"),
-        Event::Ended { .. } => Draft::new(Kind::Course, Plain, "ended"),
-        Event::Counted {
-            total,
-            label,
-            source,
-            value,
-        } => {
-            let of = label
-                .as_ref()
-                .map_or_else(String::new, |label| format!(" ({label})"));
-            let who = if source == "claim" {
-                "system"
-            } else {
-                "harness"
-            };
-            Draft::new(Kind::Counted, Plain, format!("counts {total}{of}: {value}")).by(who)
-        }
-        Event::Observed {
-            message,
-            observation,
-            value,
-            ..
-        } => Draft::new(
-            Kind::Counted,
-            Plain,
-            match value {
-                Some(value) => format!("its {observation} reads {value:?}"),
-                None => format!("there is no {observation} of it"),
-            },
-        )
-        .by("system")
-        .about([message]),
-        Event::Exhausted { message, limit, .. } => Draft::new(
-            Kind::Counted,
-            Plain,
-            format!("has a record at the limit of {limit} attempts"),
-        )
-        .by("system")
-        .about([message]),
-        Event::Alias { id, message } => {
-            Draft::new(Kind::Detail, Noise, format!("is also known as {id}")).about([message])
-        }
-        _ => Draft::new(Kind::Detail, Noise, "something else"),
-    }
 }
 
 fn joined(messages: &[MessageName]) -> String {

@@ -18,7 +18,7 @@ use crate::gherkin::Exit;
 const LINGERING: usize = 3;
 
 /// The scenarios that run now.
-pub(super) struct Stage {
+pub(super) struct Active {
     limits: Limits,
     running: BTreeMap<ScenarioId, Running>,
 }
@@ -37,7 +37,7 @@ struct Running {
     lingers: bool,
 }
 
-impl Stage {
+impl Active {
     pub(super) fn new(limits: Limits) -> Self {
         Self {
             limits,
