@@ -62,8 +62,8 @@ impl Suite {
     /// environment does (for test targets, which have no such argument), else as the
     /// manifest says.
     fn driver(&self, run: &RunInfo) -> Result<DriverKind, StepError> {
-        if let Some(driver) = run.driver {
-            return Ok(driver);
+        if let Some(driver) = &run.driver {
+            return driver.parse().map_err(StepError::invalid);
         }
         match self.surroundings.ambient.get(OsStr::new(DRIVER)) {
             Some(written) if !written.is_empty() => {

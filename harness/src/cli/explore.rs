@@ -101,7 +101,7 @@ pub(super) fn explore<A: Application>(
         seed: request.seed,
         directory,
         real_time: false,
-        driver: arguments.driver,
+        driver: arguments.driver.as_ref().map(ToString::to_string),
     };
     scope.keep(&request.directory)?;
     surroundings.say(&defaults(&request, suite.manifest()));

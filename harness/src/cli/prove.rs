@@ -147,7 +147,7 @@ pub(super) fn prove<A: Application>(
         system: suite.manifest().name.clone(),
         whole: false,
         real_time: false,
-        driver: arguments.driver,
+        driver: arguments.driver.as_ref().map(ToString::to_string),
     };
     if !arguments.merge.is_empty() {
         let results = merge(&arguments.merge);

@@ -75,7 +75,7 @@ pub(super) fn record<A: Application>(
         seed: arguments.seed,
         directory: reports.unwrap_or_else(|| arguments.manifest.beside(REPORTS)),
         real_time: false,
-        driver: arguments.driver,
+        driver: arguments.driver.as_ref().map(ToString::to_string),
     };
     let info = RunInfo {
         directory: info.directory.join(info.id.as_str()),

@@ -231,7 +231,7 @@ pub(super) fn run<A: Application>(
         whole,
         seed: arguments.seed,
         real_time: arguments.real_time,
-        driver: arguments.driver,
+        driver: arguments.driver.as_ref().map(ToString::to_string),
     });
     let scenarios = fitting(&project, &run, scenarios, surroundings)?;
     let plan = Plan::new(&scenarios, &vocabulary, arguments.seed)

@@ -66,12 +66,6 @@ pub fn ignores(pid: Pid, signal: Signal) -> bool {
     ignores_by_status(&status, signal)
 }
 
-/// Whether this process was started to ignore a signal, as under `nohup`.
-pub fn was_told_to_ignore(signal: Signal) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    has(&status, "SigIgn", signal).unwrap_or(false)
-}
-
 fn ignores_by_status(status: &str, signal: Signal) -> bool {
     // Its number here, and in each namespace below.
     let mut numbers = field(status, "NSpid")

@@ -1,12 +1,10 @@
 //! Ctrl-C, SIGTERM and SIGHUP, as a value that everything which waits can also wait for.
 
-use std::io;
+use std::{fs, io};
 
 use nix::sys::signal::Signal::SIGHUP;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-
-use crate::deployment::procfs;
 
 /// Whether a run should end, and how urgently.
 #[derive(Clone, Debug)]
@@ -73,7 +71,7 @@ impl Interrupt {
             .build()?;
         let (mut ctrl_c, mut terminate, mut hangup) = {
             let _within = runtime.enter();
-            let hangup = if procfs::was_told_to_ignore(SIGHUP) {
+            let hangup = if ignores_hangup() {
                 None
             } else {
                 Some(signal(SignalKind::hangup())?)
@@ -100,6 +98,14 @@ impl Interrupt {
             })?;
         Ok(())
     }
+}
+
+/// Whether this process was started to ignore SIGHUP, as under `nohup`.
+fn ignores_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask >> (SIGHUP as i32 - 1) & 1 == 1)
 }
 
 async fn hung_up(hangup: &mut Option<Signal>) {

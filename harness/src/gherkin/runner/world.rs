@@ -67,8 +67,8 @@ pub struct RunInfo {
     pub real_time: bool,
     /// Whether every scenario that there is was selected.
     pub whole: bool,
-    /// How processes are run, if not as the manifest says.
-    pub driver: Option<crate::deployment::DriverKind>,
+    /// The name of the driver that runs processes, if not the one that the manifest says.
+    pub driver: Option<String>,
 }
 
 /// What a world is opened with.
