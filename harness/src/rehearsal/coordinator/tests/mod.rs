@@ -7,6 +7,7 @@ mod death;
 mod decision;
 mod deferred;
 mod ends;
+mod flood;
 mod hands;
 mod injection;
 mod outages;
