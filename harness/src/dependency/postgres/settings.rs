@@ -12,6 +12,12 @@ const SETTINGS: &[(&str, &str)] = &[
     ("unix_socket_directories", "''"),
     ("password_encryption", "'scram-sha-256'"),
     ("max_connections", "600"),
+    // Shares of two tables for all sessions, which each look at `pg_locks` walks through. This
+    // makes 10,400 locks in each; a server with the usual 100 connections has 6,400.
+    ("max_locks_per_transaction", "16"),
+    ("max_pred_locks_per_transaction", "16"),
+    // What the usual share comes to.
+    ("max_pred_locks_per_relation", "31"),
     ("max_prepared_transactions", "50"),
     ("shared_buffers", "'64MB'"),
     // Its segments would outlive a killed server in /dev/shm; files in the data
