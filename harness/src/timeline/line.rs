@@ -179,8 +179,13 @@ impl<'e> Context<'e> {
 
 /// Tells a whole history.
 pub fn lines(entries: &[Entry]) -> Vec<Line> {
+    each_line(entries).collect()
+}
+
+/// The same without holding all lines at once.
+pub(super) fn each_line(entries: &[Entry]) -> impl Iterator<Item = Line> {
     let context = Context::of(entries);
-    entries.iter().map(|entry| line(entry, &context)).collect()
+    entries.iter().map(move |entry| line(entry, &context))
 }
 
 /// A line that is being made.

@@ -2,7 +2,7 @@
 //! moment. Small enough to be kept of every scenario.
 
 use std::collections::{BTreeMap, HashMap};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, BufWriter, Read as _};
 use std::path::Path;
 
 use flate2::Compression;
@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use super::ended::{self, Whereabouts};
-use super::line::{Kind, Line, Weight, lines};
+use super::line::{Kind, Line, Weight, each_line};
 use super::spans::{self, Span};
 use crate::history::Event;
 use crate::ids::MessageName;
@@ -137,25 +137,39 @@ impl Lanes {
 impl Record {
     /// Draws a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
-        let told = lines(evidence.entries);
+        Self::drawn(evidence, |_| true)
+    }
+
+    /// Draws it without the calls that disturb nobody: of a scenario that passed, where
+    /// messages went is enough.
+    pub fn without_calls(evidence: Evidence<'_>) -> Self {
+        Self::drawn(evidence, |line| {
+            line.kind != Kind::Call || line.weight == Weight::Grave
+        })
+    }
+
+    fn drawn(evidence: Evidence<'_>, is_marked: impl Fn(&Line) -> bool) -> Self {
+        // First, so that its ledger is gone before the marks take their room.
+        let places = ended::ended(evidence);
         let mut messages: Vec<MessageName> = Vec::new();
         let mut positions: HashMap<MessageName, usize> = HashMap::new();
-        for message in told.iter().flat_map(|line| &line.messages) {
-            positions.entry(message.clone()).or_insert_with(|| {
-                messages.push(message.clone());
-                messages.len() - 1
-            });
-        }
         let mut lanes = Lanes::new();
         lanes.at(LaneOf::Harness, "harness");
         lanes.at(LaneOf::Client, "client");
+        let mut marks = Vec::new();
+        for (line, entry) in each_line(evidence.entries).zip(evidence.entries) {
+            for message in &line.messages {
+                positions.entry(message.clone()).or_insert_with(|| {
+                    messages.push(message.clone());
+                    messages.len() - 1
+                });
+            }
+            if line.weight > Weight::Noise {
+                let mark = moment(&line, &entry.event, evidence, &mut lanes, &positions);
+                marks.extend(is_marked(&line).then_some(mark));
+            }
+        }
         let spans = spans::of(evidence, &mut lanes, &positions);
-        let marks = told
-            .iter()
-            .zip(evidence.entries)
-            .filter(|(line, _)| line.weight > Weight::Noise)
-            .map(|(line, entry)| moment(line, &entry.event, evidence, &mut lanes, &positions))
-            .collect();
         let mut record = Self {
             version: 1,
             took_us: evidence.entries.last().map_or(0, |entry| entry.at_us),
@@ -164,7 +178,7 @@ impl Record {
             lanes: lanes.order,
             spans,
             marks,
-            places: ended::ended(evidence),
+            places,
             figures: figures(evidence),
             logs: logs(evidence),
         };
@@ -227,24 +241,14 @@ impl Record {
         self
     }
 
-    /// Without the calls that disturb nobody: of a scenario that passed, where messages
-    /// went is enough.
-    #[must_use]
-    pub fn without_calls(mut self) -> Self {
-        self.marks
-            .retain(|Moment(_, _, _, kind, is_grave, ..)| *kind != Kind::Call || *is_grave);
-        self
-    }
-
     /// Its file's content.
     ///
     /// # Errors
     /// When it cannot be written down.
     pub fn compressed(&self) -> io::Result<Vec<u8>> {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-        let json = serde_json::to_vec(self).map_err(io::Error::other)?;
-        encoder.write_all(&json)?;
-        encoder.finish()
+        let mut json = BufWriter::new(GzEncoder::new(Vec::new(), Compression::default()));
+        serde_json::to_writer(&mut json, self)?;
+        json.into_inner()?.finish()
     }
 
     /// Reads it back from its file.

@@ -10,15 +10,18 @@ use crate::{history, judge};
 impl ScenarioWorld {
     /// Keeps what the report draws of this rehearsal, beside its history.
     fn keep_record(&self, rehearsal: &Rehearsal, passed: bool) -> std::io::Result<()> {
+        let draw = if passed {
+            Record::without_calls
+        } else {
+            Record::of
+        };
         let mut record = rehearsal.history().read(|entries| {
-            Record::of(judge::Evidence {
+            draw(judge::Evidence {
                 manifest: rehearsal.manifest(),
                 entries,
             })
         });
-        if passed {
-            record = record.without_calls();
-        } else {
+        if !passed {
             let processes = self.directory.join("processes");
             let history = rehearsal.history();
             record = record.with_output(&processes, |line| history.without_secrets(line));
