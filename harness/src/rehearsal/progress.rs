@@ -1,13 +1,14 @@
 //! Whether a system that is not quiet gets on: whether something happened that had not
 //! happened before. A message that is received again and again gets nobody any further.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
+use std::hash::BuildHasher as _;
 use std::time::{Duration, Instant};
 
 use super::unrest::Pace;
 use crate::deployment::readiness::at_most;
 use crate::history::{Entry, Event};
-use crate::ids::{Incarnation, RoleName};
+use crate::ids::{Incarnation, MessageName, RoleName};
 use crate::manifest::Manifest;
 
 /// Nobody stands who did something new within this time, however short the limit is.
@@ -18,7 +19,8 @@ const BREATH: Duration = Duration::from_secs(2);
 pub(super) struct Progress {
     /// The last entry that was read.
     read: u64,
-    seen: BTreeSet<New>,
+    /// Hashes of all that was new once: there are some twenty for each message.
+    seen: HashSet<u64>,
     backlogs: BTreeMap<RoleName, i64>,
     /// When something new happened last, and where.
     mark: Instant,
@@ -33,21 +35,21 @@ pub(super) struct Progress {
 const STARTS: u32 = 5;
 
 /// Something that is new once.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum New {
-    Accepted(String),
-    Sent(String),
-    Delivered(String),
-    Deleted(String),
-    Performed(String),
-    Passed(String, String),
+#[derive(Hash)]
+enum New<'e> {
+    Accepted(&'e str),
+    Sent { queue: &'e str, whose: &'e str },
+    Delivered { queue: &'e str, whose: &'e str },
+    Deleted(&'e str),
+    Performed(&'e str),
+    Passed { stage: &'e str, whose: &'e str },
 }
 
 impl Progress {
     pub(super) fn new() -> Self {
         Self {
             read: 0,
-            seen: BTreeSet::new(),
+            seen: HashSet::new(),
             backlogs: BTreeMap::new(),
             mark: Instant::now(),
             seq: 0,
@@ -79,7 +81,8 @@ impl Progress {
                 }
                 _ => {}
             }
-            if new(&entry.event).is_some_and(|new| self.seen.insert(new)) {
+            let hash = new(&entry.event).map(|new| self.seen.hasher().hash_one(new));
+            if hash.is_some_and(|hash| self.seen.insert(hash)) {
                 self.note(entry.seq);
             }
         }
@@ -129,46 +132,50 @@ impl Progress {
 
 /// What is new of an event if it was never seen before. Copies count by their message: a
 /// message that is sent on and on gets nowhere.
-fn new(event: &Event) -> Option<New> {
-    let whose = |message: &Option<crate::ids::MessageName>, copy: &str| {
-        message
-            .as_ref()
-            .map_or_else(|| copy.to_owned(), ToString::to_string)
-    };
-    match event {
-        Event::Accepted { message, .. } => Some(New::Accepted(message.to_string())),
+fn new(event: &Event) -> Option<New<'_>> {
+    fn whose<'e>(message: Option<&'e MessageName>, copy: &'e str) -> &'e str {
+        message.map_or(copy, MessageName::as_str)
+    }
+    Some(match event {
+        Event::Accepted { message, .. } => New::Accepted(message.as_str()),
         Event::Sent {
             message,
             message_id,
             queue,
             ..
-        } => Some(New::Sent(format!("{queue} {}", whose(message, message_id)))),
+        } => New::Sent {
+            queue,
+            whose: whose(message.as_ref(), message_id),
+        },
         Event::Delivered {
             message,
             message_id,
             queue,
             ..
-        } => Some(New::Delivered(format!(
-            "{queue} {}",
-            whose(message, message_id)
-        ))),
+        } => New::Delivered {
+            queue,
+            whose: whose(message.as_ref(), message_id),
+        },
         Event::Deleted {
             message,
             message_id: Some(copy),
             ..
-        } => Some(New::Deleted(whose(message, copy))),
+        } => New::Deleted(whose(message.as_ref(), copy)),
         Event::Performed {
             message: Some(message),
             write: true,
             ..
-        } => Some(New::Performed(message.to_string())),
+        } => New::Performed(message.as_str()),
         Event::Stage {
             stage,
             message: Some(message),
             ..
-        } => Some(New::Passed(stage.to_string(), message.to_string())),
-        _ => None,
-    }
+        } => New::Passed {
+            stage: stage.as_str(),
+            whose: message.as_str(),
+        },
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
