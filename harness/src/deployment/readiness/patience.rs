@@ -28,6 +28,8 @@ const SHARE: f64 = 0.1;
 pub(super) async fn too_late(child: &Child, within: Duration, at_most: Duration) -> Duration {
     let quarter = within / 4;
     let start = Instant::now();
+    // A look reads all of `/proc`, and most processes are ready long before one is needed.
+    tokio::time::sleep(3 * quarter).await;
     let mut before = Done::by(child);
     loop {
         let began = Instant::now();
