@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::occurrences::occurrences;
 use super::search;
 use crate::call::{Subject, TELLING, WITHIN, is_telling};
 use crate::ids::MessageName;
@@ -81,8 +82,8 @@ pub(super) fn meanings<'k>(
     }
     // In base64 a short id stands between two signs by chance.
     let is_encoded = search::meaningful_base64(text).is_some();
-    let within = known
-        .iter()
+    let within = occurrences(known, text.as_bytes())
+        .into_iter()
         .filter(|(id, _)| counts(id))
         .filter(|(id, _)| (!is_encoded || id.len() >= UNMISTAKABLE) && stands_in(text, id));
     let found: Vec<&MessageName> = within.map(|(_, message)| message).collect();

@@ -28,6 +28,7 @@ mod expected_death;
 mod foreign;
 mod hidden;
 mod messages;
+mod occurrences;
 mod operator;
 mod outages;
 mod overrides;

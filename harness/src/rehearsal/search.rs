@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::occurrences::occurrences;
 use crate::ids::MessageName;
 use crate::manifest::{PathStep, Pipeline, Reading};
 use crate::place;
@@ -206,14 +207,12 @@ impl Search<'_> {
     }
 
     fn note_within(&mut self, bytes: &[u8], trail: &[Reading]) {
-        let long = |id: &&String| id.len() >= SHORTEST_WITHIN;
-        for id in self.known.keys().filter(long) {
-            let there = bytes.windows(id.len()).any(|part| part == id.as_bytes());
-            if there {
+        for (id, message) in occurrences(self.known, bytes) {
+            if id.len() >= SHORTEST_WITHIN {
                 self.finds.push(Find {
                     place: self.place(trail),
                     id: id.clone(),
-                    message: self.known[id].clone(),
+                    message: message.clone(),
                     exact: false,
                 });
             }

@@ -112,8 +112,8 @@ impl Coordinator {
     ) -> Vec<Option<MessageName>> {
         let state = self.state();
         let ended = |message: &MessageName| {
-            let mut ends = state.ended.iter();
-            ends.any(|(end, ended)| ended == message && such(end))
+            let mut ends = self.0.manifest.stages.keys().filter(|end| such(end));
+            ends.any(|end| state.ended.contains(&(end.clone(), message.clone())))
         };
         passing
             .iter()
