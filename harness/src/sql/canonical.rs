@@ -74,14 +74,12 @@ impl Canonical {
 
     /// Where `wanted` is found, if anywhere. An empty text is found nowhere.
     pub(super) fn find(&self, wanted: &Self) -> Option<Found> {
-        if wanted.text.is_empty() {
+        if wanted.text.is_empty() || !self.text.contains(&wanted.text) {
             return None;
         }
         // The separator before belongs to both parts.
-        if self.text[self.main..].contains(&wanted.text) {
-            return Some(Found::Main);
-        }
-        self.text.contains(&wanted.text).then_some(Found::Aside)
+        let is_main = self.text[self.main..].contains(&wanted.text);
+        Some(if is_main { Found::Main } else { Found::Aside })
     }
 }
 
