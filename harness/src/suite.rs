@@ -225,6 +225,7 @@ impl Suite {
         strict: bool,
         tell: Arc<dyn Fn(&str) + Send + Sync>,
     ) -> Result<Environment, EnvironmentError> {
+        crate::deployment::raise_file_limit();
         let Surroundings {
             ambient,
             state_root,

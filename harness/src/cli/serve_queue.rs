@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use crate::dependency::queue::{QueueError, QueueOptions, QueueServer};
+use crate::deployment::raise_file_limit;
 use clap::Args;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// Serve SQS queues on 127.0.0.1, for development and rehearsals.
 #[derive(Clone, Debug, Args)]
@@ -69,12 +69,4 @@ pub async fn run(
     stopped.await;
     server.stop().await;
     Ok(())
-}
-
-/// Lets this process have as many open files as it may: every long poll needs two, and
-/// where none is left nobody is answered any more. Where that is refused it has what it had.
-fn raise_file_limit() {
-    if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, most, most);
-    }
 }

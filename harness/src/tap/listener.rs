@@ -129,7 +129,7 @@ pub struct Tap {
 }
 
 /// How many connections may wait to be accepted.
-const BACKLOG: u32 = 1024;
+const BACKLOG: u32 = 4096;
 
 impl Tap {
     /// Listens on a free port of the near side and gives each connection to `handle`, which
@@ -144,6 +144,8 @@ impl Tap {
         F: Future<Output = String> + Send + 'static,
     {
         let listener = TcpListener::bind((context.near_side, 0)).await?;
+        // Tokio's own backlog is 128: of a burst beyond it, each client would wait a second.
+        socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
         let tap = Self {
             address: listener.local_addr()?,
             accepting: CancellationToken::new(),

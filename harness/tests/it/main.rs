@@ -15,6 +15,7 @@ mod cli_interrupt;
 mod cli_run;
 mod compose;
 mod container_dependencies;
+mod crowd;
 mod database_server;
 mod desk_forms;
 mod docs_taps;

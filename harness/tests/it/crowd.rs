@@ -1,0 +1,33 @@
+//! Very many connections to one tap, all open at once: right answers at bounded memory.
+//! `CROWD` says how many: 1,200, more than the usual limit of open files, or 10,000.
+
+use std::fs;
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::python::{Programs, copy, said};
+
+const CROWD: Programs = Programs {
+    folder: "crowd",
+    imports: "",
+};
+
+#[test]
+fn a_crowd_at_one_tap_is_answered_under_the_usual_limit_of_open_files() {
+    let root = TempDir::new().unwrap();
+    copy(&CROWD.source(), root.path());
+    if let Ok(size) = std::env::var("CROWD") {
+        let manifest = root.path().join("rehearsal.yaml");
+        let text = fs::read_to_string(&manifest).unwrap();
+        let text = text.replace("default: 1200", &format!("default: {size}"));
+        fs::write(manifest, text).unwrap();
+    }
+    let done = Command::new("sh")
+        .args(["-c", "ulimit -S -n 1024 && exec \"$0\""])
+        .arg(env!("CARGO_BIN_EXE_rehearse"))
+        .current_dir(root.path())
+        .output()
+        .unwrap();
+    assert_eq!(done.status.code(), Some(0), "{}", said(&done));
+}
