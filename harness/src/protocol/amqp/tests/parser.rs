@@ -6,7 +6,11 @@ use super::super::frame::{self, Command, Commands, HEARTBEAT, Malformed};
 use super::super::message::Message;
 use super::super::method::id;
 
-const INPUTS: usize = 100_000;
+/// As many as `PROPTEST_CASES` asks of the other parsers.
+fn inputs() -> usize {
+    let asked = std::env::var("PROPTEST_CASES").ok();
+    asked.map_or(100_000, |it| it.parse().unwrap())
+}
 
 fn noise(random: &mut StdRng, most: usize) -> Vec<u8> {
     // Small numbers make lengths that fit, so that readers get far.
@@ -62,7 +66,7 @@ fn read(
 #[test]
 fn commands_keep_their_bytes_however_they_are_split() {
     let mut random = StdRng::seed_from_u64(1);
-    for _ in 0..INPUTS {
+    for _ in 0..inputs() {
         let sent = [command(&mut random), command(&mut random)];
         let found = read(&sent.concat(), |left| random.random_range(1..=left)).unwrap();
         let found: Vec<Bytes> = found.into_iter().map(|command| command.bytes).collect();
@@ -74,7 +78,7 @@ fn commands_keep_their_bytes_however_they_are_split() {
 fn damaged_input_reads_the_same_however_it_is_split() {
     let mut random = StdRng::seed_from_u64(2);
     let mut refused = 0;
-    for _ in 0..INPUTS {
+    for _ in 0..inputs() {
         let mut input = command(&mut random);
         let place = random.random_range(0..input.len().min(80));
         input[place] = random.random();
@@ -82,7 +86,7 @@ fn damaged_input_reads_the_same_however_it_is_split() {
         assert_eq!(read(&input, |left| random.random_range(1..=left)), whole);
         refused += usize::from(whole.is_err());
     }
-    assert!(refused > 0 && refused < INPUTS, "{refused}");
+    assert!(refused > 0 && refused < inputs(), "{refused}");
 }
 
 #[test]
