@@ -27,7 +27,10 @@ pub(crate) fn spoilt(content: &[u8]) -> Option<Vec<u8>> {
         letter(content, start..start + inner.len())?
     } else {
         let text = String::from_utf8_lossy(content);
-        if content.len() < SHORTEST || Uuid::parse_str(&text).is_ok() {
+        // So long are an id, a time and an interval in PostgreSQL's own forms.
+        let is_printable = |byte: &u8| (b' '..=b'~').contains(byte);
+        let is_binary_value = matches!(content.len(), 8 | 16) && !content.iter().all(is_printable);
+        if content.len() < SHORTEST || is_binary_value || Uuid::parse_str(&text).is_ok() {
             return None;
         }
         letter(content, 0..content.len())?
@@ -90,6 +93,8 @@ mod tests {
         let only_ids = r#"{"job_id":"0a63e4b3-1a3c-4c71-b6e6-5e17ac1e3b5f"}"#;
         assert_eq!(of(only_ids), None);
         assert_eq!(of("1234567890"), None);
+        let five_seconds = b"\0\0\0\0\0LK@\0\0\0\0\0\0\0\0";
+        assert_eq!(spoilt(five_seconds), None);
     }
 
     #[test]
