@@ -1,16 +1,19 @@
 //! The list of accepted variants that a release gate compares with.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::fingerprint::fingerprint;
 use super::found::Seen;
 use super::results::{Results, VariantResult};
-use super::variant::{Kind, Mark};
+use super::variant::{Kind, Mark, Variant};
+use super::wire;
 use crate::accepted::{self, AcceptedError};
+use crate::gherkin::Scenario;
 
 /// What was accepted, by kind and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +23,9 @@ pub struct Accepted {
     /// By whom it was seen, or found to be a gap: a rule, or a scenario by its name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub by: BTreeMap<String, String>,
+    /// A digest of the scenario that each mark was found with.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fingerprints: BTreeMap<String, String>,
     /// How many seconds it took to try these kinds, where a run tried all of theirs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub seconds: BTreeMap<String, u64>,
@@ -29,18 +35,19 @@ impl Accepted {
     /// What was found, as a list to compare with later.
     pub fn of(results: &Results) -> Self {
         let results = &results.variants;
-        let key = |one: &VariantResult| format!("{}: {}", one.kind, one.name);
+        let fingerprint = |one: &VariantResult| Some((one.key(), one.best()?.fingerprint.clone()));
         let by = |one: &VariantResult| {
             let best = one.best()?;
             let by = match &best.seen {
                 Some(Seen::Rule { rule, .. }) => rule.clone(),
                 _ => best.name.clone(),
             };
-            Some((key(one), by))
+            Some((one.key(), by))
         };
         Self {
-            variants: results.iter().map(|one| (key(one), one.mark)).collect(),
+            variants: results.iter().map(|one| (one.key(), one.mark)).collect(),
             by: results.iter().filter_map(by).collect(),
+            fingerprints: results.iter().filter_map(fingerprint).collect(),
             seconds: BTreeMap::new(),
         }
     }
@@ -49,12 +56,10 @@ impl Accepted {
     /// all others are as they were. Of a part of a kind, those that were not tried stay too.
     #[must_use]
     pub fn updated(mut self, found: Self, whole: &[Kind], took: Duration) -> Self {
-        let is_whole = |name: &String| is_of(name, whole);
-        self.variants.retain(|name, _| !is_whole(name));
-        let tried = |name: &String| is_whole(name) || found.variants.contains_key(name);
-        self.by.retain(|name, _| !tried(name));
+        self.forget(|name| is_of(name, whole) || found.variants.contains_key(name));
         self.variants.extend(found.variants);
         self.by.extend(found.by);
+        self.fingerprints.extend(found.fingerprints);
         if !whole.is_empty() {
             let kinds: Vec<&str> = whole.iter().map(|kind| kind.plural()).collect();
             let alone = |known: &String| {
@@ -67,42 +72,42 @@ impl Accepted {
         self
     }
 
-    /// The figures by kind, as a table of Markdown, and how long they took.
-    pub fn figures(&self) -> String {
-        let mut table = "| kind | tried | by a rule | by the suite | decide | late | not seen, or decides nothing | not told |\n\
-                         |---|---|---|---|---|---|---|---|\n"
-            .to_owned();
-        for kind in Kind::ALL {
-            let start = format!("{kind}: ");
-            let of: Vec<Mark> = self
-                .variants
-                .iter()
-                .filter(|(name, _)| name.starts_with(&start))
-                .map(|(_, mark)| *mark)
-                .collect();
-            if of.is_empty() {
-                continue;
+    /// Drops the variants of these kinds that are not among the `known` any more.
+    pub fn drop_gone(&mut self, kinds: &[Kind], known: &BTreeSet<String>) {
+        self.forget(|name| is_of(name, kinds) && !known.contains(name));
+    }
+
+    fn forget(&mut self, these: impl Fn(&String) -> bool) {
+        self.variants.retain(|name, _| !these(name));
+        self.by.retain(|name, _| !these(name));
+        self.fingerprints.retain(|name, _| !these(name));
+    }
+
+    /// Whether the list has a mark for the variant that was found with one of these scenarios.
+    pub(super) fn is_current(&self, variant: &str, scenarios: &BTreeSet<String>) -> bool {
+        let found_with = self.fingerprints.get(variant);
+        found_with.is_some_and(|it| scenarios.contains(it))
+    }
+
+    /// Where the list does not fit a suite any more, told without running anything: variants
+    /// that are new, gone, or were tried with a scenario that has changed since. Only kinds that
+    /// the list has are looked at. Which calls a system makes only a run can tell.
+    pub fn stale(&self, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
+        let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
+        current.insert(fingerprint(&wire::plain()));
+        let is_listed = |kind: Kind| self.variants.keys().any(|name| is_of(name, &[kind]));
+        let known = known.iter().filter(|variant| is_listed(variant.kind));
+        let known: BTreeSet<String> = known.map(Variant::key).collect();
+        let new = known.iter().filter(|it| !self.variants.contains_key(*it));
+        let mut stale: Vec<String> = new.map(|name| format!("{name}: is new")).collect();
+        for name in self.variants.keys() {
+            if !known.contains(name) && !is_of(name, &[Kind::Wire]) {
+                stale.push(format!("{name}: is gone"));
+            } else if !self.is_current(name, &current) {
+                stale.push(format!("{name}: its scenario has changed"));
             }
-            let count = |marks: &[Mark]| of.iter().filter(|mark| marks.contains(mark)).count();
-            let _ = writeln!(
-                table,
-                "| {} | {} | {} | {} | {} | {} | {} | {} |",
-                kind.plural(),
-                of.len(),
-                count(&[Mark::SeenByRule]),
-                count(&[Mark::Seen]),
-                count(&[Mark::Decides]),
-                count(&[Mark::Late]),
-                count(&[Mark::Unseen, Mark::DecidesNothing]),
-                count(&[Mark::Untold]),
-            );
         }
-        let took = self.seconds.iter();
-        let took: Vec<String> = took.map(|(of, took)| format!("{of} {took} s")).collect();
-        if !took.is_empty() {
-            let _ = writeln!(table, "\nIt took: {}.", took.join("; "));
-        }
-        table
+        stale
     }
 
     /// Reads a list.
@@ -205,6 +210,42 @@ mod tests {
                 "c: decides nothing, which is new"
             ]
         );
+    }
+
+    #[test]
+    fn what_is_new_gone_or_rests_on_a_changed_scenario_is_stale() {
+        let mut accepted = list(&[
+            ("defect: same", Mark::Seen),
+            ("defect: changed", Mark::Seen),
+            ("defect: gone", Mark::Seen),
+            ("wire: w", Mark::SeenByRule),
+        ]);
+        for name in ["defect: same", "defect: gone", "wire: w"] {
+            let current = fingerprint(&wire::plain());
+            accepted.fingerprints.insert(name.to_owned(), current);
+        }
+        let variant = |(kind, name): (Kind, &str)| Variant {
+            name: name.to_owned(),
+            ..Variant::of(kind)
+        };
+        let known = [
+            (Kind::Defect, "same"),
+            (Kind::Defect, "changed"),
+            (Kind::Defect, "new"),
+            (Kind::Setting, "of a kind that is not listed"),
+        ]
+        .map(variant);
+        assert_eq!(
+            accepted.stale(&known, &[]),
+            [
+                "defect: new: is new",
+                "defect: changed: its scenario has changed",
+                "defect: gone: is gone"
+            ]
+        );
+        accepted.drop_gone(&[Kind::Defect], &known.iter().map(Variant::key).collect());
+        let left: Vec<&String> = accepted.variants.keys().collect();
+        assert_eq!(left, ["defect: changed", "defect: same", "wire: w"]);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The answer in words.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
@@ -8,6 +9,9 @@ use comfy_table::presets::UTF8_FULL_CONDENSED;
 use super::results::{Results, VariantResult};
 use super::variant::{Kind, Mark};
 use crate::gherkin::Exit;
+
+/// A verdict that takes longer is named.
+const SLOW: Duration = Duration::from_secs(10);
 
 /// What a proof came to, for people.
 pub struct Answer<'a> {
@@ -81,6 +85,20 @@ impl Answer<'_> {
         text
     }
 
+    /// Broken systems that no scenario saw soon.
+    pub fn slow(&self) -> String {
+        let mut text = String::new();
+        for one in &self.results.variants {
+            let saw = one.tried.iter().filter(|tried| tried.mark.is_seen());
+            let soonest = saw.min_by_key(|tried| tried.took);
+            if let Some(tried) = soonest.filter(|tried| tried.took > SLOW) {
+                let (seconds, scenario) = (tried.took.as_secs_f64(), &tried.scenario);
+                let _ = writeln!(text, "seen after {seconds:.0} s  {}  {scenario}", one.key());
+            }
+        }
+        text
+    }
+
     /// What the manifest names and nobody uses.
     pub fn unused(&self) -> String {
         let mut text = String::new();
@@ -100,9 +118,7 @@ impl Answer<'_> {
         } = self.results;
         let broken = |one: &&VariantResult| !one.kind.is_control();
         let all = self.results.variants.iter().filter(broken);
-        let seen = all
-            .clone()
-            .filter(|one| matches!(one.mark, Mark::SeenByRule | Mark::Seen));
+        let seen = all.clone().filter(|one| one.mark.is_seen());
         let (seen, all) = (seen.count(), all.count());
         let controls = self
             .results

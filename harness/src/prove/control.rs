@@ -23,14 +23,11 @@ pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>)
         };
         let of = format!("{}: {}", stem(scenario), scenario.name);
         let variant = |kind, name: String, what: String, left_out| Variant {
-            kind,
             name,
             what,
-            given: Vec::new(),
             left_out,
             meant: vec![place],
-            others: Vec::new(),
-            made: None,
+            ..Variant::of(kind)
         };
         let at = format!("{}:{}", scenario.text.path, scenario.line);
         let what = format!("{at} without its faults");

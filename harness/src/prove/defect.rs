@@ -46,12 +46,13 @@ pub(super) fn own(
         name: name.to_owned(),
         what: defect.what.clone().unwrap_or_default(),
         given,
+        changes: variables.keys().cloned().collect(),
         left_out: Vec::new(),
         others: (0..scenarios.len())
             .filter(|place| !places.contains(place))
             .collect(),
         meant: places,
-        made: Some(Made {
+        made: Some(Made::Defect {
             build: defect.build.clone().unwrap_or_default(),
             prepare: if defect.prepares {
                 variables

@@ -13,7 +13,6 @@ use crate::gherkin::{Exit, ScenarioOutcome};
 pub enum Seen {
     /// A rule.
     Rule {
-        /// Which.
         rule: String,
         /// What was found.
         told: String,
@@ -24,10 +23,7 @@ pub enum Seen {
         told: String,
     },
     /// Something that did not come in time, alone.
-    Late {
-        /// What.
-        told: String,
-    },
+    Late { told: String },
 }
 
 /// What one try came to.

@@ -10,12 +10,7 @@ use super::results::{FILE, Results};
 pub enum MergeError {
     /// A file cannot be read.
     #[error("cannot read {path}: {reason}")]
-    Unreadable {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        reason: String,
-    },
+    Unreadable { path: PathBuf, reason: String },
     /// They are of several systems.
     #[error("results of `{0}` and of `{1}` are no shares of one proof")]
     Systems(String, String),
@@ -63,7 +58,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<Results, MergeError> {
     complete(&shares)?;
     let mut known = BTreeSet::new();
     for variant in &merged.variants {
-        let key = format!("{}: {}", variant.kind, variant.name);
+        let key = variant.key();
         if !known.insert(key.clone()) {
             return Err(MergeError::Twice(key));
         }

@@ -255,6 +255,7 @@ mod tests {
         let tried = |scenario: &str, mark, seen| Tried {
             scenario: scenario.to_owned(),
             name: format!("of {scenario}"),
+            fingerprint: String::new(),
             mark,
             verdict: "failed".to_owned(),
             seen,

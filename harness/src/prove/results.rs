@@ -21,8 +21,10 @@ const LATE: usize = 4;
 pub struct Tried {
     /// The scenario: `features/a.feature:12`.
     pub scenario: String,
-    /// Its name.
     pub name: String,
+    /// A digest of the scenario as it was then.
+    #[serde(default)]
+    pub fingerprint: String,
     /// What it makes of the variant.
     pub mark: Mark,
     /// Its verdict.
@@ -41,7 +43,6 @@ pub struct Tried {
 /// What became of a variant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct VariantResult {
-    /// Which kind.
     pub kind: Kind,
     /// What it is called.
     pub name: String,
@@ -108,11 +109,10 @@ impl VariantResult {
 
     /// Whether nothing more has to be tried.
     pub(super) fn is_settled(&self) -> bool {
-        let told = |one: &Tried| matches!(one.mark, Mark::SeenByRule | Mark::Seen);
         let late = |one: &Tried| one.mark == Mark::Late;
         self.kind.is_control() && !self.tried.is_empty()
             || self.why.is_some()
-            || self.tried.iter().any(told)
+            || self.tried.iter().any(|one| one.mark.is_seen())
             || self.tried.iter().filter(|one| late(one)).count() >= LATE
     }
 
@@ -133,9 +133,16 @@ impl VariantResult {
         }
     }
 
+    /// How the list of accepted variants calls it.
+    pub fn key(&self) -> String {
+        format!("{}: {}", self.kind, self.name)
+    }
+
     /// The try that saw it, or decided.
     pub fn best(&self) -> Option<&Tried> {
-        self.tried.iter().find(|one| one.mark == self.mark)
+        let alike = self.tried.iter().filter(|one| one.mark == self.mark);
+        // Tries end in any order, and the list of accepted variants is to stay the same.
+        alike.min_by_key(|one| &one.name)
     }
 }
 

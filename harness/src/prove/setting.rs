@@ -57,6 +57,7 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
                     name: format!("{setting} {value} is {moved}"),
                     what: format!("what gets the {setting} {value} gets {moved}"),
                     given: given.collect(),
+                    changes: vec![setting.clone()],
                     left_out: Vec::new(),
                     others: if value == default {
                         others.clone()

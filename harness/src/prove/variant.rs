@@ -21,16 +21,19 @@ pub enum Kind {
     Wire,
     /// A setting that is off by one.
     Setting,
+    /// A claim that is off by one.
+    Claim,
 }
 
 impl Kind {
     /// All, in the order in which they are told.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Control,
         Self::Line,
         Self::Defect,
         Self::Wire,
         Self::Setting,
+        Self::Claim,
     ];
 
     /// Whether it leaves something out of a scenario, and the system is as it is.
@@ -46,6 +49,7 @@ impl Kind {
             Self::Defect => "defects",
             Self::Wire => "wire mutants",
             Self::Setting => "settings",
+            Self::Claim => "claims",
         }
     }
 }
@@ -53,7 +57,6 @@ impl Kind {
 /// One change, to be tried with scenarios.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Variant {
-    /// Which kind.
     pub kind: Kind,
     /// What it is called: the same from run to run.
     pub name: String,
@@ -61,6 +64,8 @@ pub struct Variant {
     pub what: String,
     /// Steps that are set up before those of a scenario.
     pub given: Vec<String>,
+    /// What those steps change: a variable, a setting, a call site.
+    pub changes: Vec<String>,
     /// Places of the steps that are left out.
     pub left_out: Vec<usize>,
     /// The scenarios that are meant to see it, by their place in the suite.
@@ -72,15 +77,41 @@ pub struct Variant {
 }
 
 /// How a broken system is made.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Made {
-    /// Command lines that build it; none: as all defects are built.
-    pub build: Vec<String>,
-    /// What `prepare` gets too.
-    pub prepare: BTreeMap<String, String>,
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Made {
+    /// With defects built in.
+    Defect {
+        /// Command lines that build it; none: as all defects are built.
+        build: Vec<String>,
+        /// What `prepare` gets too.
+        prepare: BTreeMap<String, String>,
+    },
+    /// As usual, with the claim of this name one more.
+    Claim(String),
 }
 
 impl Variant {
+    /// One of this kind that has no name and changes nothing.
+    pub(super) fn of(kind: Kind) -> Self {
+        Self {
+            kind,
+            name: String::new(),
+            what: String::new(),
+            given: Vec::new(),
+            changes: Vec::new(),
+            left_out: Vec::new(),
+            meant: Vec::new(),
+            others: Vec::new(),
+            made: None,
+        }
+    }
+
+    /// Whether both can be at work in one run without one replacing the other.
+    pub(super) fn goes_with(&self, other: &Self) -> bool {
+        let overlap = self.changes.iter().any(|it| other.changes.contains(it));
+        self.kind == other.kind && self.made == other.made && !overlap
+    }
+
     /// How the list of accepted variants calls it.
     pub fn key(&self) -> String {
         format!("{}: {}", self.kind, self.name)
@@ -119,6 +150,11 @@ impl Mark {
         Self::Untold,
     ];
 
+    /// Whether a broken system was noticed for a fact.
+    pub fn is_seen(self) -> bool {
+        matches!(self, Self::SeenByRule | Self::Seen)
+    }
+
     /// Whether it speaks against the suite.
     pub fn is_gap(self) -> bool {
         matches!(self, Self::Late | Self::Unseen | Self::DecidesNothing)
@@ -156,6 +192,7 @@ impl fmt::Display for Kind {
             Self::Defect => "defect",
             Self::Wire => "wire",
             Self::Setting => "setting",
+            Self::Claim => "claim",
         })
     }
 }

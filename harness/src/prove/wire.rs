@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
+use std::sync::Arc;
 
 use super::variant::{Kind, Variant};
+use crate::gherkin::{FeatureText, Scenario, read};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, RoleName, StageName};
 use crate::manifest::{Manifest, OPERATOR, Protocol};
@@ -21,6 +23,18 @@ Feature: wire
     When all messages are submitted
     Then everything is quiet
 ";
+
+/// The scenario of [`PLAIN`].
+pub(super) fn plain() -> Arc<Scenario> {
+    let feature = read(&FeatureText::new("wire.feature", PLAIN));
+    let scenario = feature.ok().and_then(|it| it.scenarios.into_iter().next());
+    scenario.expect("the plain feature has a scenario")
+}
+
+pub(super) fn pauses_or_stops(scenario: &Scenario) -> bool {
+    let mut texts = scenario.steps.iter().map(|step| &step.text);
+    texts.any(|text| text.contains("SIGTERM") || text.contains("runs pause"))
+}
 
 /// How a call misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +104,7 @@ pub(super) fn wire(
                 name: format!("the {role} {what} {shape}"),
                 what: given.clone(),
                 given: vec![given],
+                changes: vec![format!("{role} {shape}")],
                 left_out: Vec::new(),
                 meant: is_plain.then_some(plain).into_iter().collect(),
                 others: others.to_vec(),
@@ -186,16 +201,18 @@ fn is_pretended(command: &str) -> bool {
     PRETENDED.contains(&name.to_ascii_uppercase().as_str())
 }
 
-/// Whether what was set up first, before all faults of the scenario, took place in a try.
-pub(super) fn took_place(history: Option<&Path>) -> bool {
+/// Whether each fault of a try took place, in the order in which they were set up: the
+/// misdeeds come before all faults of the scenario.
+pub(super) fn landed(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
-    let armed = entries.iter().find_map(|entry| match entry.event {
+    let events = || entries.iter().map(|entry| &entry.event);
+    let armed = events().filter_map(|event| match event {
         Event::Armed { fault, .. } => Some(fault),
         _ => None,
     });
-    entries
-        .iter()
-        .any(|entry| matches!(entry.event, Event::Landed { fault, .. } if Some(fault) == armed))
+    let landed =
+        |armed| events().any(|it| matches!(it, Event::Landed { fault, .. } if fault == armed));
+    armed.map(landed).collect()
 }
 
 /// The entries of a history.

@@ -1,20 +1,20 @@
 //! Where tries run: each batch on warm servers of its own, like any run of a suite.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::course::{Progress, ProveError, Request};
+use super::course::{Progress, ProveError};
 use super::variant::{Made, Variant};
-use super::wire;
+use super::{claim, wire};
 use crate::gherkin::{
     self, Compiled, Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Scenario,
     ScenarioOutcome, Selection, Selector, new_run_id,
 };
-use crate::manifest::{Command, Template};
+use crate::manifest::{Command, Manifest, Template};
 use crate::steps::ScenarioWorld;
 use crate::suite::Suite;
 
@@ -22,7 +22,7 @@ use crate::suite::Suite;
 type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 
 /// What tries need.
-pub(super) struct Stage<'a> {
+pub(super) struct Runner<'a> {
     pub(super) suite: &'a Suite,
     pub(super) vocabulary: Compiled<ScenarioWorld>,
     pub(super) scenarios: Vec<Arc<Scenario>>,
@@ -31,17 +31,14 @@ pub(super) struct Stage<'a> {
     pub(super) interrupt: &'a Interrupt,
     pub(super) tell: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
-    /// How many scenarios are green as they are, of how many that were run so.
-    pub(super) green: (usize, usize),
+    /// Of each scenario that was run as it is: how long it took, if it was green.
+    pub(super) baseline: BTreeMap<usize, Option<Duration>>,
 }
 
-impl Stage<'_> {
+impl Runner<'_> {
     /// Calls that misbehave, from a rehearsal in which nothing goes wrong; and its scenario,
     /// which stands behind all others.
-    pub(super) fn wires(
-        &mut self,
-        request: &Request,
-    ) -> Result<(Arc<Scenario>, Vec<Variant>), ProveError> {
+    pub(super) fn wires(&mut self) -> Result<(Arc<Scenario>, Vec<Variant>), ProveError> {
         let directory = self.info.directory.join("wire");
         let broken = |error: std::io::Error| ProveError::Broken {
             reason: format!("cannot write {}: {error}", directory.display()),
@@ -62,45 +59,61 @@ impl Stage<'_> {
             let reason = "what the system does without faults left no record".to_owned();
             return Err(ProveError::Broken { reason });
         };
-        let others: Vec<usize> = (0..self.scenarios.len()).collect();
+        let mut others: Vec<usize> = (0..self.scenarios.len()).collect();
+        others.sort_by_key(|place| self.scenarios[*place].steps.len());
         let plain = self.scenarios.len();
         let mut variants = wire::wire(self.suite.manifest(), &entries, plain, &others);
-        variants.retain(|variant| request.names(variant));
+        // What has no scenario of its own needs a pause or a signal: those that speak of one first.
+        for variant in variants.iter_mut().filter(|it| it.meant.is_empty()) {
+            let others = &mut variant.others;
+            others.sort_by_key(|place| !wire::pauses_or_stops(&self.scenarios[*place]));
+        }
         Ok((scenario, variants))
     }
 
-    /// Runs scenarios as they are; gives back those that are green, the quickest first.
-    pub(super) fn green(&mut self, wanted: &[usize]) -> Result<Vec<usize>, ProveError> {
-        let scenarios = wanted.len();
-        if scenarios == 0 {
-            return Ok(Vec::new());
+    /// Those of these scenarios that are green as they are, the quickest first. Each is run
+    /// once, when it is first asked for.
+    pub(super) fn green(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, ProveError> {
+        let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
+        let unknown: Vec<usize> = unknown.copied().collect();
+        if !unknown.is_empty() {
+            self.run_unchanged(&unknown)?;
         }
+        let took = |place: &usize| Some((self.baseline[place]?, *place));
+        let mut green: Vec<(Duration, usize)> = wanted.iter().filter_map(took).collect();
+        green.sort_unstable();
+        Ok(green.into_iter().map(|(_, place)| place).collect())
+    }
+
+    fn run_unchanged(&mut self, places: &[usize]) -> Result<(), ProveError> {
+        let scenarios = places.len();
         (self.tell)(Progress::Suite { scenarios });
-        let plain: Vec<Arc<Scenario>> = wanted
+        let plain: Vec<Arc<Scenario>> = places
             .iter()
             .map(|place| Arc::clone(&self.scenarios[*place]))
             .collect();
-        self.runs += 1;
-        let name = format!("suite-{}", self.runs);
+        let name = self.next_name("suite");
         let outcomes = self.run(&name, &plain, None, &mut |_, _, _| {})?;
-        let mut green: Vec<(Duration, usize)> = Vec::new();
-        for (place, outcome) in wanted.iter().zip(outcomes) {
-            match outcome.verdict {
-                Exit::Passed => green.push((outcome.took, *place)),
-                Exit::Interrupted => {}
-                verdict => (self.tell)(Progress::NotGreen {
-                    scenario: &self.scenarios[*place],
-                    verdict,
-                }),
-            }
-        }
         if self.interrupt.is_raised() {
             return Err(ProveError::Interrupted);
         }
-        self.green.0 += green.len();
-        self.green.1 += wanted.len();
-        green.sort_unstable();
-        Ok(green.into_iter().map(|(_, place)| place).collect())
+        for (place, outcome) in places.iter().zip(outcomes) {
+            let verdict = outcome.verdict;
+            let is_green = verdict == Exit::Passed;
+            self.baseline
+                .insert(*place, is_green.then_some(outcome.took));
+            if !is_green {
+                let scenario = &self.scenarios[*place];
+                (self.tell)(Progress::NotGreen { scenario, verdict });
+            }
+        }
+        Ok(())
+    }
+
+    /// A directory's name for the next run.
+    pub(super) fn next_name(&mut self, of: &str) -> String {
+        self.runs += 1;
+        format!("{of}-{}", self.runs)
     }
 
     pub(super) fn is_valid(&self, scenario: &Arc<Scenario>) -> bool {
@@ -120,18 +133,10 @@ impl Stage<'_> {
             return Ok(Vec::new());
         }
         let mut manifest = (**self.suite.manifest()).clone();
-        if let Some(Made { build, prepare }) = made {
-            manifest.build = match (build.as_slice(), manifest.defects.build.take()) {
-                ([], Some(build)) => build,
-                ([], None) => manifest.build,
-                (lines, _) => lines.iter().map(|line| shell(line)).collect(),
-            };
-            for (name, value) in &prepare {
-                let value = Template::literal(value);
-                for command in &mut manifest.prepare {
-                    command.environment.insert(name.clone(), value.clone());
-                }
-            }
+        match made {
+            Some(Made::Defect { build, prepare }) => with_defects(&mut manifest, &build, &prepare),
+            Some(Made::Claim(name)) => claim::raise(&mut manifest, &name),
+            None => {}
         }
         let suite = Arc::new(self.suite.with(manifest));
         let plan = Plan::new(scenarios, &self.vocabulary, self.info.seed)
@@ -168,6 +173,20 @@ impl Stage<'_> {
         }
         let outcomes = result.scenarios.into_iter();
         Ok(outcomes.map(|(_, outcome)| outcome).collect())
+    }
+}
+
+fn with_defects(manifest: &mut Manifest, build: &[String], prepare: &BTreeMap<String, String>) {
+    if !build.is_empty() {
+        manifest.build = build.iter().map(|line| shell(line)).collect();
+    } else if let Some(build) = manifest.defects.build.take() {
+        manifest.build = build;
+    }
+    for (name, value) in prepare {
+        for command in &mut manifest.prepare {
+            let value = Template::literal(value);
+            command.environment.insert(name.clone(), value);
+        }
     }
 }
 

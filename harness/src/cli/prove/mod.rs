@@ -1,12 +1,14 @@
 //! `rehearse prove`: what a suite is worth.
 
-use std::fmt::Write as _;
+mod conclusion;
+
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use self::conclusion::{Proved, conclude, so_far};
 use super::{Application, FEATURES, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::gherkin::{
@@ -14,7 +16,7 @@ use crate::gherkin::{
 };
 use crate::manifest::Manifest;
 use crate::prove::{
-    Accepted, Answer, Kind, Progress, ProveError, Request, Results, merge, prove as run, unused,
+    Accepted, Kind, Progress, ProveError, Request, Results, merge, prove as run, unused,
 };
 use crate::suite::Suite;
 
@@ -35,6 +37,8 @@ enum What {
     Wire,
     /// Settings that are off by one
     Settings,
+    /// Claims of the manifest that are off by one
+    Claims,
 }
 
 impl What {
@@ -44,6 +48,7 @@ impl What {
             Self::Defects => &[Kind::Defect],
             Self::Wire => &[Kind::Wire],
             Self::Settings => &[Kind::Setting],
+            Self::Claims => &[Kind::Claim],
         }
     }
 }
@@ -89,6 +94,13 @@ pub(super) struct ProveArguments {
     /// there [default: as for --check]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true)]
     accept: Option<PathBuf>,
+    /// With --accept: try only what the list lacks, or has from a scenario that changed since
+    #[arg(long, requires = "accept", conflicts_with = "merge")]
+    stale: bool,
+    /// With --accept: put the figures of the list into this page of Markdown, between
+    /// `<!-- figures of SYSTEM -->` and `<!-- end of figures -->`
+    #[arg(long, value_name = "FILE", requires = "accept")]
+    figures: Option<PathBuf>,
     /// Where each run gets a directory for its results [default: reports beside the manifest]
     #[arg(long, value_name = "DIR")]
     reports: Option<PathBuf>,
@@ -154,8 +166,9 @@ pub(super) fn prove<A: Application>(
         let results = results.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
         let of_kind = |kind: &Kind| results.variants.iter().any(|one| one.kind == *kind);
         let whole = Kind::ALL.into_iter().filter(of_kind).collect();
-        let tried = Tried {
+        let tried = Proved {
             whole,
+            known: None,
             interrupted: false,
             results,
         };
@@ -164,7 +177,7 @@ pub(super) fn prove<A: Application>(
     }
     let mut scenarios = selection(arguments)?.pick().map_err(Halt::invalid)?;
     scenarios.retain(|scenario| suite.leaves_out(&info, &scenario.tags).is_none());
-    let request = request(arguments);
+    let request = request(arguments)?;
     surroundings.say(&format!(
         "proving {}: {} scenarios, {} at a time, seed {}\n",
         suite.manifest().name,
@@ -194,77 +207,20 @@ pub(super) fn prove<A: Application>(
         variants: course.results,
         took: course.took,
     };
-    let in_whole =
-        arguments.shard.is_none() && arguments.variant.is_empty() && arguments.is_whole_suite();
-    let tried = Tried {
-        whole: if in_whole { request.kinds } else { Vec::new() },
+    let is_whole_suite = arguments.is_whole_suite();
+    let is_part = arguments.shard.is_some() || !arguments.variant.is_empty() || arguments.stale;
+    let tried = Proved {
+        whole: if is_whole_suite && !is_part {
+            request.kinds.clone()
+        } else {
+            Vec::new()
+        },
+        known: is_whole_suite.then_some((request.kinds, course.known)),
         interrupted: course.interrupted,
         results,
     };
     let accepted = accepted.as_ref();
     conclude(arguments, accepted, &tried, &info.directory, surroundings)
-}
-
-/// What was tried.
-struct Tried {
-    /// The kinds of which all were.
-    whole: Vec<Kind>,
-    interrupted: bool,
-    results: Results,
-}
-
-/// Writes what was found, and writes or compares the list of accepted variants, of which all
-/// are missed that are gone where all was tried.
-fn conclude(
-    arguments: &ProveArguments,
-    accepted: Option<&Accepted>,
-    tried: &Tried,
-    directory: &Path,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let Tried { whole, results, .. } = tried;
-    let file = results
-        .write(directory)
-        .map_err(|error| Halt::broken(miette::miette!("cannot write the results: {error}")))?;
-    let answer = Answer { results };
-    let mut text = format!("\n{}{}{}", answer.gaps(), answer.unused(), answer.table());
-    text += &answer.summary();
-    let _ = writeln!(text, "results: {}", file.display());
-    let _ = writeln!(
-        text,
-        "page:    {}",
-        file.with_file_name("report.html").display()
-    );
-    surroundings.say(&text);
-    let found = Accepted::of(results);
-    if tried.interrupted {
-        return Ok(Exit::Interrupted);
-    }
-    let mut exit = answer.exit();
-    if let Some(accepted) = accepted {
-        let regressions = accepted.regressions(&found, whole);
-        for regression in &regressions {
-            surroundings.say(&format!("worse than accepted: {regression}\n"));
-        }
-        exit = if regressions.is_empty() {
-            Exit::Passed
-        } else {
-            Exit::Failed
-        };
-    }
-    if let Some(file) = arguments.list(arguments.accept.as_ref()) {
-        let known = if file.exists() {
-            Accepted::read(&file).map_err(|error| Halt::invalid(miette::miette!("{error}")))?
-        } else {
-            Accepted::default()
-        };
-        known
-            .updated(found, whole, results.took)
-            .write(&file)
-            .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
-        surroundings.say(&format!("accepted: {}\n", file.display()));
-    }
-    Ok(exit)
 }
 
 /// The suite with limits for systems that may never come to rest.
@@ -294,21 +250,23 @@ fn selection(arguments: &ProveArguments) -> Result<Selection, Halt> {
     })
 }
 
-fn request(arguments: &ProveArguments) -> Request {
-    let all = [What::Controls, What::Defects, What::Wire, What::Settings];
+fn request(arguments: &ProveArguments) -> Result<Request, Halt> {
     let only = if arguments.only.is_empty() {
-        &all[..]
+        What::value_variants()
     } else {
         &arguments.only
     };
     let kinds = only.iter().flat_map(|what| what.kinds());
-    Request {
+    let list = arguments.list(arguments.accept.as_ref());
+    let beyond = list.filter(|_| arguments.stale);
+    Ok(Request {
         kinds: kinds.copied().collect(),
         names: arguments.variant.clone(),
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
         shard: arguments.shard,
         others: !arguments.meant_only,
-    }
+        beyond: beyond.as_deref().map(so_far).transpose()?,
+    })
 }
 
 fn told(progress: &Progress<'_>) -> String {
