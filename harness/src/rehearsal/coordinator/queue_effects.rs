@@ -5,75 +5,67 @@ use super::super::queue_effects::ProvenEffect;
 use super::super::unattributed::Kind;
 use super::Coordinator;
 use super::deferred::About;
-use super::state::DeliveredMessage;
+use super::state::{DeliveredMessage, State};
 use crate::call::WITHIN;
 use crate::history::Event;
-use crate::ids::MessageName;
+
 use crate::place;
 use crate::tap::Call;
 
+/// A copy that a queue took or handed over.
+struct QueuedCopy {
+    queue: String,
+    message_id: String,
+    ids: Vec<String>,
+    item: serde_json::Value,
+}
+
+/// The ids by which an entry may be named later, where its message is not known yet.
+type Unnamed = Option<(Vec<String>, About)>;
+
 impl Coordinator {
-    /// Takes a fact in: history, deliveries, aliases. Gives back what nobody got.
+    /// Takes in what a queue did: history, deliveries, aliases. Gives back what nobody got.
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,
-        fact: ProvenEffect,
+        effect: ProvenEffect,
         deliverable: bool,
     ) -> Option<Delivery> {
         let state = &mut *self.state();
-        let mut unnamed = None;
-        let (event, orphan) = match fact {
+        let mut orphan = None;
+        let (event, unnamed) = match effect {
             ProvenEffect::Sent {
                 queue,
                 message_id,
                 ids,
                 item,
-            } => {
-                let kind = Kind::Sent {
-                    queue: queue.clone(),
-                };
-                let mut all = ids.clone();
-                all.push(message_id.clone());
-                let ids: Vec<String> = ids
-                    .into_iter()
-                    .filter(|id| !id.starts_with(WITHIN))
-                    .collect();
-                let message = self.name_or_note(state, call, kind, &all, &item);
-                if let Some(message) = &message {
-                    state.learn(&message_id, message);
-                } else {
-                    let about = About::Copy {
-                        message_id: message_id.clone(),
-                        receipt: None,
-                        body: None,
-                    };
-                    unnamed = Some((all, about));
-                }
-                (
-                    Event::Sent {
-                        call: call.id,
-                        queue,
-                        message_id,
-                        ids: if message.is_some() { Vec::new() } else { ids },
-                        message,
-                    },
-                    None,
-                )
-            }
+            } => self.sent(
+                state,
+                call,
+                QueuedCopy {
+                    queue,
+                    message_id,
+                    ids,
+                    item,
+                },
+            ),
             ProvenEffect::Placed {
                 queue,
                 message_id,
                 group,
                 sequence,
             } => {
-                let event = Event::Placed {
-                    call: call.id,
-                    queue,
-                    message_id,
-                    group,
-                    sequence,
-                };
-                (event, None)
+                let call = call.id;
+                (
+                    Event::Placed {
+                        call,
+                        queue,
+                        message_id,
+                        group,
+                        sequence,
+                    },
+                    None,
+                )
             }
             ProvenEffect::Delivered {
                 queue,
@@ -82,135 +74,27 @@ impl Coordinator {
                 ids,
                 item,
             } => {
-                Self::note_claim(state, call);
-                let body = place::message_body(&item).unwrap_or_default().to_owned();
-                let mut ids = ids;
-                ids.push(message_id.clone());
-                if state.aliases.messages(&ids).is_empty()
-                    && let Some(message) = state.take_foreign(&body)
-                {
-                    state.learn(&message_id, &message);
-                }
-                let kind = Kind::Delivered {
-                    queue: queue.clone(),
-                };
-                let message = self.name_or_note(state, call, kind, &ids, &item);
-                if let Some(message) = &message {
-                    state.learn(&message_id, message);
-                    state.learn(&receipt, message);
-                    state
-                        .bodies
-                        .entry(message.clone())
-                        .or_insert_with(|| DeliveredMessage::of(&body, &item));
-                } else {
-                    let about = About::Copy {
-                        message_id: message_id.clone(),
-                        receipt: Some(receipt.clone()),
-                        body: Some(DeliveredMessage::of(&body, &item)),
-                    };
-                    unnamed = Some((ids, about));
-                }
-                let mut orphan = None;
-                if let Some(owner) = call.author.incarnation() {
-                    let mut receives = state.receives.iter_mut();
-                    let receive = receives
-                        .find(|((_, _, at), receive)| receive.call == call.id && *at == queue);
-                    if let Some((_, receive)) = receive {
-                        receive.empty_handed = false;
-                    }
-                    let delivery = Delivery {
-                        dependency: call.dependency.clone(),
-                        queue: queue.clone(),
-                        message_id: message_id.clone(),
-                        receipt: receipt.clone(),
-                        message: message.clone(),
-                        owner: owner.clone(),
-                        call: call.id,
-                        connection: call.connection,
-                        state: DeliveryState::Held,
-                    };
-                    state.deliveries.deliver(delivery.clone());
-                    // The owner's death expires what it held; a caller that lives and
-                    // went away has lost it now.
-                    // One that never goes on will never take it.
-                    let lost = !deliverable || state.is_left_standing(owner);
-                    if lost && state.living.contains_key(owner) {
-                        state.deliveries.end(&receipt);
-                        orphan = Some(delivery);
-                    }
-                }
-                let body = self.0.history.content(body.as_bytes());
-                let author = call.author.clone();
-                let call = call.id;
-                let event = Event::Delivered {
-                    call,
-                    author,
+                let copy = QueuedCopy {
                     queue,
                     message_id,
-                    receipt,
-                    message,
-                    deliverable,
-                    body,
+                    ids,
+                    item,
                 };
-                (event, orphan)
+                let entry = self.delivered(state, call, copy, &receipt, deliverable);
+                orphan = state.lose_if_untaken(call, &receipt, deliverable);
+                entry
             }
             ProvenEffect::Unseen { queue, command } => {
-                let reason = format!(
-                    "{command} of {} did to the queue `{queue}` what no wire tells: nobody knows \
-                     what was taken or put there",
-                    call.author
-                );
-                if !state.model.read(|model| model.has_doubted(&reason)) {
-                    self.0.history.append(Event::Doubt { reason });
-                }
+                self.doubt_unseen(state, call, &queue, &command);
                 return None;
             }
             ProvenEffect::Deleted {
                 receipt,
                 message_id,
                 kept,
-            } => {
-                let known = state.deliveries.known(&receipt).or_else(|| {
-                    let message_id = message_id?;
-                    let message = state.aliases.get(&message_id).cloned();
-                    Some(Known {
-                        message_id,
-                        message,
-                    })
-                });
-                state.deliveries.end(&receipt);
-                let message_id = known.as_ref().map(|known| known.message_id.clone());
-                let message = known.and_then(|known| known.message);
-                unnamed = of_copy(message.as_ref(), message_id.as_ref());
-                let event = Event::Deleted {
-                    call: call.id,
-                    author: call.author.clone(),
-                    message_id,
-                    message,
-                    receipt,
-                    kept,
-                };
-                (event, None)
-            }
+            } => state.deleted(call, receipt, message_id, kept),
             ProvenEffect::VisibilityChanged { receipt, seconds } => {
-                let known = state.deliveries.known(&receipt);
-                let message_id = known.as_ref().map(|known| known.message_id.clone());
-                let message = known.and_then(|known| known.message);
-                unnamed = of_copy(message.as_ref(), message_id.as_ref());
-                if seconds == 0 {
-                    state.deliveries.end(&receipt);
-                } else {
-                    state.deliveries.touch(&receipt);
-                }
-                (
-                    Event::VisibilityChanged {
-                        call: call.id,
-                        receipt,
-                        message,
-                        seconds,
-                    },
-                    None,
-                )
+                state.visibility_changed(call, receipt, seconds)
             }
         };
         let seq = self.0.history.append(event);
@@ -222,6 +106,124 @@ impl Coordinator {
         orphan
     }
 
+    fn doubt_unseen(&self, state: &State, call: &Call, queue: &str, command: &str) {
+        let reason = format!(
+            "{command} of {} did to the queue `{queue}` what no wire tells: nobody knows \
+             what was taken or put there",
+            call.author
+        );
+        if !state.model.read(|model| model.has_doubted(&reason)) {
+            self.0.history.append(Event::Doubt { reason });
+        }
+    }
+
+    fn sent(&self, state: &mut State, call: &Call, copy: QueuedCopy) -> (Event, Unnamed) {
+        let QueuedCopy {
+            queue,
+            message_id,
+            mut ids,
+            item,
+        } = copy;
+        let kind = Kind::Sent {
+            queue: queue.clone(),
+        };
+        let mut all = ids.clone();
+        all.push(message_id.clone());
+        let message = self.name_or_note(state, call, kind, &all, &item);
+        ids.retain(|id| message.is_none() && !id.starts_with(WITHIN));
+        let unnamed = if let Some(message) = &message {
+            state.learn(&message_id, message);
+            None
+        } else {
+            let about = About::Copy {
+                message_id: message_id.clone(),
+                receipt: None,
+                body: None,
+            };
+            Some((all, about))
+        };
+        let event = Event::Sent {
+            call: call.id,
+            queue,
+            message_id,
+            ids,
+            message,
+        };
+        (event, unnamed)
+    }
+
+    fn delivered(
+        &self,
+        state: &mut State,
+        call: &Call,
+        copy: QueuedCopy,
+        receipt: &str,
+        deliverable: bool,
+    ) -> (Event, Unnamed) {
+        let QueuedCopy {
+            queue,
+            message_id,
+            mut ids,
+            item,
+        } = copy;
+        Self::note_claim(state, call);
+        let body = place::message_body(&item).unwrap_or_default();
+        ids.push(message_id.clone());
+        if state.aliases.messages(&ids).is_empty()
+            && let Some(message) = state.take_foreign(body)
+        {
+            state.learn(&message_id, &message);
+        }
+        let kind = Kind::Delivered {
+            queue: queue.clone(),
+        };
+        let message = self.name_or_note(state, call, kind, &ids, &item);
+        let unnamed = if let Some(message) = &message {
+            state.learn(&message_id, message);
+            state.learn(receipt, message);
+            let first = state.bodies.entry(message.clone());
+            first.or_insert_with(|| DeliveredMessage::of(body, &item));
+            None
+        } else {
+            let about = About::Copy {
+                message_id: message_id.clone(),
+                receipt: Some(receipt.to_owned()),
+                body: Some(DeliveredMessage::of(body, &item)),
+            };
+            Some((ids, about))
+        };
+        if let Some(owner) = call.author.incarnation() {
+            let mut receives = state.receives.iter_mut();
+            let receive =
+                receives.find(|((_, _, at), receive)| receive.call == call.id && *at == queue);
+            if let Some((_, receive)) = receive {
+                receive.empty_handed = false;
+            }
+            state.deliveries.deliver(Delivery {
+                dependency: call.dependency.clone(),
+                queue: queue.clone(),
+                message_id: message_id.clone(),
+                receipt: receipt.to_owned(),
+                message: message.clone(),
+                owner: owner.clone(),
+                call: call.id,
+                connection: call.connection,
+                state: DeliveryState::Held,
+            });
+        }
+        let event = Event::Delivered {
+            call: call.id,
+            author: call.author.clone(),
+            queue,
+            message_id,
+            receipt: receipt.to_owned(),
+            message,
+            deliverable,
+            body: self.0.history.content(body.as_bytes()),
+        };
+        (event, unnamed)
+    }
+
     pub(super) fn give_back(&self, orphans: Vec<Delivery>) {
         if let (false, Some(injector)) = (orphans.is_empty(), self.injector()) {
             tokio::spawn(injector.expire(orphans));
@@ -229,11 +231,78 @@ impl Coordinator {
     }
 }
 
+impl State {
+    /// A caller that lives and went away has lost a delivery now, and one that never goes on
+    /// will never take it. What a dead one had is expired with its death.
+    fn lose_if_untaken(
+        &mut self,
+        call: &Call,
+        receipt: &str,
+        deliverable: bool,
+    ) -> Option<Delivery> {
+        let owner = call.author.incarnation()?;
+        let lost = !deliverable || self.is_left_standing(owner);
+        if !lost || !self.living.contains_key(owner) {
+            return None;
+        }
+        let orphan = self.deliveries.get(receipt).cloned();
+        self.deliveries.end(receipt);
+        orphan
+    }
+
+    fn deleted(
+        &mut self,
+        call: &Call,
+        receipt: String,
+        message_id: Option<String>,
+        kept: Option<bool>,
+    ) -> (Event, Unnamed) {
+        let known = self.deliveries.known(&receipt).or_else(|| {
+            let message_id = message_id?;
+            let message = self.aliases.get(&message_id).cloned();
+            Some(Known {
+                message_id,
+                message,
+            })
+        });
+        self.deliveries.end(&receipt);
+        let unnamed = of_copy(known.as_ref());
+        let event = Event::Deleted {
+            call: call.id,
+            author: call.author.clone(),
+            message_id: known.as_ref().map(|known| known.message_id.clone()),
+            message: known.and_then(|known| known.message),
+            receipt,
+            kept,
+        };
+        (event, unnamed)
+    }
+
+    fn visibility_changed(
+        &mut self,
+        call: &Call,
+        receipt: String,
+        seconds: i64,
+    ) -> (Event, Unnamed) {
+        let known = self.deliveries.known(&receipt);
+        if seconds == 0 {
+            self.deliveries.end(&receipt);
+        } else {
+            self.deliveries.touch(&receipt);
+        }
+        let unnamed = of_copy(known.as_ref());
+        let event = Event::VisibilityChanged {
+            call: call.id,
+            receipt,
+            message: known.and_then(|known| known.message),
+            seconds,
+        };
+        (event, unnamed)
+    }
+}
+
 /// What is told of a copy whose message nobody knows yet.
-fn of_copy(
-    message: Option<&MessageName>,
-    message_id: Option<&String>,
-) -> Option<(Vec<String>, About)> {
-    let message_id = message_id.filter(|_| message.is_none())?;
-    Some((vec![message_id.clone()], About::Entry))
+fn of_copy(known: Option<&Known>) -> Unnamed {
+    let known = known.filter(|known| known.message.is_none())?;
+    Some((vec![known.message_id.clone()], About::Entry))
 }

@@ -21,46 +21,10 @@ use crate::tap::{Call, Reply, Side};
 
 impl Coordinator {
     pub(super) fn record_call(&self, call: &Call, shape: &Shared<Shape>) -> BTreeSet<MessageName> {
-        let ids = call.ids(&self.0.manifest);
         let asks = call.request.asks();
         let summary = asks.describe();
-        let (messages, attribution) = {
-            let mut state = self.state();
-            let messages = match call.request.get::<HttpRequest>() {
-                Some(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
-                    let announcement = Announcement::read(request);
-                    state
-                        .aliases
-                        .messages(announcement.job.iter().chain(&announcement.message_id))
-                }
-                _ => state.aliases.messages(&ids),
-            };
-            self.note_recognition(&mut state, call, &ids, !messages.is_empty());
-            self.note_company(&mut state, call);
-            if !messages.is_empty() {
-                (messages, Attribution::Id)
-            } else if let Some(message) = state.sole_in_hand(&call.author) {
-                (BTreeSet::from([message]), Attribution::InHand)
-            } else {
-                (messages, Attribution::None)
-            }
-        };
-        let shows_ready = call.author.incarnation().filter(|incarnation| {
-            let process = self.0.manifest.processes.get(&incarnation.role);
-            process.is_some_and(|process| match &process.ready {
-                Ready::Call {
-                    dependency,
-                    pattern,
-                } => {
-                    *dependency == call.dependency
-                        && call.is_meant(pattern, &self.0.manifest, &self.0.queues)
-                }
-                _ => false,
-            })
-        });
-        if let Some(incarnation) = shows_ready {
-            self.state().called.insert(incarnation.clone());
-        }
+        let (messages, attribution) = self.attribute(call);
+        self.note_readiness(call);
         let called = Event::Called {
             call: call.id,
             connection: call.connection,
@@ -142,6 +106,50 @@ impl Coordinator {
         call.request
             .asks()
             .wants(&self.0.manifest, &call.dependency)
+    }
+
+    /// The messages that a call is about, as far as can be told now, and how they were found.
+    fn attribute(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
+        let ids = call.ids(&self.0.manifest);
+        let mut state = self.state();
+        let messages = match call.request.get::<HttpRequest>() {
+            Some(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
+                let announcement = Announcement::read(request);
+                state
+                    .aliases
+                    .messages(announcement.job.iter().chain(&announcement.message_id))
+            }
+            _ => state.aliases.messages(&ids),
+        };
+        self.note_recognition(&mut state, call, &ids, !messages.is_empty());
+        self.note_company(&mut state, call);
+        if !messages.is_empty() {
+            (messages, Attribution::Id)
+        } else if let Some(message) = state.sole_in_hand(&call.author) {
+            (BTreeSet::from([message]), Attribution::InHand)
+        } else {
+            (messages, Attribution::None)
+        }
+    }
+
+    /// A call may be the one that shows its author to be ready.
+    fn note_readiness(&self, call: &Call) {
+        let shows_ready = call.author.incarnation().filter(|incarnation| {
+            let process = self.0.manifest.processes.get(&incarnation.role);
+            process.is_some_and(|process| match &process.ready {
+                Ready::Call {
+                    dependency,
+                    pattern,
+                } => {
+                    *dependency == call.dependency
+                        && call.is_meant(pattern, &self.0.manifest, &self.0.queues)
+                }
+                _ => false,
+            })
+        });
+        if let Some(incarnation) = shows_ready {
+            self.state().called.insert(incarnation.clone());
+        }
     }
 
     fn note_ticks(&self, state: &mut State, call: &Call, began: u64) {
