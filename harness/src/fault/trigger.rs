@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::ids::{MessageName, StageName};
+use crate::text::read_duration;
 
 /// What switches a fault on or off.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,12 +87,12 @@ impl Trigger {
                     value,
                 });
             }
-            return match duration(text) {
+            return match read_duration(text) {
                 Some(time) => Ok(Self::Time(time)),
                 None => Err(unknown(total, names)),
             };
         }
-        if let Some(time) = duration(text) {
+        if let Some(time) = read_duration(text) {
             return Ok(Self::Time(time));
         }
         let (rest, times) = match text.rsplit_once(", ") {
@@ -152,19 +153,6 @@ fn unknown(name: &str, names: &TriggerNames) -> TriggerError {
         stages: stages.join(", "),
         totals: names.totals.join(", "),
     }
-}
-
-fn duration(text: &str) -> Option<Duration> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (figure, unit) = text.split_at(digits);
-    let figure: f64 = figure.parse().ok()?;
-    let seconds = match unit.trim() {
-        "ms" => figure / 1000.0,
-        "s" => figure,
-        "m" => figure * 60.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 impl fmt::Display for Trigger {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::total::check_total;
 use super::{ScenarioWorld, Step, StepResult};
 use crate::fault::{Calls, Effect, Fault, Point, Times, Trigger, TriggerNames, Whose};
-use crate::gherkin::{Argument, Objection, Phrase, StepError, StepKind, Table};
+use crate::gherkin::{Argument, Objection, Phrase, StepError, StepKind, Table, read_messages};
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Manifest, Protocol};
 
@@ -329,21 +329,15 @@ fn process(manifest: &Manifest, text: &str) -> Result<(RoleName, Option<u32>), S
     instance.ok_or_else(|| StepError::invalid(format!("there is no process `{text}`")))
 }
 
+/// As in a phrase, and a cell may leave out commas and blanks.
 fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
-    let is_message = |word: &&str| {
-        word.strip_prefix('M')
-            .is_some_and(|number| number.parse::<u32>().is_ok())
-    };
-    let words: Vec<&str> = text
-        .split([',', ' '])
+    let words = text.split([',', ' ']);
+    let words: Vec<&str> = words
         .filter(|word| !word.is_empty() && *word != "and")
         .collect();
-    if words.is_empty() || !words.iter().all(is_message) {
-        return Err(StepError::invalid(format!(
-            "`{text}` names no messages; write `M1, M2 and M3`"
-        )));
-    }
-    Ok(words.into_iter().map(MessageName::new).collect())
+    read_messages(&words.join(", ").replace(", to, ", " to ")).ok_or_else(|| {
+        StepError::invalid(format!("`{text}` names no messages; write `M1, M2 and M3`"))
+    })
 }
 
 fn objections<T>(result: Result<T, StepError>) -> Vec<Objection> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use crate::ids::{MessageName, RoleName};
+pub use crate::text::read_duration;
 
 /// The kinds of parameter that phrases may use: those built in, further [`Form`]s, and kinds
 /// of names, such as `stage` for the manifest's stages. `process` is the one kind of name that
@@ -323,21 +324,6 @@ pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Opt
         .filter(|(likeness, _)| *likeness >= 0.7)
         .max_by(|(one, _), (other, _)| one.total_cmp(other))
         .map(|(_, name)| name)
-}
-
-/// Reads `2s`, `150 ms`, `2 seconds`.
-pub fn read_duration(text: &str) -> Option<Duration> {
-    let text = text.trim();
-    let unit = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (number, unit) = (text[..unit].parse::<f64>().ok()?, text[unit..].trim());
-    let seconds = match unit {
-        "ms" | "millisecond" | "milliseconds" => 0.001,
-        "s" | "second" | "seconds" => 1.0,
-        "m" | "minute" | "minutes" => 60.0,
-        "h" | "hour" | "hours" => 3600.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(number * seconds).ok()
 }
 
 fn read_process(text: &str, known: &[String]) -> Option<ProcessRef> {
