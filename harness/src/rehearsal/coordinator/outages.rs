@@ -72,7 +72,7 @@ impl Coordinator {
                 let name = &calls.dependency;
                 self.miss(id, format!("`{name}` has no server of its own"));
             }
-            (Effect::Refuse, _) => {
+            (Effect::Refuse, _) if fault.scope.is_whole_dependency() => {
                 self.settle_lines().await;
                 self.probe_refusal(id, calls).await;
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::fault::{Calls, Trigger};
-use crate::tap::Discard;
+use crate::tap::{Discard, Line};
 
 const MESSAGES: [&str; 6] = ["M1", "M2", "M3", "M4", "M5", "M6"];
 const SOON: Trigger = Trigger::Time(Duration::from_millis(30));
@@ -222,4 +222,24 @@ async fn a_fault_at_a_stage_has_a_trigger_and_an_end_like_an_outage() {
         seen.push(answered(&bench, &["M3"]).await.len());
     }
     assert_eq!(seen, [0, 1, 0]);
+}
+
+#[tokio::test]
+async fn refusing_some_calls_does_not_miss_because_the_line_takes_connections() {
+    let bench = running();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, carrier) = (listener.local_addr().unwrap(), "carrier".into());
+    let coordinator = &bench.coordinator;
+    coordinator
+        .attach(&bench.packer, &carrier, address, Line::default())
+        .await;
+    let calls = Calls {
+        only: Some("POST /parcels".to_owned()),
+        ..Calls::to("carrier")
+    };
+    coordinator.inject(of_calls(Effect::Refuse, calls)).await;
+    let before = bench.before(&parcel(&bench, "M1")).await;
+    assert!(matches!(before, Before::Discard(Discard::Reset)));
+    let entries = bench.fault_entries();
+    assert!(entries.contains(&"landed") && !entries.contains(&"missed"));
 }
