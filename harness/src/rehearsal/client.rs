@@ -28,10 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Submission {
     /// The client knows the job's id.
-    Accepted {
-        /// The id.
-        job: String,
-    },
+    Accepted { job: String },
     /// The system refused, or did not answer.
     Refused {
         /// What it said.

@@ -6,7 +6,6 @@ use crate::ids::RoleName;
 /// A role, or one instance of it, that is expected to die by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpectedDeath {
-    /// Its role.
     pub role: RoleName,
     /// Which instance; none: any.
     pub instance: Option<u32>,

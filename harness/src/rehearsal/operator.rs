@@ -40,7 +40,6 @@ pub enum OperatorError {
     /// It failed.
     #[error("`{command}` {outcome}: {errors}")]
     Failed {
-        /// The command.
         command: String,
         /// How it ended.
         outcome: ExitOutcome,
@@ -50,19 +49,14 @@ pub enum OperatorError {
     /// It printed something else than JSON.
     #[error("`{command}` printed no JSON: {source}")]
     NotJson {
-        /// The command.
         command: String,
-        /// Why.
         source: serde_json::Error,
     },
     /// A value was to be base64.
     #[error("`{observation}` of {message} is no base64: {source}")]
     NotBase64 {
-        /// Which observation.
         observation: String,
-        /// Of which message.
         message: MessageName,
-        /// Why.
         source: base64::DecodeError,
     },
     /// A process answered with an error.

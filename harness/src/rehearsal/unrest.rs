@@ -9,15 +9,9 @@ use crate::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// A process is not ready, or on its way to its next start.
-    Starting {
-        /// Which.
-        process: String,
-    },
+    Starting { process: String },
     /// A client waits for its answer.
-    Submitting {
-        /// With which message.
-        message: MessageName,
-    },
+    Submitting { message: MessageName },
     /// The harness itself holds a call.
     Held {
         /// Which, whose, and at which side.
@@ -37,7 +31,6 @@ pub enum Reason {
     },
     /// A living owner has a message in hand.
     InHand {
-        /// Who.
         owner: Incarnation,
         /// The message, else the copy.
         message: String,
@@ -46,7 +39,6 @@ pub enum Reason {
     },
     /// A consumer did not ask for more since its last effect.
     NotAsked {
-        /// Who.
         consumer: Incarnation,
         /// At which of its queues, if it has several.
         queue: Option<String>,
@@ -56,15 +48,11 @@ pub enum Reason {
         ever: bool,
     },
     /// A transaction that wrote something is open.
-    Writing {
-        /// Whose.
-        author: Author,
-    },
+    Writing { author: Author },
     /// A timer did not tick once since the last effect of anybody.
     NotTicked {
         /// Its place in the manifest.
         timer: usize,
-        /// Whose.
         incarnation: Incarnation,
         /// The call that shows a tick.
         call: String,
@@ -73,7 +61,6 @@ pub enum Reason {
     },
     /// A queue that somebody alive consumes holds messages.
     Queue {
-        /// Of which dependency.
         dependency: DependencyName,
         /// Its name in the manifest.
         queue: String,
@@ -86,30 +73,17 @@ pub enum Reason {
     },
     /// A queue holds messages, and nothing tells who takes them from there.
     Unconsumed {
-        /// Of which dependency.
         dependency: DependencyName,
         /// Its name in the manifest.
         queue: String,
-        /// How many.
         holds: i64,
     },
     /// Something had an effect less than the settle time ago.
-    Settling {
-        /// The settle time.
-        within: Duration,
-    },
+    Settling { within: Duration },
     /// Who tells how much waits for somebody is not there.
-    Unanswered {
-        /// For whom.
-        role: RoleName,
-    },
+    Unanswered { role: RoleName },
     /// Work waits for a timer whose process is alive.
-    Backlog {
-        /// Whose.
-        role: RoleName,
-        /// How much.
-        waiting: i64,
-    },
+    Backlog { role: RoleName, waiting: i64 },
 }
 
 impl Reason {
@@ -237,7 +211,6 @@ pub struct Told {
 pub enum Pace {
     /// Nothing new happened for so long.
     Stands {
-        /// How long.
         since: Duration,
         /// The last new thing.
         seq: u64,
@@ -245,10 +218,7 @@ pub enum Pace {
         round: Option<(String, usize)>,
     },
     /// Something new happened just before the limit.
-    GetsOn {
-        /// Where.
-        seq: u64,
-    },
+    GetsOn { seq: u64 },
 }
 
 impl fmt::Display for Pace {

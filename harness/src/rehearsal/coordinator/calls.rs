@@ -18,9 +18,7 @@ use crate::tap::{Call, Reply};
 pub struct Site {
     /// Its number in the history.
     pub call: CallId,
-    /// Who made it.
     pub incarnation: Incarnation,
-    /// Its shape.
     pub shape: Shape,
     /// Whom it concerned, as far as could be told before it was made.
     pub before: Vec<MessageName>,

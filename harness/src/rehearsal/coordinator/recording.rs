@@ -15,9 +15,7 @@ const MOST: usize = 20_000;
 /// A call that passed.
 #[derive(Clone, Debug)]
 pub struct Passed {
-    /// The call.
     pub call: Arc<Call>,
-    /// Its shape.
     pub shape: Shape,
     /// What was answered, if anything was.
     pub reply: Option<Arc<Reply>>,
@@ -26,7 +24,6 @@ pub struct Passed {
 }
 
 impl Passed {
-    /// Who made it.
     pub fn author(&self) -> &Author {
         &self.call.author
     }

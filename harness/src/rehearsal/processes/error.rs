@@ -21,19 +21,15 @@ pub enum ProcessError {
     /// Its taps could not be opened.
     #[error("cannot open a tap for {incarnation} in front of `{dependency}`: {source}")]
     Tap {
-        /// Whose.
         incarnation: Incarnation,
         /// In front of what.
         dependency: DependencyName,
-        /// Why.
         source: std::io::Error,
     },
     /// A placeholder of the manifest has no value here.
     #[error("the command of `{role}`: {source}")]
     Placeholder {
-        /// Whose command.
         role: RoleName,
-        /// Which.
         source: UnknownPlaceholder,
     },
     /// It died again and again before it was ready, or without ever making a call.
@@ -41,9 +37,7 @@ pub enum ProcessError {
         "`{process}` died {times} times in a row before it did anything; the last time it {outcome}\nthe end of its output ({log}):{output}"
     )]
     CrashLoop {
-        /// Which.
         process: String,
-        /// How often.
         times: u32,
         /// How it ended last.
         outcome: ExitOutcome,
@@ -54,21 +48,15 @@ pub enum ProcessError {
     },
     /// The scenario asks for a process that does not run.
     #[error("no `{process}` is running")]
-    NotRunning {
-        /// Which.
-        process: String,
-    },
+    NotRunning { process: String },
     /// It could not be cut off, or joined again.
     #[error(transparent)]
     Placement(#[from] PlacementError),
     /// A signal had no effect.
     #[error("{signal} to {process}: {reason}")]
     Signal {
-        /// Whom.
         process: String,
-        /// What.
         signal: Signal,
-        /// Why not.
         reason: String,
     },
     /// It cannot be run; an earlier message says why.
