@@ -5,7 +5,6 @@
 //! lenient one, that only serves to tell a wrong value from an unknown phrase.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
