@@ -34,9 +34,9 @@ fn main() {
         .build()
         .unwrap();
     let hosts = runtime
-        .block_on(measure(&root, DriverKind::Processes))
+        .block_on(measure(&root, DriverKind::PROCESSES))
         .unwrap();
-    let containers = runtime.block_on(measure(&root, DriverKind::Containers));
+    let containers = runtime.block_on(measure(&root, DriverKind::CONTAINERS));
     println!("median (worst) of {ROUNDS} rounds on warm servers");
     let containers = match containers {
         Ok(containers) => containers,

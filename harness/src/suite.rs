@@ -114,12 +114,9 @@ impl Project for Suite {
     fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
         // What is wrong with the driver's name is said when the run is prepared.
         let driver = self.driver(run).ok()?;
-        let other = match driver {
-            DriverKind::Processes => DriverKind::Containers,
-            DriverKind::Containers => DriverKind::Processes,
-        };
-        let tagged = |kind: DriverKind| tags.iter().any(|tag| *tag == kind.to_string());
-        (tagged(other) && !tagged(driver)).then(|| {
+        let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
+        let other = DriverKind::ALL.iter().copied().find(tagged)?;
+        (!tagged(&driver.name)).then(|| {
             format!("it is tagged @{other}, and the driver is `{driver}`: add `--driver {other}`")
         })
     }
@@ -213,7 +210,7 @@ impl Suite {
             real_time: false,
             driver: None,
         };
-        let environment = self.open(&run, DriverKind::Processes, true, Arc::new(|_: &str| {}));
+        let environment = self.open(&run, DriverKind::PROCESSES, true, Arc::new(|_: &str| {}));
         environment.await?.close().await;
         Ok(())
     }

@@ -32,9 +32,6 @@ pub struct ServeQueue {
     /// Allow a queue's name again within 60 seconds of its deletion.
     #[arg(long)]
     pub recreate_at_once: bool,
-    /// How many entries the delivery log keeps.
-    #[arg(long, default_value_t = 10_000, value_name = "ENTRIES")]
-    pub log_bound: usize,
 }
 
 /// Serves until `stopped` is ready. `announce` gets one line with the endpoint
@@ -61,7 +58,6 @@ pub async fn run(
         region: args.region,
         stale_handle_deletes: args.stale_handle_deletes,
         recreate_at_once: args.recreate_at_once,
-        log_bound: args.log_bound,
         ..QueueOptions::default()
     })
     .await?;

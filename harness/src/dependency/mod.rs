@@ -1,7 +1,52 @@
 //! What the processes of a system talk to, and how the harness provides it.
+//!
+//! ```text
+//! Supply ── one for the run: asks `provide:` where a server comes from
+//!   │
+//!   ├─ Server: embedded, container, external, stub or process
+//!   │     └─ ManagedServer: one that the run started; only such are frozen or killed
+//!   │
+//!   └─ Provider: what a protocol knows of its servers
+//!         └─ Lease: a rehearsal's part of a server (database, queues, virtual host)
+//! ```
 
 pub mod amqp;
+mod container;
+mod encryption;
+mod error;
+mod external;
+mod lease;
 pub mod postgres;
+mod provider;
 pub mod queue;
 pub mod redis;
+pub(crate) mod refused;
+mod server;
 pub mod stub;
+mod supply;
+
+pub use self::container::{ContainerSpec, OwnImage};
+pub(crate) use self::encryption::Encryption;
+pub use self::error::ProvideError;
+pub use self::lease::{Lease, QueueCounts, QueueFailure, Queues, Unlisted, Visitors};
+pub use self::provider::{AddressOnly, Means, Provider, Site, Tenancy};
+pub use self::server::{Login, ManagedServer, Server, VisitorLog};
+pub(crate) use self::supply::{Provided, Supply, Tenant};
+use crate::manifest::{Dependency, Protocol};
+
+/// The provider of a dependency, by its protocol.
+fn provider_of(dependency: &Dependency) -> Box<dyn Provider> {
+    match dependency.protocol.clone() {
+        Protocol::Postgres { queues } => Box::new(postgres::Databases { queues }),
+        Protocol::Sqs { queues } => Box::new(queue::QueueServices { queues }),
+        Protocol::Http { .. } => Box::new(AddressOnly { scheme: "http" }),
+        Protocol::Redis { queues } => Box::new(redis::RedisServices { queues }),
+        Protocol::Amqp {
+            queues,
+            management_port,
+        } => Box::new(amqp::Brokers {
+            queues,
+            management_port,
+        }),
+    }
+}

@@ -3,30 +3,21 @@
 use std::ffi::OsString;
 use std::future::Future;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill, killpg};
-use nix::sys::wait::{WaitPidFlag, WaitStatus};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
-use super::deaths;
 use super::exit::ExitOutcome;
 use super::output::Logs;
-use super::process::mark::Mark;
-use super::process::spawn::{Account, Launch, Ties};
-use super::procfs::{self, StartTime, Stat};
-use super::registry::{Leftover, Registry, RegistryError};
-use super::variables::{self, Variables};
-
-/// How long members of a dead process's group may take to die of SIGKILL. Only a
-/// process stuck in the kernel takes longer, and it cannot be helped.
-const GROUP_DEATH: Duration = Duration::from_secs(2);
+use super::process::spawn::Account;
+use super::procfs::StartTime;
+use super::registry::RegistryError;
+use super::variables::Variables;
 
 /// What to start and where.
 #[derive(Clone, Debug)]
@@ -35,7 +26,6 @@ pub struct Start {
     pub name: String,
     /// The program; with a `/` it is relative to `directory`, else looked up in PATH.
     pub program: PathBuf,
-    /// Its arguments.
     pub arguments: Vec<OsString>,
     /// Variables beyond the allow-list.
     pub environment: Variables,
@@ -72,7 +62,6 @@ pub enum StartError {
     /// Program or directory is missing, may not be executed, or the kernel refused.
     #[error("cannot start `{name}`: {reason}")]
     Launch {
-        /// Which process.
         name: String,
         /// What is wrong, and with which file.
         reason: String,
@@ -83,29 +72,19 @@ pub enum StartError {
     /// Its log could not be opened.
     #[error("cannot start `{name}`: its log {} cannot be written: {source}", path.display())]
     Log {
-        /// Which process.
         name: String,
-        /// The log.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// The container engine refused.
     #[error("cannot start `{name}` in a container: {source}")]
     Engine {
-        /// Which process.
         name: String,
-        /// Why.
         source: Box<super::container::EngineError>,
     },
     /// It could not be recorded, so it was killed again.
     #[error("cannot start `{name}`: {source}")]
-    Record {
-        /// Which process.
-        name: String,
-        /// Why.
-        source: RegistryError,
-    },
+    Record { name: String, source: RegistryError },
 }
 
 /// A signal could not be delivered.
@@ -114,31 +93,20 @@ pub enum SignalError {
     /// There is nothing left to signal.
     #[error("cannot send {signal} to `{name}`: it {outcome}")]
     Gone {
-        /// Which process.
         name: String,
-        /// The signal.
         signal: Signal,
-        /// How it ended.
         outcome: ExitOutcome,
     },
     /// It is process 1 of its container, for which the kernel throws such signals away.
     #[error(
         "{signal} to `{name}` has no effect: as process 1 of its container it only gets signals that it handles"
     )]
-    Ignored {
-        /// Which process.
-        name: String,
-        /// The signal.
-        signal: Signal,
-    },
+    Ignored { name: String, signal: Signal },
     /// The kernel refused.
     #[error("cannot send {signal} to `{name}` (pid {pid}): {source}")]
     Refused {
-        /// Which process.
         name: String,
-        /// The signal.
         signal: Signal,
-        /// Its pid.
         pid: Pid,
         /// What the kernel said.
         source: Errno,
@@ -167,24 +135,10 @@ pub(super) struct Shared {
     pub(super) started: StartTime,
     pub(super) logs: Logs,
     pub(super) control: Box<dyn Control>,
-    state: watch::Sender<ProcessState>,
+    pub(super) state: watch::Sender<ProcessState>,
     /// Whether the pid was given back. Held while signalling and while reaping, so
     /// that no signal can reach a later process with the same pid.
-    reaped: Mutex<bool>,
-}
-
-/// A child of this process, signalled by its pid.
-#[derive(Debug)]
-struct OwnChild(Pid);
-
-impl Control for OwnChild {
-    fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno> {
-        if group {
-            killpg(self.0, signal)
-        } else {
-            kill(self.0, signal)
-        }
-    }
+    pub(super) reaped: Mutex<bool>,
 }
 
 #[derive(Debug)]
@@ -197,67 +151,6 @@ impl Drop for KillOnDrop {
 }
 
 impl Child {
-    /// Starts a process of a run and records it there.
-    ///
-    /// # Errors
-    /// When it cannot be started; nothing is left running then.
-    pub async fn start(start: Start, registry: &Registry) -> Result<Self, StartError> {
-        let ties = if start.namespace {
-            Ties::Namespace
-        } else {
-            Ties::Group
-        };
-        let variables = variables::compose(
-            registry.ambient().clone(),
-            &start.environment,
-            registry.run(),
-        );
-        let (stdout, stderr) = start
-            .logs
-            .open()
-            .map_err(|(path, source)| StartError::Log {
-                name: start.name.clone(),
-                path,
-                source,
-            })?;
-        let mark = Mark::next_of(registry.run());
-        let launch = Launch {
-            program: start.program.clone(),
-            arguments: start.arguments,
-            variables,
-            directory: start.directory.clone(),
-            stdin: Stdio::null(),
-            stdout,
-            stderr,
-            account: start.account,
-            memory: start.memory,
-            mark: Some(mark),
-            ties,
-        };
-        let failed = |source: io::Error| StartError::Launch {
-            name: start.name.clone(),
-            reason: reason(&source, &start.program, &start.directory),
-            source,
-        };
-        let child = launch_watched(launch, start.name.clone(), start.logs)
-            .await
-            .map_err(failed)?;
-        let record = Leftover::Process {
-            name: start.name.clone(),
-            pid: child.pid().as_raw(),
-            started: child.started(),
-        };
-        registry
-            .register(&record)
-            .map_err(|source| StartError::Record {
-                name: start.name,
-                source,
-            })?;
-        let logs = child.logs().clone();
-        registry.cut_logs().keep(logs, child.exited());
-        Ok(child)
-    }
-
     /// The handle of a process that a driver started and watches.
     pub(super) fn of(shared: &Arc<Shared>) -> Self {
         Self {
@@ -435,125 +328,4 @@ impl Shared {
                 },
             })
     }
-
-    /// Publishes every change of the process's state until its end.
-    fn watch(&self, mut process: std::process::Child, mark: Option<Mark>) {
-        let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
-        let look = WaitPidFlag::WEXITED
-            | WaitPidFlag::WSTOPPED
-            | WaitPidFlag::WCONTINUED
-            | WaitPidFlag::WNOWAIT;
-        loop {
-            match wait(look) {
-                Ok(WaitStatus::Stopped(..)) => {
-                    if let Ok(WaitStatus::Stopped(..)) =
-                        wait(WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG)
-                    {
-                        self.state.send_replace(ProcessState::Stopped);
-                    }
-                }
-                Ok(WaitStatus::Continued(_)) => {
-                    if let Ok(WaitStatus::Continued(_)) =
-                        wait(WaitPidFlag::WCONTINUED | WaitPidFlag::WNOHANG)
-                    {
-                        self.state.send_replace(ProcessState::Running);
-                    }
-                }
-                Err(Errno::EINTR) => {}
-                // Dead. EINVAL is a death by a signal that nix has no name for.
-                Ok(_) | Err(_) => break,
-            }
-        }
-        self.end_offspring(mark);
-        let mut reaped = self.reaped.lock().unwrap_or_else(PoisonError::into_inner);
-        let outcome = process
-            .wait()
-            .map_or(ExitOutcome::Unknown, ExitOutcome::from);
-        *reaped = true;
-        self.state.send_replace(ProcessState::Exited(outcome));
-    }
-
-    /// Kills what is left of the group, and what left it: a daemon that goes on would do
-    /// the work of a process that counts as dead. The group's leader is dead and not
-    /// reaped yet, so its number cannot have become somebody else's.
-    fn end_offspring(&self, mark: Option<Mark>) {
-        let is_meant = |pid, stat: &Stat| {
-            // Only what is younger can have come of it.
-            let escaped =
-                || stat.started >= self.started && mark.is_some_and(|mark| mark.is_on(pid));
-            stat.group == self.pid || escaped()
-        };
-        deaths::end_all(GROUP_DEATH, is_meant, || {
-            let _ = killpg(self.pid, Signal::SIGKILL);
-        });
-    }
-}
-
-/// Starts a process from a thread of its own, which then watches it to its end.
-async fn launch_watched(launch: Launch, name: String, logs: Logs) -> io::Result<Child> {
-    let (tell, told) = oneshot::channel();
-    let mark = launch.mark;
-    thread::Builder::new()
-        .name(format!("watch {name}"))
-        .stack_size(256 * 1024)
-        .spawn(move || {
-            let process = match launch.spawn() {
-                Ok(process) => process,
-                Err(error) => {
-                    let _ = tell.send(Err(error));
-                    return;
-                }
-            };
-            let pid = Pid::from_raw(process.id().cast_signed());
-            // Our own child and not reaped: it has an entry, dead or alive.
-            let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
-            let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
-            // A caller that gave up drops the handle, which kills the process.
-            let _ = tell.send(Ok(Child::of(&shared)));
-            shared.watch(process, mark);
-        })?;
-    told.await
-        .unwrap_or_else(|_| Err(io::Error::other("the thread that starts it ended")))
-}
-
-fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
-    let (file, program) = (program, program.display());
-    if !directory.is_dir() {
-        return format!(
-            "its working directory {} does not exist",
-            directory.display()
-        );
-    }
-    match error.kind() {
-        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
-            if let Some(interpreter) = interpreter(&directory.join(file)) {
-                return format!(
-                    "the first line of `{program}` names `{interpreter}`, and there is no such program here"
-                );
-            }
-            format!(
-                "there is no program `{program}` (looked for from {}); is it built?",
-                directory.display()
-            )
-        }
-        io::ErrorKind::PermissionDenied if directory.join(file).is_dir() => {
-            format!("`{program}` is a directory, and no program")
-        }
-        io::ErrorKind::PermissionDenied => {
-            format!("`{program}` may not be executed: {error}; `chmod +x` lets it")
-        }
-        _ => format!("`{program}`: {error}"),
-    }
-}
-
-/// What the first line of a script says shall run it, where it is one.
-fn interpreter(script: &Path) -> Option<String> {
-    let mut line = Vec::new();
-    let script = std::fs::File::open(script).ok()?;
-    let mut script = io::BufReader::new(io::Read::take(script, 512));
-    io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
-    let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?)
-        .trim()
-        .to_owned();
-    line.split_whitespace().next().map(str::to_owned)
 }

@@ -18,10 +18,11 @@ mod child;
 #[cfg(feature = "containers")]
 pub mod container;
 #[cfg(not(feature = "containers"))]
-#[path = "without_containers.rs"]
+#[path = "container/absent.rs"]
 pub mod container;
 mod deaths;
 mod driver;
+mod drivers;
 mod exit;
 mod log_bound;
 mod offspring;
@@ -39,7 +40,8 @@ mod variables;
 mod watchdog;
 
 pub use child::{Child, ProcessState, SignalError, Start, StartError};
-pub use driver::{Driver, DriverKind, HostProcesses, Placement, PlacementError, Port, Room};
+pub use driver::{Driver, DriverError, Opened, Opening, Placement, PlacementError, Port, Room};
+pub use drivers::DriverKind;
 pub use exit::ExitOutcome;
 pub use nix::sys::signal::Signal;
 pub use nix::unistd::{Gid, Pid, Uid};

@@ -34,7 +34,6 @@ pub enum Leftover {
     Process {
         /// What the run called it.
         name: String,
-        /// Its pid.
         pid: i32,
         /// When it started: another process with that pid is not meant.
         started: StartTime,
@@ -56,10 +55,7 @@ pub enum Leftover {
         host: String,
     },
     /// A directory with all that is in it. Its name must contain the run's id.
-    Directory {
-        /// Where.
-        path: PathBuf,
-    },
+    Directory { path: PathBuf },
 }
 
 /// Something could not be recorded.
@@ -67,28 +63,13 @@ pub enum Leftover {
 pub enum RegistryError {
     /// The record cannot be written.
     #[error("the run's record {} cannot be written: {source}", path.display())]
-    Write {
-        /// Which file.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Write { path: PathBuf, source: io::Error },
     /// A directory cannot be made.
     #[error("the directory {} cannot be made: {source}", path.display())]
-    Directory {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Directory { path: PathBuf, source: io::Error },
     /// Removing it could destroy what is not the run's.
     #[error("{} is not recorded for removal: the last part of its path must contain the run's id `{run}`", path.display())]
-    NotOurs {
-        /// Which directory.
-        path: PathBuf,
-        /// The run.
-        run: RunId,
-    },
+    NotOurs { path: PathBuf, run: RunId },
 }
 
 /// What a run leaves behind. Clones write to the same record.
@@ -122,7 +103,6 @@ impl Registry {
         })))
     }
 
-    /// The run.
     pub fn run(&self) -> &RunId {
         &self.0.run
     }

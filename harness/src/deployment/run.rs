@@ -18,7 +18,6 @@ use crate::ids::RunId;
 /// What a run needs to know of the machine.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// Which run.
     pub run: RunId,
     /// Where runs keep their records, one folder each; made if missing. The same for
     /// all runs of one user, or the sweep will not find them.
@@ -40,43 +39,25 @@ pub enum RunError {
     /// Its record cannot be made.
     #[error("run `{run}` cannot begin: its record {} cannot be made: {source}; is the directory writable?", path.display())]
     Record {
-        /// Which run.
         run: RunId,
-        /// Where.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// Another run has that id.
     #[error("run `{run}` cannot begin: {} exists already; choose another run id", path.display())]
-    Taken {
-        /// Which run.
-        run: RunId,
-        /// Where.
-        path: PathBuf,
-    },
+    Taken { run: RunId, path: PathBuf },
     /// The id would not make a safe directory name.
     #[error("`{run}` cannot be a run's id: use 6 to 64 letters, digits and hyphens")]
-    Id {
-        /// The id.
-        run: RunId,
-    },
+    Id { run: RunId },
     /// The record cannot be written.
     #[error("run `{run}` cannot begin: {source}")]
-    Registry {
-        /// Which run.
-        run: RunId,
-        /// Why.
-        source: RegistryError,
-    },
+    Registry { run: RunId, source: RegistryError },
     /// The watchdog cannot be started.
     #[error("run `{run}` cannot begin: its watchdog {} cannot be started: {source}", program.display())]
     Watchdog {
-        /// Which run.
         run: RunId,
         /// What was to be executed.
         program: PathBuf,
-        /// Why.
         source: io::Error,
     },
 }
@@ -169,7 +150,6 @@ impl RunGuard {
         Ok(Self { registry, lifeline })
     }
 
-    /// The run.
     pub fn id(&self) -> &RunId {
         self.registry.run()
     }

@@ -33,7 +33,6 @@ pub struct SweepReport {
 /// What was cleaned up for one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweptRun {
-    /// Which run.
     pub run: RunId,
     /// Processes that were still running, as `name (pid)`.
     pub killed: Vec<String>,

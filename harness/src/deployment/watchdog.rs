@@ -16,7 +16,6 @@ use super::variables::Variables;
 /// calls [`guard`]. The run's folder is added as the last argument.
 #[derive(Clone, Debug)]
 pub struct Reexecute {
-    /// The program.
     pub program: PathBuf,
     /// Its arguments before the folder.
     pub arguments: Vec<OsString>,

@@ -13,7 +13,6 @@ pub(crate) mod armed;
 mod effect;
 pub(crate) mod inject;
 mod scope;
-mod server;
 mod times;
 mod trigger;
 mod whose;
@@ -22,7 +21,6 @@ use std::fmt;
 
 pub use effect::{Effect, Until};
 pub use scope::{Calls, Point, Scope};
-pub use server::RealServer;
 pub use times::Times;
 pub use trigger::{Trigger, TriggerError, TriggerNames};
 pub use whose::Whose;

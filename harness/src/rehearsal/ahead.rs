@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use uuid::Uuid;
 
 use super::{DependencyError, Rehearsal, RehearsalError};
-use crate::dependency::queue::admin;
+use crate::dependency::queue::{QueueService, admin};
 use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
 
@@ -27,7 +27,7 @@ impl Rehearsal {
     /// When a queue that has one cannot be told so.
     pub async fn end_deduplication(&self, message: &MessageName) -> Result<(), RehearsalError> {
         let mut forgotten = 0;
-        for stub in self.dependencies.stubs.values() {
+        for stub in &self.dependencies.stubs {
             forgotten += stub.forget_keys(|job| self.coordinator.means(job, message));
         }
         if forgotten > 0 {
@@ -74,15 +74,14 @@ impl Rehearsal {
     }
 
     async fn at_copy(&self, copy: &str, queue: &str, what: &str) -> Result<bool, DependencyError> {
-        let services = &self.dependencies.queues;
-        let found = services.iter().find(|(_, service)| service.has(queue));
+        let services = self.dependencies.leases::<QueueService>();
+        let found = services
+            .into_iter()
+            .find(|(_, it)| it.named(queue).is_some());
         let (Some((dependency, service)), Ok(message_id)) = (found, Uuid::parse_str(copy)) else {
             return Ok(false);
         };
-        if !self
-            .environment
-            .keeps_callers(dependency, &self.dependencies)
-        {
+        if !service.is_ours {
             let reason = "only the queue server of the harness can be told so".to_owned();
             return Err(refused(dependency, queue, reason));
         }
@@ -98,16 +97,13 @@ impl Rehearsal {
         dependency: &DependencyName,
         queue: &str,
     ) -> Result<(), DependencyError> {
-        let service = self.dependencies.queues.get(dependency);
+        let service = self.dependencies.lease::<QueueService>(dependency);
+        let service = service.filter(|service| service.is_ours);
         let own = service.and_then(|service| Some((service.address, service.queues.get(queue)?)));
         let Some((address, served)) = own else {
             return Ok(());
         };
-        if self.processes.is_real_time()
-            || !self
-                .environment
-                .keeps_callers(dependency, &self.dependencies)
-        {
+        if self.processes.is_real_time() {
             return Ok(());
         }
         let queue = served.name.clone();

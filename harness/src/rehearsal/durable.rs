@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use super::{Rehearsal, RehearsalError};
+use crate::dependency::postgres::Database;
 use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
 use crate::shape::Shape;
@@ -79,8 +80,9 @@ impl Rehearsal {
             writes: self.outside_writes(),
             ..Durable::default()
         };
-        let several = self.dependencies.databases.len() > 1;
-        for dependency in self.dependencies.databases.keys() {
+        let databases = self.dependencies.leases::<Database>();
+        let several = databases.len() > 1;
+        for (dependency, _) in databases {
             for (table, rows) in self.dependencies.tables(dependency).await? {
                 let table = if several {
                     format!("{dependency}:{table}")

@@ -1,6 +1,7 @@
 //! For how long a message may stay hidden.
 
 use super::dependencies::Dependencies;
+use crate::dependency::queue::QueueService;
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Protocol};
 
@@ -16,7 +17,7 @@ impl Dependencies {
         dependency: &DependencyName,
         queue: &str,
     ) -> Option<u64> {
-        let own = &self.queues.get(dependency)?.queues;
+        let own = &self.lease::<QueueService>(dependency)?.queues;
         let (name, _) = own.iter().find(|(_, own)| own.name == queue)?;
         let Protocol::Sqs { queues } = &manifest.dependencies.get(dependency)?.protocol else {
             return None;

@@ -32,17 +32,15 @@ mod occurrences;
 mod operator;
 mod outages;
 mod overrides;
-mod own;
 mod plan;
 mod preflight;
 mod processes;
 mod progress;
-mod provided;
+mod queries;
 mod queue_effects;
 mod quiet;
 mod redrive;
 mod refusal;
-mod refused;
 pub(crate) mod search;
 mod services;
 mod settling;
@@ -79,7 +77,6 @@ use self::doors::Doors;
 use self::messages::Contents;
 use self::processes::Processes;
 use crate::fault::Fault;
-use crate::fault::RealServer;
 use crate::history::{Event, History, HistoryError, SCHEMA};
 use crate::ids::{DependencyName, FaultId, MessageName, RoleName};
 use crate::judge::{Judgement, Ledger, judge_by};
@@ -112,19 +109,14 @@ pub enum RehearsalError {
     /// A service that the harness plays could not be started.
     #[error("cannot play `{dependency}`: {source}")]
     Stub {
-        /// Which.
         dependency: DependencyName,
-        /// Why.
         source: std::io::Error,
     },
     /// Content of a message could not be read.
     #[error("cannot read {path}, the content of `{kind}` messages: {source}")]
     Content {
-        /// The kind.
         kind: String,
-        /// Its file.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
 }
@@ -132,13 +124,10 @@ pub enum RehearsalError {
 /// Who a scenario is, for its history.
 #[derive(Clone, Debug)]
 pub struct Title {
-    /// The run.
     pub run: String,
-    /// The scenario's name.
     pub scenario: String,
     /// Where it stands.
     pub place: String,
-    /// Its seed.
     pub seed: u64,
     /// Whether visibility timeouts are waited for where they could be shortened.
     pub real_time: bool,
@@ -188,7 +177,6 @@ impl Rehearsal {
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
-        let number = environment.next_rehearsal();
         let history = Arc::new(History::begin(&directory, environment.secrets())?);
         history.append(Event::Began {
             system: manifest.name.clone(),
@@ -208,21 +196,17 @@ impl Rehearsal {
         let stubs = services::start_stubs(&manifest, &settings, &contents, &late).await?;
         let witnessed = services::witnessed(&manifest, &settings, &contents, &late)
             .map_err(|(dependency, source)| RehearsalError::Stub { dependency, source })?;
-        let dependencies = environment
-            .provide(&manifest, number, settings, stubs, plan.owned())
-            .await?;
-        if let Some(offset) = plan.surveyed() {
-            dependencies.advance_sequences(offset).await?;
-        }
+        let dependencies = environment.provide(plan, settings, stubs).await?;
         let dependencies = Arc::new(dependencies);
         let queue_names = dependencies.queue_names();
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
         // Nothing calls a stub before a process runs, so the coordinator is always there.
         late.set(&coordinator);
         coordinator.set_witnessed(witnessed);
-        for (name, server) in &dependencies.servers {
-            let server: Arc<dyn RealServer> = Arc::new(server.clone());
-            coordinator.provide(name.clone(), server);
+        for (name, provided) in &dependencies.provided {
+            if let Some(server) = provided.own.clone() {
+                coordinator.provide(name.clone(), server);
+            }
         }
         let processes = Processes::new(
             coordinator.clone(),
@@ -249,35 +233,44 @@ impl Rehearsal {
             patience: plan.patience(),
             rest: plan.rest().unwrap_or(quiet::LONG_REST),
         };
-        let unjudged = preflight::unjudged(&rehearsal.manifest).filter(|_| !plan.is_surveyed());
-        for warning in preflight::warnings(&rehearsal.manifest, plan)
+        if let Err(error) = rehearsal.begin(plan).await {
+            rehearsal.end().await;
+            return Err(error);
+        }
+        Ok(rehearsal)
+    }
+
+    /// Puts the plan in force, and starts the processes.
+    async fn begin(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
+        if let Some(offset) = plan.surveyed() {
+            self.dependencies.advance_sequences(offset).await?;
+        }
+        let unjudged = preflight::unjudged(&self.manifest).filter(|_| !plan.is_surveyed());
+        for warning in preflight::warnings(&self.manifest, plan)
             .into_iter()
             .chain(unjudged)
         {
-            rehearsal
-                .coordinator
-                .history()
-                .append(Event::Warned { warning });
+            self.coordinator.history().append(Event::Warned { warning });
         }
         if plan.stop_expected() {
-            rehearsal.coordinator.history().append(Event::StopExpected);
+            self.coordinator.history().append(Event::StopExpected);
         }
         for death in plan.expected_deaths() {
-            rehearsal.coordinator.expect_death(death.clone());
+            self.coordinator.expect_death(death.clone());
         }
         if plan.is_surveyed() {
-            rehearsal.coordinator.begin_survey();
+            self.coordinator.begin_survey();
         }
         if plan.is_recorded() {
-            rehearsal.coordinator.begin_recording();
+            self.coordinator.begin_recording();
         }
         for message in plan.messages() {
-            rehearsal.declare(message)?;
+            self.declare(message)?;
         }
         for fault in plan.faults() {
-            rehearsal.strike(fault.clone()).await;
+            self.strike(fault.clone()).await;
         }
-        let instances: Vec<(RoleName, u32)> = rehearsal
+        let instances: Vec<(RoleName, u32)> = self
             .manifest
             .processes
             .iter()
@@ -285,12 +278,8 @@ impl Rehearsal {
                 (1..=plan.instances(role, process)).map(|instance| (role.clone(), instance))
             })
             .collect();
-        let starting = rehearsal.processes.start_all(instances);
-        if let Err(error) = rehearsal.until_ready(starting).await {
-            rehearsal.end().await;
-            return Err(error.into());
-        }
-        Ok(rehearsal)
+        let starting = self.processes.start_all(instances);
+        Ok(self.until_ready(starting).await?)
     }
 
     /// Arms a fault in the running deployment.
@@ -358,7 +347,7 @@ impl Rehearsal {
         self.coordinator.doubt_deferred();
         self.note_bypasses().await;
         self.note_undeclared();
-        for reason in self.environment.withdraw(&self.dependencies).await {
+        for reason in self.dependencies.withdraw().await {
             self.coordinator.history().append(Event::Trouble { reason });
         }
         if let Some(reason) = self.coordinator.history().trouble() {
@@ -398,12 +387,10 @@ impl Rehearsal {
         })
     }
 
-    /// The history.
     pub fn history(&self) -> &Arc<History> {
         self.coordinator.history()
     }
 
-    /// The manifest.
     pub fn manifest(&self) -> &Arc<Manifest> {
         &self.manifest
     }

@@ -146,13 +146,13 @@ impl Rehearsal {
         let driver = self.processes.driver();
         self.coordinator.register(incarnation, &around.gate);
         let started = match driver.placement().await {
-            Ok(placement) => driver
-                .start(start, &placement, &Room::default())
+            Ok(placement) => placement
+                .start(start, &Room::default())
                 .await
                 .map(|child| (child, placement)),
             Err(error) => Err(error),
         };
-        let (child, _seat) = match started {
+        let (child, _placement) = match started {
             Ok(started) => started,
             Err(error) => {
                 self.coordinator.unregister(incarnation);

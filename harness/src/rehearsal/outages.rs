@@ -33,6 +33,7 @@ impl Rehearsal {
 
     /// Whether a dependency has a server that no other rehearsal uses.
     pub fn owns(&self, dependency: &DependencyName) -> bool {
-        self.dependencies.servers.contains_key(dependency)
+        let provided = self.dependencies.provided.get(dependency);
+        provided.is_some_and(|provided| provided.own.is_some())
     }
 }

@@ -333,7 +333,7 @@ impl Processes {
                 let process = slot.name();
                 return Err(ProcessError::NotRunning { process });
             };
-            self.cut_off_one(&placement, &current.incarnation).await?;
+            self.cut_off_one(&*placement, &current.incarnation).await?;
         }
         Ok(())
     }
@@ -341,7 +341,7 @@ impl Processes {
     /// A cut is a fault like any other: it is armed, and has to be seen.
     async fn cut_off_one(
         &self,
-        placement: &Placement,
+        placement: &dyn Placement,
         incarnation: &Incarnation,
     ) -> Result<(), ProcessError> {
         if placement.is_host() {

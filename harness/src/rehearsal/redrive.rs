@@ -6,6 +6,7 @@ use aws_sdk_sqs::error::DisplayErrorContext;
 use aws_sdk_sqs::types::{Message, MessageSystemAttributeName};
 
 use super::{DependencyError, Rehearsal, RehearsalError};
+use crate::dependency::queue::QueueService;
 use crate::ids::{DependencyName, MessageName};
 
 /// As many as a receive may ask for.
@@ -73,7 +74,7 @@ impl Rehearsal {
         dependency: &DependencyName,
         queue: &str,
     ) -> Result<Vec<Message>, DependencyError> {
-        let Some(service) = self.dependencies.queues.get(dependency) else {
+        let Some(service) = self.dependencies.lease::<QueueService>(dependency) else {
             return Err(DependencyError::Queue {
                 dependency: dependency.clone(),
                 action: "a redrive",
@@ -111,7 +112,8 @@ impl Rehearsal {
             queue: queue.to_owned(),
             reason,
         };
-        let service = &self.dependencies.queues[dependency];
+        let service = self.dependencies.lease::<QueueService>(dependency);
+        let service = service.expect("the message was taken from it");
         let of = |name| message.attributes.as_ref()?.get(&name);
         let source = of(MessageSystemAttributeName::DeadLetterQueueSourceArn);
         let name = source.and_then(|arn| arn.rsplit(':').next());

@@ -17,7 +17,7 @@ pub(super) async fn start_stubs(
     settings: &BTreeMap<String, String>,
     contents: &Arc<Contents>,
     coordinator: &Late,
-) -> Result<BTreeMap<DependencyName, Stub>, RehearsalError> {
+) -> Result<BTreeMap<DependencyName, Arc<Stub>>, RehearsalError> {
     let mut stubs = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
         let (Protocol::Http { routes }, Provide::Stub) =
@@ -42,7 +42,7 @@ pub(super) async fn start_stubs(
         let served = Arc::new(Served::new(contents, coordinator));
         let stub = Stub::start(routes, served, on_performed).await;
         let stub = stub.map_err(unplayable)?;
-        stubs.insert(name.clone(), stub);
+        stubs.insert(name.clone(), Arc::new(stub));
     }
     Ok(stubs)
 }

@@ -13,9 +13,14 @@ use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::processes::ProcessError;
 use crate::checkpoint::{self, Checkpoint};
+use crate::dependency::Lease;
+use crate::dependency::postgres::Database;
+use crate::dependency::queue::QueueService;
 use crate::deployment::{Logs, Placement, Start, Variables};
 use crate::ids::{Author, DependencyName, Incarnation};
 use crate::manifest::{Command, Manifest, Protocol};
+use crate::protocol::amqp::Broker;
+use crate::protocol::redis::RedisService;
 use crate::protocol::{self, redis};
 use crate::tap::{Director, Gate, Tap, TapContext};
 use crate::tls::Tls;
@@ -42,7 +47,7 @@ impl Wiring {
         dependencies: &Dependencies,
         incarnation: &Incarnation,
         listens: bool,
-        placement: &Placement,
+        placement: &dyn Placement,
         near_side: IpAddr,
     ) -> Result<(Self, Option<SocketAddr>), ProcessError> {
         let mut around = Self::open(coordinator, dependencies, incarnation, near_side).await?;
@@ -102,19 +107,25 @@ impl Wiring {
             };
             let opened = match &dependency.protocol {
                 Protocol::Postgres { .. } => {
-                    protocol::postgres::open_before(context, dependencies.shared(name)).await
+                    protocol::postgres::open_before(
+                        context,
+                        leased::<Database>(dependencies, name).shared(),
+                    )
+                    .await
                 }
                 Protocol::Sqs { .. } => {
                     let signer = encryption.signer(name);
-                    protocol::sqs::open_signing(context, dependencies.names(name), signer).await
+                    let names = Arc::clone(&leased::<QueueService>(dependencies, name).names);
+                    protocol::sqs::open_signing(context, names, signer).await
                 }
                 Protocol::Http { .. } => protocol::http::open(context).await,
                 Protocol::Amqp { .. } => {
-                    let view = Arc::clone(&dependencies.brokers[name].view);
+                    let view = Arc::clone(&leased::<Broker>(dependencies, name).view);
                     protocol::amqp::open_before(context, view).await
                 }
                 Protocol::Redis { .. } => {
-                    redis::open_before(context, dependencies.view(name)).await
+                    let view = Arc::clone(&leased::<RedisService>(dependencies, name).view);
+                    redis::open_before(context, view).await
                 }
             };
             let tap = opened.map_err(|source| ProcessError::Tap {
@@ -209,6 +220,11 @@ impl Wiring {
             front.close().await;
         }
     }
+}
+
+fn leased<'d, T: Lease>(dependencies: &'d Dependencies, name: &DependencyName) -> &'d T {
+    let lease = dependencies.lease(name);
+    lease.expect("a dependency has the lease of its protocol")
 }
 
 /// What every process gets, whatever its manifest says: where to announce stages, and

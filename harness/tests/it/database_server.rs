@@ -106,35 +106,11 @@ async fn a_cached_data_directory_is_removed_unless_somebody_copies_it_and_made_a
 }
 
 #[tokio::test]
-async fn a_database_is_a_copy_of_its_template() {
-    let fixture = fixture("copy");
+async fn a_server_that_is_stopped_with_a_session_in_it_leaves_nothing() {
+    let fixture = fixture("session");
     let server = fixture.start().await;
-    server.create_database("prepared", None).await.unwrap();
-    let mut prepared = connect(&server, "prepared").await;
-    prepared
-        .execute("create table jobs (id int); insert into jobs values (1), (2)")
-        .await
-        .unwrap();
-    prepared.close().await.unwrap();
-    server
-        .create_database("scenario-1", Some("prepared"))
-        .await
-        .unwrap();
-    let mut one = connect(&server, "scenario-1").await;
-    assert_eq!(number(&mut one, "select count(*) from jobs").await, 2);
-    // With a session in it.
-    server.drop_database("scenario-1").await.unwrap();
-    server.drop_database("scenario-1").await.unwrap();
-    assert!(
-        PgConnection::connect(&server.url_for("scenario-1"))
-            .await
-            .is_err()
-    );
-    let refused = server
-        .create_database("Robert'); --", None)
-        .await
-        .unwrap_err();
-    assert!(matches!(refused, DatabaseError::Name { .. }));
+    let mut session = connect(&server, "postgres").await;
+    assert_eq!(number(&mut session, "select 1::int8").await, 1);
     assert!(server.version().major >= 15);
     server.stop().await.unwrap();
     let swept = within(fixture.run.finish()).await;
@@ -207,8 +183,6 @@ async fn acknowledged_commits_survive_a_kill_and_the_restart_works_at_once() {
             "{kept} kept, {before} seen, {acknowledged} acknowledged"
         );
     }
-    // The kept connection of the launcher died with the server.
-    server.create_database("later", None).await.unwrap();
     server.stop().await.unwrap();
     within(fixture.run.finish()).await;
 }

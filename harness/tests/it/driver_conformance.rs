@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use crate::driver_support::{self, begin, end_orderly, within};
 use crate::needs;
-use rehearsal::deployment::container::{Containers, Engine};
+use rehearsal::deployment::container::Engine;
 use rehearsal::deployment::readiness::{output, ready};
 use rehearsal::deployment::{
-    Child, Driver, DriverKind, ExitOutcome, HostProcesses, Logs, Offspring, OffspringError,
-    Placement, ProcessState, Room, RunGuard, Signal, SignalError, Start, StartError, procfs,
+    Child, Driver, DriverKind, ExitOutcome, Logs, Offspring, OffspringError, Opening, Placement,
+    ProcessState, Room, RunGuard, Signal, SignalError, Start, StartError, procfs,
 };
 
 struct Fixture {
+    kind: DriverKind,
     run: RunGuard,
     driver: Arc<dyn Driver>,
     directory: tempfile::TempDir,
@@ -28,17 +29,23 @@ impl Fixture {
     async fn new(kind: DriverKind, label: &str) -> Option<Self> {
         let directory = tempfile::tempdir().unwrap();
         let run = begin(&directory.path().join("state"), &format!("{kind}-{label}"));
-        let driver: Arc<dyn Driver> = match kind {
-            DriverKind::Processes => Arc::new(HostProcesses::new(run.registry().clone())),
-            DriverKind::Containers => {
-                let Some(engine) = needs::of_engine(Engine::connect(run.registry()).await) else {
-                    run.finish().await;
-                    return None;
-                };
-                Arc::new(Containers::open(&engine, [], &|_| {}).await.unwrap())
+        let mut engine = None;
+        if kind.needs_engine {
+            engine = needs::of_engine(Engine::connect(run.registry()).await);
+            if engine.is_none() {
+                run.finish().await;
+                return None;
             }
+        }
+        let opening = Opening {
+            registry: run.registry(),
+            engine: engine.as_ref(),
+            rooms: Vec::new(),
+            tell: &|_| {},
         };
+        let driver = (kind.open)(opening).await.unwrap();
         Some(Self {
+            kind,
             run,
             driver,
             directory,
@@ -57,9 +64,9 @@ impl Fixture {
         }
     }
 
-    async fn start(&self, placement: &Placement, name: &str, script: &str) -> Child {
+    async fn start(&self, placement: &Arc<dyn Placement>, name: &str, script: &str) -> Child {
         let start = self.shell(name, script);
-        within(self.driver.start(start, placement, &Room::default()))
+        within(placement.start(start, &Room::default()))
             .await
             .unwrap()
     }
@@ -76,14 +83,14 @@ macro_rules! conformance {
         mod processes {
             $(#[tokio::test(flavor = "multi_thread")]
             async fn $name() {
-                let fixture = super::Fixture::new(super::DriverKind::Processes, &stringify!($name).replace('_', "-")).await;
+                let fixture = super::Fixture::new(super::DriverKind::PROCESSES, &stringify!($name).replace('_', "-")).await;
                 super::$name(fixture.unwrap()).await;
             })*
         }
         mod containers {
             $(#[tokio::test(flavor = "multi_thread")]
             async fn $name() {
-                if let Some(fixture) = super::Fixture::new(super::DriverKind::Containers, &stringify!($name).replace('_', "-")).await {
+                if let Some(fixture) = super::Fixture::new(super::DriverKind::CONTAINERS, &stringify!($name).replace('_', "-")).await {
                     super::$name(fixture).await;
                 }
             })*
@@ -122,7 +129,7 @@ async fn memory(fixture: Fixture) {
             memory: Some(32 << 20),
             ..fixture.shell(name, &script(doublings))
         };
-        let child = within(fixture.driver.start(start, &placement, &Room::default()))
+        let child = within(placement.start(start, &Room::default()))
             .await
             .unwrap();
         let outcome = within(child.exited()).await;
@@ -176,8 +183,8 @@ async fn deaths(fixture: Fixture) {
 /// What came of a process and is nobody's child any more is dead when its death is told.
 async fn offspring(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
-    let kind = fixture.driver.kind();
-    let length = format!("98765.{}{}", std::process::id(), kind as u8);
+    let kind = fixture.kind.name.len();
+    let length = format!("98765.{}{kind}", std::process::id());
     let script = format!("(sleep {length} &); echo started; sleep 1000");
     let child = fixture.start(&placement, "probe-1#1", &script).await;
     within(child.logs().line_containing("started"))
@@ -260,7 +267,7 @@ async fn restarts(fixture: Fixture) {
             .environment
             .insert("NUMBER".into(), number.to_string().into());
         start.logs = log.clone();
-        let child = within(fixture.driver.start(start, &placement, &Room::default()))
+        let child = within(placement.start(start, &Room::default()))
             .await
             .unwrap();
         let expected = format!("up {number}");
@@ -286,7 +293,7 @@ async fn starts_that_fail(fixture: Fixture) {
     for program in ["target/debug/no-such-worker", "no-such-worker"] {
         let mut start = fixture.shell("probe-1#1", "");
         start.program = program.into();
-        let error = within(fixture.driver.start(start, &placement, &Room::default()))
+        let error = within(placement.start(start, &Room::default()))
             .await
             .unwrap_err();
         assert!(
@@ -326,7 +333,7 @@ async fn environments(fixture: Fixture) {
     start
         .environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
-    let child = within(fixture.driver.start(start, &placement, &Room::default()))
+    let child = within(placement.start(start, &Room::default()))
         .await
         .unwrap();
     within(child.exited()).await;
@@ -432,7 +439,7 @@ fn ask(address: SocketAddr) -> String {
 
 impl Fixture {
     /// Starts this test executable in the part of a process: see [`role_process`].
-    async fn program(&self, placement: &Placement, name: &str, words: &[&str]) -> Child {
+    async fn program(&self, placement: &Arc<dyn Placement>, name: &str, words: &[&str]) -> Child {
         let mut start = self.shell(name, "");
         start.program = std::env::current_exe().unwrap();
         start.arguments = [
@@ -446,7 +453,7 @@ impl Fixture {
         start
             .environment
             .insert("PART".into(), words.join(" ").into());
-        within(self.driver.start(start, placement, &Room::default()))
+        within(placement.start(start, &Room::default()))
             .await
             .unwrap()
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::kill;
@@ -34,7 +35,9 @@ async fn fixture(label: &str) -> Option<Fixture> {
         return None;
     };
     Some(Fixture {
-        driver: Containers::open(&engine, [], &|_| {}).await.unwrap(),
+        driver: Containers::open(&engine, Vec::new(), &|_| {})
+            .await
+            .unwrap(),
         run,
         engine,
         directory,
@@ -42,15 +45,13 @@ async fn fixture(label: &str) -> Option<Fixture> {
 }
 
 impl Fixture {
-    async fn shell(&self, placement: &Placement, room: &Room, script: &str) -> Child {
+    async fn shell(&self, placement: &Arc<dyn Placement>, room: &Room, script: &str) -> Child {
         let start = shell(script, self.directory.path());
-        within(self.driver.start(start, placement, room))
-            .await
-            .unwrap()
+        within(placement.start(start, room)).await.unwrap()
     }
 
     /// Starts this test executable in the part of a process: see [`role_process`].
-    async fn program(&self, placement: &Placement, part: &str) -> Child {
+    async fn program(&self, placement: &Arc<dyn Placement>, part: &str) -> Child {
         let start = Start {
             program: std::env::current_exe().unwrap(),
             arguments: [
@@ -64,7 +65,7 @@ impl Fixture {
             environment: Variables::from([("PART".into(), part.into())]),
             ..shell("", self.directory.path())
         };
-        within(self.driver.start(start, placement, &Room::default()))
+        within(placement.start(start, &Room::default()))
             .await
             .unwrap()
     }
@@ -221,9 +222,7 @@ async fn a_process_that_takes_more_memory_than_it_may_is_killed() {
         memory: Some(16 << 20),
         ..shell(script, fixture.directory.path())
     };
-    let child = within(fixture.driver.start(start, &placement, &room))
-        .await
-        .unwrap();
+    let child = within(placement.start(start, &room)).await.unwrap();
     let outcome = within(child.exited()).await;
     assert!(
         outcome.is_signal(Signal::SIGKILL),
@@ -271,7 +270,7 @@ async fn a_dependency_is_frozen_thawed_killed_and_started_again() {
     assert_eq!(asked().unwrap(), b'N');
     within(dependency.pause()).await.unwrap();
     assert!(asked().is_err(), "a frozen server answered");
-    within(dependency.unpause()).await.unwrap();
+    dependency.unpause();
     assert_eq!(asked().unwrap(), b'N');
     within(dependency.kill()).await.unwrap();
     assert_eq!(asked().unwrap_err().kind(), ErrorKind::ConnectionRefused);

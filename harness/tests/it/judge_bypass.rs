@@ -1,26 +1,16 @@
 //! Whoever reaches a dependency past the taps makes the verdict an error: of what was
 //! done there nothing was witnessed.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 
-use rehearsal::dependency::postgres::Search;
-use rehearsal::deployment::Reexecute;
-use rehearsal::ids::RunId;
 use rehearsal::judge::{Judgement, Verdict};
-use rehearsal::manifest::Manifest;
-use rehearsal::rehearsal::{
-    Environment, EnvironmentError, EnvironmentOptions, Plan, Rehearsal, Title,
-};
+use rehearsal::rehearsal::EnvironmentError;
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{Connection as _, Executor as _};
 
+use crate::environment::{idle, idle_but, open, start};
 use crate::needs;
-
-fn idle() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/judge/idle.yaml")
-}
 
 /// Rehearses nothing, while `meanwhile` is done with the place of the run's logs. None
 /// where there is no container engine and one is needed.
@@ -30,42 +20,15 @@ async fn rehearse(
     meanwhile: impl AsyncFnOnce(&Path),
 ) -> Option<Judgement> {
     let directory = tempfile::tempdir().unwrap();
-    let program = PathBuf::from(env!("CARGO_BIN_EXE_rehearse"));
-    let ambient = std::env::vars_os().collect();
-    let options = EnvironmentOptions {
-        built: false,
-        driver: None,
-        run: RunId::new(run),
-        directory: directory.path().join("reports"),
-        state_root: directory.path().join("state"),
-        database: Search::from_variables(&ambient),
-        ambient,
-        watchdog: Reexecute {
-            program: program.clone(),
-            arguments: vec!["__watchdog".into()],
-        },
-        program,
-    };
-    let manifest = Arc::new(Manifest::load(manifest).unwrap());
-    let opened = Environment::open(manifest, options, Arc::new(|_: &str| {})).await;
-    let environment = match opened {
-        Ok(environment) => Arc::new(environment),
+    let environment = match open(run, manifest, directory.path(), None).await {
+        Ok(environment) => environment,
         Err(EnvironmentError::Engine(reason)) => {
             needs::of_engine::<()>(Err(reason));
             return None;
         }
         Err(error) => panic!("{error}"),
     };
-    let title = Title {
-        run: run.to_owned(),
-        scenario: "nothing happens".to_owned(),
-        place: "nowhere:1".to_owned(),
-        seed: 1,
-        real_time: false,
-    };
-    let place = directory.path().join("scenario");
-    let rehearsal = Rehearsal::start(&environment, &Plan::default(), &title, place).await;
-    let mut rehearsal = rehearsal.unwrap();
+    let mut rehearsal = start(run, &environment, directory.path()).await.unwrap();
     meanwhile(&directory.path().join("reports/logs")).await;
     rehearsal.end().await;
     let judgement = rehearsal.judgement();
@@ -124,17 +87,10 @@ async fn the_harness_s_own_calls_are_no_error() {
 
 /// The same system with a database and a queue in containers.
 fn contained() -> tempfile::TempDir {
-    let place = tempfile::tempdir().unwrap();
-    let text = std::fs::read_to_string(idle()).unwrap();
     let queue = "queue: { protocol: sqs, provide: embedded,";
     let both = "database: { protocol: postgres, provide: container }\n  \
                 queue: { protocol: sqs, provide: container,";
-    assert!(text.contains(queue));
-    let text = text.replace(queue, both);
-    std::fs::write(place.path().join("idle.yaml"), text).unwrap();
-    let content = idle().with_file_name("plain.txt");
-    std::fs::copy(content, place.path().join("plain.txt")).unwrap();
-    place
+    idle_but(&[(queue, both)])
 }
 
 /// Of the container of a run's dependency: its address, and a variable it has.

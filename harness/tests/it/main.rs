@@ -25,6 +25,7 @@ mod driver_leftovers;
 mod driver_processes;
 mod driver_support;
 mod engine_errors;
+mod environment;
 mod explore;
 mod facts_not_prose;
 mod foreign;

@@ -22,6 +22,8 @@ pub(crate) enum Need {
     Chromium,
     /// That a process may have a PID namespace of its own.
     Namespaces,
+    /// Python, and a registry that has the packages of the systems in Python.
+    Packages,
 }
 
 impl Need {
@@ -33,6 +35,7 @@ impl Need {
             Self::Redis => "redis",
             Self::Chromium => "chromium",
             Self::Namespaces => "namespaces",
+            Self::Packages => "packages",
         }
     }
 

@@ -1,15 +1,15 @@
 //! Systems in Python: their packages, installed once below `target/`, and copies of their
 //! folders to run and to break.
 //!
-//! Where Python or the packages cannot be had, a test says `SKIPPED` and leaves a file that
-//! says why; with `REHEARSAL_REQUIRE_PYTHON=1` it fails.
+//! Where Python or the packages cannot be had, a test lacks `packages` (see `needs`).
 
 use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+
+use crate::needs::Need;
 
 /// A folder of Python programs below `tests/`, with the packages that they need.
 pub(crate) struct Programs {
@@ -28,16 +28,8 @@ impl Programs {
 
     /// A `PATH` on which `python3` has the packages; nothing where they cannot be had.
     pub(crate) fn path(&self) -> Option<OsString> {
-        match self.with_packages() {
-            Ok(path) => {
-                let _ = fs::remove_file(self.marker());
-                Some(path)
-            }
-            Err(reason) => {
-                self.skip(&reason);
-                None
-            }
-        }
+        let missing = |reason| Need::Packages.is_missing(format!("{}: {reason}", self.folder));
+        self.with_packages().map_err(missing).ok()
     }
 
     fn with_packages(&self) -> Result<OsString, String> {
@@ -76,20 +68,6 @@ impl Programs {
 
     fn works(&self, bin: &Path) -> bool {
         attempt(Command::new(bin.join("python3")).args(["-c", self.imports])).is_ok()
-    }
-
-    fn skip(&self, reason: &str) {
-        assert!(
-            env::var_os("REHEARSAL_REQUIRE_PYTHON").is_none_or(|wanted| wanted != "1"),
-            "{reason}"
-        );
-        // Past the capture of the test runner, which would hide it.
-        let _ = writeln!(std::io::stderr(), "SKIPPED: {}: {reason}", self.folder);
-        let _ = fs::write(self.marker(), reason);
-    }
-
-    fn marker(&self) -> PathBuf {
-        self.below_target(".skipped")
     }
 
     fn below_target(&self, suffix: &str) -> PathBuf {

@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
+use futures::future::BoxFuture;
 use nix::unistd::Pid;
 
+use crate::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
 use crate::deployment::readiness;
 use crate::deployment::{Child, Logs, Registry, Start, Variables, free_port, procfs};
-use crate::protocol::amqp::Management;
 use crate::protocol::amqp::{Access, BrokerError};
 
 /// Where distributions keep the real script. What they put into `/usr/sbin` changes the user.
@@ -26,11 +27,7 @@ const ERLANG: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
 /// How long the helpers of a killed node may take to notice.
 const HELPERS: Duration = Duration::from_secs(5);
 
-/// A running server.
-#[derive(Clone)]
-pub(crate) struct RabbitServer(Arc<Running>);
-
-struct Running {
+pub(super) struct RabbitServer {
     setup: Setup,
     mapper: Child,
     node: Mutex<Child>,
@@ -55,7 +52,7 @@ fn local(port: u16) -> SocketAddr {
 
 impl RabbitServer {
     /// Starts one. Only one that is `shared` by rehearsals has a management API.
-    pub(crate) async fn start(
+    pub(super) async fn start(
         path: Option<&OsStr>,
         log: PathBuf,
         registry: &Registry,
@@ -78,11 +75,11 @@ impl RabbitServer {
         setup.configure()?;
         let mapper = setup.launch("epmd", &epmd, setup.mapper_port).await?;
         match setup.launch_node().await {
-            Ok(node) => Ok(Self(Arc::new(Running {
+            Ok(node) => Ok(Self {
                 setup,
                 mapper,
                 node: Mutex::new(node),
-            }))),
+            }),
             Err(error) => {
                 mapper.kill().await;
                 Err(error)
@@ -90,83 +87,85 @@ impl RabbitServer {
         }
     }
 
-    /// Starts it again where it was, with what it kept.
-    pub(crate) async fn restart(&self) -> Result<(), BrokerError> {
-        let again = self.0.setup.launch_node().await?;
-        *self.0.node.lock().unwrap_or_else(PoisonError::into_inner) = again;
-        Ok(())
-    }
-
     fn node(&self) -> Child {
-        self.0
-            .node
+        self.node
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
-    /// Where it listens, and how one logs in.
-    pub(crate) fn door(&self) -> (SocketAddr, Access) {
-        (local(self.0.setup.port), self.0.setup.access.clone())
-    }
-
-    pub(crate) fn management(&self) -> Option<Management> {
-        let Setup {
-            management_port,
-            access,
-            ..
-        } = &self.0.setup;
-        management_port.map(|port| Management {
-            address: local(port),
-            access: access.clone(),
-        })
-    }
-
-    pub(crate) fn processes(&self) -> Vec<Pid> {
-        let node = self.node();
-        if node.outcome().is_some() {
-            Vec::new()
-        } else {
-            procfs::tree(node.pid())
-        }
-    }
-
-    /// Kills it; says how it ended.
-    pub(crate) async fn kill(&self) -> String {
-        // Its helpers have sessions of their own, and end when their pipes do.
-        let pids = self.processes().into_iter();
-        let all: Vec<_> = pids
-            .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
-            .collect();
-        let outcome = self.node().kill().await;
-        let ended = async {
-            while all
-                .iter()
-                .any(|(pid, started)| procfs::is_running(*pid, *started))
-            {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        };
-        // What stays, the sweep at the end of the run kills and reports.
-        let _ = tokio::time::timeout(HELPERS, ended).await;
-        outcome.to_string()
-    }
-
-    /// Kills it and removes what it kept.
-    pub(crate) async fn stop(&self) {
-        self.kill().await;
-        self.0.mapper.kill().await;
-        let _ = fs::remove_dir_all(&self.0.setup.home);
-    }
-
-    /// The ports that connections to a virtual host came from, by its own log.
-    pub(crate) fn callers(&self, vhost: &str) -> io::Result<BTreeSet<u16>> {
-        let log = fs::read(&self.0.setup.log)?;
-        Ok(admitted(&String::from_utf8_lossy(&log), vhost))
+    /// Where its management API is.
+    pub(super) fn management(&self) -> Option<SocketAddr> {
+        self.setup.management_port.map(local)
     }
 }
 
-pub(crate) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
+impl Server for RabbitServer {
+    fn address(&self) -> SocketAddr {
+        local(self.setup.port)
+    }
+
+    fn login(&self) -> Login {
+        Login::new(&self.setup.access.user, &self.setup.access.password)
+    }
+
+    fn visitor_log(&self) -> VisitorLog {
+        VisitorLog::File(self.setup.log.clone())
+    }
+
+    fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let killed = self.kill().await;
+            self.mapper.kill().await;
+            let _ = fs::remove_dir_all(&self.setup.home);
+            killed.map(drop)
+        })
+    }
+}
+
+impl ManagedServer for RabbitServer {
+    fn title(&self) -> &'static str {
+        "the RabbitMQ server"
+    }
+
+    fn processes(&self) -> Vec<Pid> {
+        living(&self.node()).map_or_else(Vec::new, procfs::tree)
+    }
+
+    fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(async {
+            // Its helpers have sessions of their own, and end when their pipes do.
+            let pids = self.processes().into_iter();
+            let all: Vec<_> = pids
+                .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
+                .collect();
+            let outcome = self.node().kill().await;
+            let ended = async {
+                while all
+                    .iter()
+                    .any(|(pid, started)| procfs::is_running(*pid, *started))
+                {
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+            };
+            // What stays, the sweep at the end of the run kills and reports.
+            let _ = tokio::time::timeout(HELPERS, ended).await;
+            Ok(format!("{} {outcome}", self.title()))
+        })
+    }
+
+    fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let again = self.setup.launch_node().await;
+            let again = again.map_err(|error| error.to_string())?;
+            *self.node.lock().unwrap_or_else(PoisonError::into_inner) = again;
+            Ok(())
+        })
+    }
+}
+
+/// The ports that a server's log says connections to a virtual host came from.
+pub(super) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
     let granted = format!("granted access to vhost '{vhost}'");
     let lines = log.lines().filter(|line| line.contains(&granted));
     lines
@@ -262,5 +261,20 @@ impl Setup {
             return Err(Box::new(error).into());
         }
         Ok(child)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_server_s_log_says_who_came_to_a_virtual_host() {
+        let line = |port, vhost| {
+            format!(
+                "12:00:00 [info] <0.1.0> connection <0.1.0> (127.0.0.1:{port} -> 127.0.0.1:5672): \
+             user 'a' authenticated and granted access to vhost '{vhost}'\n"
+            )
+        };
+        let log = line(7, "run-1") + &line(8, "run-10");
+        assert_eq!(super::admitted(&log, "run-1"), [7].into());
     }
 }

@@ -46,7 +46,6 @@ pub enum DatabaseError {
     /// `initdb` failed.
     #[error("initdb {outcome}; it said:\n{}", list(output))]
     Initdb {
-        /// How it ended.
         outcome: ExitOutcome,
         /// The end of its output.
         output: Vec<String>,
@@ -55,25 +54,13 @@ pub enum DatabaseError {
     #[error(
         "the database cannot listen on 127.0.0.1:{port}: the port is in use; use port 0 to take a free one"
     )]
-    PortInUse {
-        /// The port.
-        port: u16,
-    },
+    PortInUse { port: u16 },
     /// The data directory belongs to something else.
     #[error("{} is no data directory for this server: {reason}", path.display())]
     Data {
-        /// The directory.
         path: PathBuf,
         /// What is wrong.
         reason: String,
-    },
-    /// A name that would have to be quoted everywhere.
-    #[error(
-        "`{name}` cannot be a database's name: use 1 to 63 lower-case letters, digits, `_` and `-`"
-    )]
-    Name {
-        /// The name.
-        name: String,
     },
     /// The server cannot be started.
     #[error(transparent)]
@@ -87,7 +74,6 @@ pub enum DatabaseError {
         list(output)
     )]
     Died {
-        /// How it ended.
         outcome: ExitOutcome,
         /// The end of its output.
         output: Vec<String>,
@@ -95,22 +81,12 @@ pub enum DatabaseError {
     /// What is to be removed later cannot be recorded.
     #[error(transparent)]
     Registry(#[from] RegistryError),
-    /// A statement of ours failed.
-    #[error("the database refused to {what}: {source}")]
-    Refused {
-        /// What was wanted.
-        what: String,
-        /// What it said.
-        source: sqlx::Error,
-    },
     /// A file or directory cannot be used.
     #[error("cannot {what} {}: {source}", path.display())]
     File {
         /// What was wanted.
         what: &'static str,
-        /// The file.
         path: PathBuf,
-        /// Why not.
         source: io::Error,
     },
 }

@@ -14,7 +14,6 @@ pub(super) const MINIMUM: u32 = 15;
 /// Who named an installation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The caller.
     Explicit,
     /// The variable `PG_BIN`.
     PgBin,
@@ -61,7 +60,6 @@ impl fmt::Display for Version {
 pub struct Installation {
     /// The directory with `postgres` and `initdb`, symbolic links resolved.
     pub bin: PathBuf,
-    /// Its version.
     pub version: Version,
     /// Who named it.
     pub origin: Origin,

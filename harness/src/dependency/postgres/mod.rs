@@ -11,24 +11,31 @@
 //! ```
 
 mod account;
-mod administration;
 mod copy;
+mod database;
 mod error;
 mod fetch;
 mod home;
 mod installation;
+mod provider;
+mod queries;
 mod search;
 mod server;
 mod settings;
 mod template;
+mod template_database;
 mod visitors;
 
+pub(crate) use database::Database;
 pub use error::DatabaseError;
 pub use home::usual_bases;
 pub use installation::{Installation, Origin, Version};
+pub(crate) use provider::Databases;
+pub(crate) use queries::{as_json, refused_queries};
 pub use search::Search;
 pub use server::{PostgresServer, ServerOptions};
 pub use template::remove_templates;
+pub use template_database::TemplateDatabase;
 pub use visitors::Visitor;
 
 /// Gets a line for the terminal when something happens that takes long.

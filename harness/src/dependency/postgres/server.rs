@@ -3,20 +3,18 @@
 use std::fmt;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use sqlx::postgres::{PgConnectOptions, PgConnection};
+use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{Connection, Executor};
 
-use super::administration::{self, Administration, checked};
 use super::error::DatabaseError;
 use super::home::{Home, usual_base};
 use super::installation::{Installation, Version};
 use super::search::Search;
 use super::template::{self, PASSWORD_FILE, USER};
-use super::visitors::Visitor;
 use super::{Tell, account};
 use crate::deployment::readiness::{Condition, at_most, ready};
 use crate::deployment::{
@@ -65,7 +63,6 @@ pub struct PostgresServer {
     ground: Ground,
     port: u16,
     child: Mutex<Child>,
-    administration: Administration,
 }
 
 /// What stays the same across restarts.
@@ -126,14 +123,11 @@ impl PostgresServer {
             password,
             log,
         };
-        let (port, child, connection) = ground.start(port).await?;
-        let administration = Administration::default();
-        administration.adopt(connection).await;
+        let (port, child) = ground.start(port).await?;
         Ok(Self {
             ground,
             port,
             child: Mutex::new(child),
-            administration,
         })
     }
 
@@ -160,24 +154,14 @@ impl PostgresServer {
         )
     }
 
-    /// Everybody who connected to one of its databases since the first start, by its
-    /// own log.
-    ///
-    /// # Errors
-    /// When the log cannot be read.
-    pub fn visitors(&self, database: &str) -> std::io::Result<Vec<Visitor>> {
-        let log = fs::read(&self.ground.log)?;
-        Ok(Visitor::all(&String::from_utf8_lossy(&log), database))
+    /// Where it says who connected.
+    pub fn log(&self) -> &Path {
+        &self.ground.log
     }
 
     /// What to mask wherever it would be written.
     pub fn password(&self) -> &str {
         &self.ground.password
-    }
-
-    /// How to connect to one of its databases from here.
-    pub fn connect_options(&self, database: &str) -> PgConnectOptions {
-        administration::options(self.port, &self.ground.password).database(database)
     }
 
     /// The server process of now: a restart changes it.
@@ -198,42 +182,6 @@ impl PostgresServer {
             .clone()
     }
 
-    /// Makes a database, empty or as a copy of another one. Waits for sessions of that
-    /// one to end.
-    ///
-    /// # Errors
-    /// When a name is unfit or the server refuses.
-    pub async fn create_database(
-        &self,
-        name: &str,
-        template: Option<&str>,
-    ) -> Result<(), DatabaseError> {
-        let (name, template) = (checked(name)?, checked(template.unwrap_or("template0"))?);
-        let statement =
-            format!("CREATE DATABASE \"{name}\" TEMPLATE \"{template}\" STRATEGY file_copy");
-        self.execute(
-            format!("create the database `{name}` from `{template}`"),
-            statement,
-        )
-        .await
-    }
-
-    /// Drops a database, with all sessions in it. One that does not exist is fine.
-    ///
-    /// # Errors
-    /// When the name is unfit or the server refuses.
-    pub async fn drop_database(&self, name: &str) -> Result<(), DatabaseError> {
-        let name = checked(name)?;
-        let statement = format!("DROP DATABASE IF EXISTS \"{name}\" WITH (FORCE)");
-        self.execute(format!("drop the database `{name}`"), statement)
-            .await
-    }
-
-    async fn execute(&self, what: String, statement: String) -> Result<(), DatabaseError> {
-        let options = self.connect_options("postgres");
-        self.administration.execute(&options, what, statement).await
-    }
-
     /// Kills it without warning. What clients were told is committed stays.
     pub async fn kill(&self) -> ExitOutcome {
         let outcome = self.child().kill().await;
@@ -247,9 +195,8 @@ impl PostgresServer {
     /// When it does not start.
     pub async fn restart(&self) -> Result<(), DatabaseError> {
         self.kill().await;
-        let (_, child, connection) = self.ground.start(Some(self.port)).await?;
+        let (_, child) = self.ground.start(Some(self.port)).await?;
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
-        self.administration.adopt(connection).await;
         Ok(())
     }
 
@@ -258,7 +205,6 @@ impl PostgresServer {
     /// # Errors
     /// When the data cannot be removed.
     pub async fn stop(&self) -> Result<ExitOutcome, DatabaseError> {
-        self.administration.adopt(None).await;
         let child = self.child();
         let (request, grace) = match self.ground.home.throwaway {
             Some(_) => (Signal::SIGQUIT, Duration::from_secs(2)),
@@ -292,15 +238,12 @@ impl fmt::Debug for PostgresServer {
 
 impl Ground {
     /// Starts it at this port, or at a free one.
-    async fn start(
-        &self,
-        port: Option<u16>,
-    ) -> Result<(u16, Child, Option<PgConnection>), DatabaseError> {
+    async fn start(&self, port: Option<u16>) -> Result<(u16, Child), DatabaseError> {
         let begun = Instant::now();
         loop {
             let chosen = port.map_or_else(free_port, Ok)?;
             let error = match self.launch(chosen).await {
-                Ok((child, connection)) => return Ok((chosen, child, connection)),
+                Ok(child) => return Ok((chosen, child)),
                 Err(error) => error,
             };
             let DatabaseError::NotReady(not_ready) = &error else {
@@ -322,7 +265,7 @@ impl Ground {
         }
     }
 
-    async fn launch(&self, port: u16) -> Result<(Child, Option<PgConnection>), DatabaseError> {
+    async fn launch(&self, port: u16) -> Result<Child, DatabaseError> {
         let start = Start {
             name: NAME.to_owned(),
             program: self.installation.postgres(),
@@ -353,17 +296,20 @@ impl Ground {
                 .await?
             }
         };
-        let options = administration::options(port, &self.password);
-        let (keep, mut kept) = tokio::sync::oneshot::channel();
+        let options = PgConnectOptions::new_without_pgpass()
+            .host("127.0.0.1")
+            .port(port)
+            .username(USER)
+            .password(&self.password)
+            .database("postgres")
+            .application_name("rehearse")
+            .ssl_mode(PgSslMode::Disable);
         let condition = Condition::new(
             format!("an answer to a query at 127.0.0.1:{port}"),
             |seen| async move {
                 loop {
                     match answer(&options).await {
-                        Ok(connection) => {
-                            let _ = keep.send(connection);
-                            return;
-                        }
+                        Ok(()) => return,
                         Err(error) => seen.note(error.to_string()),
                     }
                     tokio::time::sleep(TICK).await;
@@ -376,7 +322,7 @@ impl Ground {
             self.end_sessions().await;
         }
         started?;
-        Ok((child, kept.try_recv().ok()))
+        Ok(child)
     }
 
     /// Sessions leave their server's group; without a namespace they outlive it.
@@ -386,10 +332,10 @@ impl Ground {
     }
 }
 
-async fn answer(options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
+async fn answer(options: &PgConnectOptions) -> Result<(), sqlx::Error> {
     let mut connection = PgConnection::connect_with(options).await?;
     connection.execute("SELECT 1").await?;
-    Ok(connection)
+    connection.close().await
 }
 
 /// Runs what blocks on a thread that may.

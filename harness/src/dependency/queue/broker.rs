@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use super::journal::{Journal, Record};
 use super::moment::{Clock, Moment};
 use super::refusal::{Code, Refusal};
-use super::state::{Asked, Delivery, Queues};
+use super::state::{Asked, Delivery, QueueStore};
 
 /// All queues, open for business.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) struct Broker {
 
 #[derive(Debug)]
 struct Desk {
-    state: Queues,
+    state: QueueStore,
     journal: Option<Journal>,
     /// Of each queue with waiting receives, by number.
     bells: BTreeMap<u64, Bell>,
@@ -77,7 +77,7 @@ impl Drop for Waiter<'_> {
 }
 
 impl Broker {
-    pub(crate) fn new(state: Queues, journal: Option<Journal>, last: Moment) -> Self {
+    pub(crate) fn new(state: QueueStore, journal: Option<Journal>, last: Moment) -> Self {
         Self {
             desk: Mutex::new(Desk {
                 state,
@@ -96,7 +96,7 @@ impl Broker {
     }
 
     /// Reads the state at the present moment.
-    pub(crate) fn read<T>(&self, work: impl FnOnce(&mut Queues, Moment) -> T) -> T {
+    pub(crate) fn read<T>(&self, work: impl FnOnce(&mut QueueStore, Moment) -> T) -> T {
         let mut desk = self.lock();
         let now = self.clock.now();
         let value = work(&mut desk.state, now);
@@ -108,7 +108,7 @@ impl Broker {
     /// caller can answer.
     pub(crate) fn change<T>(
         &self,
-        work: impl FnOnce(&mut Queues, Moment) -> Result<(T, Option<Record>), Refusal>,
+        work: impl FnOnce(&mut QueueStore, Moment) -> Result<(T, Option<Record>), Refusal>,
     ) -> Result<T, Refusal> {
         let mut desk = self.lock();
         let now = self.clock.now();

@@ -56,7 +56,7 @@ pub(crate) async fn answer(
     if let Some(place) = path.strip_prefix(admin::PREFIX) {
         let result = match body {
             Ok(body) => admin::answer(shared, &head.method, place, &parameters, &body),
-            Err(refusal) => Err(admin::Problem::from(refusal)),
+            Err(refusal) => Err(admin::AdminError::from(refusal)),
         };
         return Ok(admin_response(result));
     }
@@ -141,7 +141,7 @@ fn query_response(result: Result<query::Reply, Refusal>) -> Response<Full<Bytes>
     response
 }
 
-fn admin_response(result: Result<Vec<u8>, admin::Problem>) -> Response<Full<Bytes>> {
+fn admin_response(result: Result<Vec<u8>, admin::AdminError>) -> Response<Full<Bytes>> {
     match result {
         Ok(body) => respond(200, "application/json", body),
         Err(problem) => respond(problem.status, "application/json", problem.body()),

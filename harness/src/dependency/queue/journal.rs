@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::moment::Moment;
 use super::receipt::Receipt;
-use super::state::{Asked, Outgoing, Queues, Terms};
+use super::state::{Asked, Outgoing, QueueStore, Terms};
 
 const FILE: &str = "queue-journal.jsonl";
 const LOCK: &str = "queue-journal.lock";
@@ -69,14 +69,6 @@ pub(crate) enum Record {
         queue: String,
         receipts: Vec<(Receipt, u32)>,
     },
-    Expire {
-        receipts: Vec<Receipt>,
-    },
-    Duplicate {
-        queue: String,
-        message: Uuid,
-        after_delete: bool,
-    },
     MakeDue {
         message: Uuid,
     },
@@ -96,7 +88,7 @@ pub(crate) enum Record {
 
 impl Record {
     /// Does the call again. Errors are those it had the first time.
-    fn replay(self, state: &mut Queues, now: Moment) {
+    fn replay(self, state: &mut QueueStore, now: Moment) {
         match self {
             Self::Create {
                 queue,
@@ -146,18 +138,6 @@ impl Record {
                 for (receipt, seconds) in receipts {
                     let _ = state.change_visibility(&queue, receipt, seconds, now);
                 }
-            }
-            Self::Expire { receipts } => {
-                for receipt in receipts {
-                    state.expire(receipt, now);
-                }
-            }
-            Self::Duplicate {
-                queue,
-                message,
-                after_delete,
-            } => {
-                let _ = state.duplicate(&queue, message, after_delete, now);
             }
             Self::MakeDue { message } => {
                 state.make_due(message, now);
@@ -220,7 +200,7 @@ impl Journal {
     pub(crate) fn open(
         directory: &Path,
         terms: Terms,
-    ) -> Result<(Self, Queues, Moment), JournalError> {
+    ) -> Result<(Self, QueueStore, Moment), JournalError> {
         fs::create_dir_all(directory)?;
         let lock = File::create(directory.join(LOCK))?;
         lock.try_lock().map_err(|error| match error {
@@ -231,7 +211,7 @@ impl Journal {
         let (mut state, last) = if path.exists() {
             read(&path)?
         } else {
-            (Queues::new(terms.clone()), Moment::default())
+            (QueueStore::new(terms.clone()), Moment::default())
         };
         state.agree(terms);
         let (file, base) = write_snapshot(directory, &state, last)?;
@@ -251,7 +231,7 @@ impl Journal {
     pub(crate) fn append(
         &mut self,
         record: &Record,
-        state: &Queues,
+        state: &QueueStore,
         now: Moment,
     ) -> io::Result<()> {
         if self.broken {
@@ -262,7 +242,7 @@ impl Journal {
         result
     }
 
-    fn try_append(&mut self, record: &Record, state: &Queues, now: Moment) -> io::Result<()> {
+    fn try_append(&mut self, record: &Record, state: &QueueStore, now: Moment) -> io::Result<()> {
         self.line.clear();
         serde_json::to_writer(&mut self.line, &(now, record))?;
         self.line.push(b'\n');
@@ -276,7 +256,7 @@ impl Journal {
     }
 }
 
-fn write_snapshot(directory: &Path, state: &Queues, at: Moment) -> io::Result<(File, u64)> {
+fn write_snapshot(directory: &Path, state: &QueueStore, at: Moment) -> io::Result<(File, u64)> {
     let path = directory.join(FILE);
     let new = path.with_extension("new");
     let mut line = serde_json::to_vec(&Snapshot {
@@ -295,7 +275,7 @@ fn write_snapshot(directory: &Path, state: &Queues, at: Moment) -> io::Result<(F
     Ok((file, line.len() as u64))
 }
 
-fn read(path: &Path) -> Result<(Queues, Moment), JournalError> {
+fn read(path: &Path) -> Result<(QueueStore, Moment), JournalError> {
     let damaged = |line: usize, reason: String| JournalError::Damaged { line, reason };
     let mut reader = BufReader::new(File::open(path)?);
     let mut line = Vec::new();
@@ -304,7 +284,7 @@ fn read(path: &Path) -> Result<(Queues, Moment), JournalError> {
         version,
         at: mut last,
         mut state,
-    } = serde_json::from_slice::<Snapshot<Queues>>(&line)
+    } = serde_json::from_slice::<Snapshot<QueueStore>>(&line)
         .map_err(|error| damaged(1, error.to_string()))?;
     if version != VERSION {
         return Err(damaged(

@@ -28,8 +28,10 @@ mod digest;
 mod error;
 mod http;
 mod journal;
+mod lease;
 mod moment;
 mod protocol;
+mod provider;
 mod receipt;
 mod refusal;
 mod server;
@@ -38,8 +40,9 @@ mod state;
 
 pub use callers::OWN_APPLICATION;
 pub use error::QueueError;
+pub(crate) use lease::QueueService;
+pub(crate) use provider::QueueServices;
 pub use server::{QueueOptions, QueueServer};
-pub use state::{Counts, Tally};
 
 /// The sum by which clients check that a body arrived as sent.
 pub(crate) fn md5_of(body: &[u8]) -> String {

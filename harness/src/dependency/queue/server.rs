@@ -18,7 +18,7 @@ use super::error::QueueError;
 use super::http;
 use super::journal::{Journal, JournalError};
 use super::moment::Moment;
-use super::state::{Queues, Terms};
+use super::state::{QueueStore, Terms};
 
 /// How a queue server is started.
 #[derive(Clone, Debug)]
@@ -41,8 +41,6 @@ pub struct QueueOptions {
     pub recreate_at_once: bool,
     /// How many messages of one queue may be in flight.
     pub in_flight_limit: usize,
-    /// How many entries the delivery log keeps.
-    pub log_bound: usize,
 }
 
 impl Default for QueueOptions {
@@ -56,7 +54,6 @@ impl Default for QueueOptions {
             stale_handle_deletes: false,
             recreate_at_once: false,
             in_flight_limit: 120_000,
-            log_bound: 10_000,
         }
     }
 }
@@ -101,7 +98,6 @@ impl QueueServer {
             stale_handle_deletes: options.stale_handle_deletes,
             recreate_at_once: options.recreate_at_once,
             in_flight_limit: options.in_flight_limit,
-            log_bound: options.log_bound,
         };
         let cannot_listen = |reason| QueueError::Listen {
             address: options.listen,
@@ -113,7 +109,7 @@ impl QueueServer {
         let address = listener.local_addr().map_err(cannot_listen)?;
         let mut callers = Callers::default();
         let (state, journal, last) = match options.data {
-            None => (Queues::new(terms.clone()), None, Moment::default()),
+            None => (QueueStore::new(terms.clone()), None, Moment::default()),
             Some(directory) => {
                 let opened = open(directory.clone(), terms.clone())?;
                 callers = Callers::kept(&directory)
@@ -161,7 +157,10 @@ impl Drop for QueueServer {
     }
 }
 
-fn open(directory: PathBuf, terms: Terms) -> Result<(Queues, Option<Journal>, Moment), QueueError> {
+fn open(
+    directory: PathBuf,
+    terms: Terms,
+) -> Result<(QueueStore, Option<Journal>, Moment), QueueError> {
     match Journal::open(&directory, terms) {
         Ok((journal, state, last)) => Ok((state, Some(journal), last)),
         Err(JournalError::InUse) => Err(QueueError::InUse { directory }),

@@ -1,5 +1,144 @@
-//! Redis and Valkey.
+//! Redis and Valkey as a dependency: a server for each rehearsal, or an empty database of
+//! somebody else's.
 
-pub(crate) mod server;
+mod server;
 
-pub use self::server::ServerError;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use indexmap::IndexMap;
+
+use self::server::RedisServer;
+use super::server::read_log;
+use super::{
+    ContainerSpec, Lease, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues,
+    Server, Site, Tenancy, VisitorLog, Visitors,
+};
+use crate::ids::DependencyName;
+use crate::manifest::Provide;
+use crate::protocol::redis::{Access, Expiry, RedisQueue, RedisService};
+
+pub(crate) struct RedisServices {
+    pub(crate) queues: IndexMap<String, RedisQueue>,
+}
+
+impl Provider for RedisServices {
+    /// The databases of one server share channels, scripts and FLUSHALL.
+    fn shares(&self, _: &Provide) -> bool {
+        false
+    }
+
+    fn embedded<'a>(
+        &'a self,
+        site: &'a Site<'a>,
+    ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
+        Box::pin(async {
+            let means = site.means;
+            let (path, directory) = (means.search.path.as_deref(), means.logs.join(site.label()));
+            let started = RedisServer::start(path, directory, means.registry.clone()).await;
+            Ok(Arc::new(started.map_err(|error| site.failed(error))?) as _)
+        })
+    }
+
+    fn container(&self, _: &Site<'_>, _: &str) -> ContainerSpec {
+        ContainerSpec {
+            arguments: server::container_arguments(),
+            ..ContainerSpec::default()
+        }
+    }
+
+    fn lease<'a>(
+        &'a self,
+        site: &'a Site<'a>,
+        tenancy: Tenancy<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
+        let (address, login) = (tenancy.server.address(), tenancy.server.login());
+        let access = Access {
+            user: login.user,
+            password: login.password,
+            database: 0,
+        };
+        Box::pin(async move {
+            let queues = self.queues.clone();
+            if !tenancy.shared {
+                return Ok(Box::new(RedisService::new(address, access, queues)) as _);
+            }
+            let claimed = RedisService::claim(address, &access, queues, &tenancy.tag).await;
+            let service = claimed.map_err(|source| ProvideError::Claim {
+                dependency: site.name.clone(),
+                address: site.means.encryption.behind(address),
+                source,
+            })?;
+            Ok(Box::new(service) as _)
+        })
+    }
+}
+
+impl Lease for RedisService {
+    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+        vec![("url".to_owned(), self.url(at))]
+    }
+
+    fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+        Box::pin(async {
+            let VisitorLog::File(log) = server.visitor_log() else {
+                return Ok(None);
+            };
+            Ok(Some(
+                &server::accepted(&read_log(&log)?) - &self.own_ports(),
+            ))
+        })
+    }
+
+    fn queues(&self) -> Option<&dyn Queues> {
+        Some(self)
+    }
+
+    fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let told = |error| format!("`{dependency}`: its database cannot be emptied: {error}");
+            self.release().await.err().map(told).into_iter().collect()
+        })
+    }
+}
+
+impl Queues for RedisService {
+    fn name_at_server(&self, queue: &str) -> String {
+        self.queues[queue].name()
+    }
+
+    fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
+        Box::pin(async {
+            let counted = self.counts(queue).await;
+            counted.map(Into::into).map_err(QueueFailure::of("a count"))
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        queue: &'a str,
+        body: &'a str,
+    ) -> BoxFuture<'a, Result<String, QueueFailure>> {
+        Box::pin(async {
+            self.put(queue, body)
+                .await
+                .map_err(QueueFailure::of("a push"))
+        })
+    }
+
+    fn expire<'a>(
+        &'a self,
+        _: &'a str,
+        receipt: &'a str,
+    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
+        Box::pin(async {
+            let expired = self.expire(receipt).await;
+            expired.map_err(QueueFailure::of("the end of a delivery"))
+        })
+    }
+
+    fn seen_waiting(&self, queue: &str) -> i64 {
+        self.view.waiting(&self.queues[queue])
+    }
+}

@@ -1,15 +1,16 @@
-//! A server that the harness starts: one for each rehearsal, for databases of one server
-//! share channels, scripts and FLUSHALL. It keeps what it acknowledged across a kill.
+//! A Redis server that the harness starts. It keeps what it acknowledged across a kill.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use nix::unistd::Pid;
 
+use crate::dependency::server::{ManagedServer, Server, VisitorLog, living};
 use crate::deployment::readiness::{self, NotReady};
 use crate::deployment::{Child, Logs, Registry, Start, StartError, Variables, free_port};
 
@@ -31,7 +32,7 @@ const ACCEPTED: &str = "Accepted ";
 
 /// No server of the harness's own.
 #[derive(Debug, thiserror::Error)]
-pub enum ServerError {
+pub(super) enum ServerError {
     /// There is no program.
     #[error(
         "no {} is on this machine: install the Debian package `redis-server` (or `valkey-server`), or write `provide: container` or `provide: external`",
@@ -49,11 +50,7 @@ pub enum ServerError {
     NotReady(#[from] Box<NotReady>),
 }
 
-/// A running server.
-#[derive(Clone)]
-pub(crate) struct RedisServer(Arc<Running>);
-
-struct Running {
+pub(super) struct RedisServer {
     program: PathBuf,
     /// Its log and what it keeps stand here.
     directory: PathBuf,
@@ -64,7 +61,7 @@ struct Running {
 
 impl RedisServer {
     /// Starts one in a directory of its own.
-    pub(crate) async fn start(
+    pub(super) async fn start(
         path: Option<&OsStr>,
         directory: PathBuf,
         registry: Registry,
@@ -72,66 +69,66 @@ impl RedisServer {
         let program = find(path).ok_or(ServerError::NoProgram)?;
         let port = free_port().map_err(ServerError::Port)?;
         let child = launch(&program, &directory, &registry, port).await?;
-        Ok(Self(Arc::new(Running {
+        Ok(Self {
             program,
             directory,
             registry,
             port,
             child: Mutex::new(child),
-        })))
+        })
     }
 
-    /// Starts it again where it was, with what it kept.
-    pub(crate) async fn restart(&self) -> Result<(), ServerError> {
-        let Running {
-            program,
-            directory,
-            registry,
-            port,
-            child,
-        } = &*self.0;
-        let again = launch(program, directory, registry, *port).await?;
-        *child.lock().unwrap_or_else(PoisonError::into_inner) = again;
-        Ok(())
+    fn child(&self) -> Child {
+        self.child
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+impl Server for RedisServer {
+    fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.port).into()
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.0.port).into()
+    fn visitor_log(&self) -> VisitorLog {
+        VisitorLog::File(self.child().logs().stdout.clone())
     }
 
-    pub(crate) fn pid(&self) -> Pid {
-        self.child().pid()
+    fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.child().kill().await;
+            let _ = std::fs::remove_dir_all(self.directory.join("data"));
+            Ok(())
+        })
+    }
+}
+
+impl ManagedServer for RedisServer {
+    fn title(&self) -> &'static str {
+        "the Redis server"
     }
 
-    /// Kills it; says how it ended.
-    pub(crate) async fn kill(&self) -> String {
-        let child = self.child().clone();
-        child.kill().await.to_string()
+    fn processes(&self) -> Vec<Pid> {
+        living(&self.child()).into_iter().collect()
     }
 
-    /// Kills it and removes what it kept.
-    pub(crate) async fn stop(&self) {
-        self.kill().await;
-        let _ = std::fs::remove_dir_all(self.0.directory.join("data"));
+    fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(async { Ok(format!("{} {}", self.title(), self.child().kill().await)) })
     }
 
-    /// The ports that connections came from, by its own log.
-    pub(crate) fn callers(&self) -> std::io::Result<BTreeSet<u16>> {
-        let mut callers = BTreeSet::new();
-        for log in self.child().logs().paths() {
-            let text = std::fs::read(log)?;
-            callers.extend(accepted(&String::from_utf8_lossy(&text)));
-        }
-        Ok(callers)
-    }
-
-    fn child(&self) -> MutexGuard<'_, Child> {
-        self.0.child.lock().unwrap_or_else(PoisonError::into_inner)
+    fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let again = launch(&self.program, &self.directory, &self.registry, self.port).await;
+            let again = again.map_err(|error| error.to_string())?;
+            *self.child.lock().unwrap_or_else(PoisonError::into_inner) = again;
+            Ok(())
+        })
     }
 }
 
 /// The ports that a server's log says it accepted connections from.
-pub(crate) fn accepted(log: &str) -> BTreeSet<u16> {
+pub(super) fn accepted(log: &str) -> BTreeSet<u16> {
     let ports = log.lines().filter_map(|line| {
         let (_, address) = line.split_once(ACCEPTED)?;
         address.trim().rsplit_once(':')?.1.parse().ok()
@@ -200,7 +197,7 @@ fn arguments(port: u16) -> Vec<OsString> {
 }
 
 /// What an image of Redis or Valkey is started with.
-pub(crate) fn container_arguments() -> Vec<String> {
+pub(super) fn container_arguments() -> Vec<String> {
     [
         "--appendonly",
         "yes",

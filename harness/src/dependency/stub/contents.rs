@@ -5,7 +5,6 @@ use bytes::Bytes;
 /// What one message carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
-    /// The bytes.
     pub bytes: Bytes,
     /// Their media type.
     pub media_type: String,

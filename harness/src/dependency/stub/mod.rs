@@ -17,6 +17,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -27,6 +28,7 @@ use self::performed::Record;
 use self::routes::Routes;
 pub use self::routes::{PlayedRoute, UnplayableRoute};
 pub(crate) use self::witnessed::Witnessed;
+use super::Server;
 use crate::protocol::http::HttpRequest;
 use crate::protocol::http::client::{Client, Incoming, Parting};
 use crate::tap::Discard;
@@ -122,6 +124,23 @@ impl Stub {
         self.closing.cancel();
         self.connections.close();
         self.connections.wait().await;
+    }
+}
+
+impl Server for Stub {
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn visitor_log(&self) -> super::VisitorLog {
+        super::VisitorLog::Ports(self.callers())
+    }
+
+    fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.stop().await;
+            Ok(())
+        })
     }
 }
 

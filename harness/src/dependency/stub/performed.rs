@@ -11,7 +11,6 @@ use crate::protocol::http::HttpRequest;
 pub struct Performed {
     /// Its place among the requests of this stub, from 1.
     pub sequence: u64,
-    /// The request.
     pub request: HttpRequest,
     /// The route that it took: `POST /parcels`.
     pub route: Option<String>,

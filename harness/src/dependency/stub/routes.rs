@@ -30,7 +30,6 @@ pub enum UnplayableRoute {
     Placeholder {
         /// Method and path.
         on: String,
-        /// Which.
         source: UnknownPlaceholder,
     },
     /// The settings make its key header something that HTTP does not allow.

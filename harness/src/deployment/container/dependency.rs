@@ -17,8 +17,8 @@ use super::engine::{Engine, blocking};
 use super::error::EngineError;
 use super::image::{self, Image};
 use super::network::Network;
+use super::output::{Copied, pump_into};
 use super::pause::{PauseContainer, PauseContainers};
-use super::process::{Copied, pump_into};
 use crate::deployment::output::Logs;
 
 /// Between two tries of a port. One that opens tells nobody.
@@ -32,11 +32,9 @@ const FREEZING: Duration = Duration::from_secs(10);
 pub struct ContainerOptions {
     /// What it is called in errors and names.
     pub name: String,
-    /// Its image.
     pub image: Image,
     /// The port it listens on.
     pub port: u16,
-    /// Its environment.
     pub environment: BTreeMap<String, String>,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
@@ -50,9 +48,9 @@ pub struct DependencyContainer {
     engine: Engine,
     options: ContainerOptions,
     container: String,
-    placements: PauseContainers,
+    pauses: PauseContainers,
     /// There until it is removed.
-    placement: Mutex<Option<PauseContainer>>,
+    pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
     volumes: Vec<String>,
     /// Copies its output, of all its starts one after the other.
@@ -85,12 +83,12 @@ impl DependencyContainer {
         ));
         let part = format!("dependency-{}", options.name);
         let network = Network::make(engine, &part).await?;
-        let placements = PauseContainers::new(engine.clone(), network, &part)?;
-        let placement = placements.take().await?;
+        let pauses = PauseContainers::new(engine.clone(), network, &part)?;
+        let pause = pauses.take().await?;
         let volumes = make_volumes(engine, &options).await?;
         let name = engine.labels.name(&format!("{part}-server"));
         let (repository, tag) = image::split(options.image.name());
-        let joined = format!("container:{}", placement.id());
+        let joined = format!("container:{}", pause.id());
         let mut request = GenericImage::new(repository, tag)
             .with_cmd(options.arguments.iter())
             .with_labels(engine.labels.of(&part))
@@ -109,13 +107,13 @@ impl DependencyContainer {
             copying: pump_into(engine, &container, &options.logs, Copied::default()),
             copied: Copied::default(),
         };
-        let address = (placement.address(), options.port).into();
+        let address = (pause.address(), options.port).into();
         let started = Self {
             engine: engine.clone(),
             options,
             container,
-            placements,
-            placement: Mutex::new(Some(placement)),
+            pauses,
+            pause: Mutex::new(Some(pause)),
             address,
             volumes: volumes.into_iter().map(|(volume, _)| volume).collect(),
             output: tokio::sync::Mutex::new(output),
@@ -132,11 +130,6 @@ impl DependencyContainer {
     /// What it wrote, from its first start on.
     pub fn logs(&self) -> &Logs {
         &self.options.logs
-    }
-
-    /// Whether it is the embedded queue in its image.
-    pub fn is_our_queue(&self) -> bool {
-        matches!(self.options.image, Image::Queue(..))
     }
 
     /// Waits until its port accepts connections.
@@ -198,19 +191,9 @@ impl DependencyContainer {
         }
     }
 
-    /// Ends [`DependencyContainer::pause`].
-    ///
-    /// # Errors
-    /// When the engine refuses.
-    pub async fn unpause(&self) -> Result<(), EngineError> {
-        let docker = self.engine.docker();
-        let unpaused = docker.unpause_container(&self.container).await;
-        unpaused.map_err(self.engine.refused("thaw a dependency"))
-    }
-
-    /// [`DependencyContainer::unpause`] for whoever cannot wait for it: blocks for the
-    /// length of a request. Harmless if it is not frozen.
-    pub fn unpause_now(&self) {
+    /// Ends [`DependencyContainer::pause`]; blocks for the length of a request. Harmless if it
+    /// is not frozen.
+    pub fn unpause(&self) {
         let _ = blocking(self.engine.host(), async |docker| {
             docker.unpause_container(&self.container).await
         });
@@ -256,13 +239,13 @@ impl DependencyContainer {
     /// Removes it with its data and its network.
     pub async fn remove(&self) {
         self.engine.remove_container(&self.container).await;
-        let placement = self
-            .placement
+        let pause = self
+            .pause
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
-        drop(placement);
-        self.placements.close().await;
+        drop(pause);
+        self.pauses.close().await;
         for volume in &self.volumes {
             let none = None::<testcontainers::bollard::query_parameters::RemoveVolumeOptions>;
             // What cannot be removed here is found by its label at the end of the run.

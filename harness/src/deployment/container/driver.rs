@@ -1,7 +1,10 @@
-//! The driver: a network of the run's own, placements in it, processes in the placements.
+//! The driver `containers`: a network of the run's own, and a pause container in it for
+//! each placement.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures::future::BoxFuture;
@@ -10,18 +13,36 @@ use tokio_util::task::TaskTracker;
 use super::engine::Engine;
 use super::error::EngineError;
 use super::image::Image;
+use super::incarnation;
 use super::network::Network;
-use super::pause::PauseContainers;
-use super::process;
-use crate::deployment::child::{Child, Start, StartError};
-use crate::deployment::driver::{Driver, DriverKind, Placement, Room};
+use super::pause::{PauseContainer, PauseContainers};
+use crate::deployment::{
+    Child, Driver, Opened, Opening, Placement, PlacementError, Port, Room, Start, StartError,
+};
 
 /// Each process in a container of its own.
+#[derive(Clone, Debug)]
 pub struct Containers {
     engine: Engine,
-    placements: PauseContainers,
-    started: AtomicU32,
+    pauses: PauseContainers,
+    started: Arc<AtomicU32>,
     watched: TaskTracker,
+}
+
+#[derive(Debug)]
+struct Pod {
+    driver: Containers,
+    pause: PauseContainer,
+}
+
+pub(in crate::deployment) fn open(opening: Opening<'_>) -> Opened<'_> {
+    Box::pin(async move {
+        let engine = opening
+            .engine
+            .expect("this driver says that it needs an engine");
+        let opened = Containers::open(engine, opening.rooms, opening.tell).await?;
+        Ok(Arc::new(opened) as _)
+    })
 }
 
 impl Containers {
@@ -31,7 +52,7 @@ impl Containers {
     /// When an image or the network cannot be had.
     pub async fn open(
         engine: &Engine,
-        rooms: impl IntoIterator<Item = &Room>,
+        rooms: Vec<&Room>,
         tell: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<Self, EngineError> {
         let named: BTreeSet<String> = rooms
@@ -45,73 +66,89 @@ impl Containers {
         let network = Network::make(engine, "processes").await?;
         Ok(Self {
             engine: engine.clone(),
-            placements: PauseContainers::new(engine.clone(), network, "processes")?,
-            started: AtomicU32::new(0),
+            pauses: PauseContainers::new(engine.clone(), network, "processes")?,
+            started: Arc::default(),
             watched: TaskTracker::new(),
         })
-    }
-
-    async fn run(
-        &self,
-        start: Start,
-        placement: &Placement,
-        room: &Room,
-    ) -> Result<Child, StartError> {
-        let number = self.started.fetch_add(1, Ordering::Relaxed) + 1;
-        let plain: String = start
-            .name
-            .chars()
-            .map(|letter| {
-                if letter.is_ascii_alphanumeric() {
-                    letter
-                } else {
-                    '-'
-                }
-            })
-            .collect();
-        let name = self.engine.labels.name(&format!("{number}-{plain}"));
-        let pause = placement
-            .pause()
-            .expect("a placement of this driver has a pause");
-        process::start(&self.engine, &self.watched, pause, &name, start, room).await
     }
 }
 
 impl Driver for Containers {
-    fn kind(&self) -> DriverKind {
-        DriverKind::Containers
-    }
-
     fn near_side(&self) -> IpAddr {
-        self.placements.network().gateway
+        self.pauses.network().gateway
     }
 
-    fn placement(&self) -> BoxFuture<'_, Result<Placement, StartError>> {
+    fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>> {
         Box::pin(async {
-            let pause = self.placements.take().await;
-            pause
-                .map(Placement::of)
+            let pause = self
+                .pauses
+                .take()
+                .await
                 .map_err(|source| StartError::Engine {
                     name: "a placement".to_owned(),
                     source: Box::new(source),
-                })
+                })?;
+            let driver = self.clone();
+            Ok(Arc::new(Pod { driver, pause }) as _)
         })
-    }
-
-    fn start<'a>(
-        &'a self,
-        start: Start,
-        placement: &'a Placement,
-        room: &'a Room,
-    ) -> BoxFuture<'a, Result<Child, StartError>> {
-        Box::pin(self.run(start, placement, room))
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             self.watched.close();
             self.watched.wait().await;
-            self.placements.close().await;
+            self.pauses.close().await;
         })
     }
+}
+
+impl Placement for Pod {
+    fn start<'a>(
+        &'a self,
+        start: Start,
+        room: &'a Room,
+    ) -> BoxFuture<'a, Result<Child, StartError>> {
+        Box::pin(async move {
+            let Containers {
+                engine,
+                started,
+                watched,
+                ..
+            } = &self.driver;
+            let number = started.fetch_add(1, Ordering::Relaxed) + 1;
+            let plain = start
+                .name
+                .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+            let name = engine.labels.name(&format!("{number}-{plain}"));
+            incarnation::start(engine, watched, &self.pause, &name, start, room).await
+        })
+    }
+
+    fn port(&self) -> io::Result<Port> {
+        let port = self.pause.next_port();
+        Ok(Port {
+            listen: (Ipv4Addr::UNSPECIFIED, port).into(),
+            reached: (self.pause.address(), port).into(),
+        })
+    }
+
+    fn is_host(&self) -> bool {
+        false
+    }
+
+    fn cut_off(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
+        Box::pin(async { self.pause.cut_off().await.map_err(refused) })
+    }
+
+    fn is_cut_off(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
+        Box::pin(async { self.pause.is_cut_off().await.map_err(refused) })
+    }
+
+    fn join(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
+        Box::pin(async { self.pause.join().await.map_err(refused) })
+    }
+}
+
+fn refused(error: EngineError) -> PlacementError {
+    PlacementError::Driver(error.into())
 }

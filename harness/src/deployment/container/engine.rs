@@ -73,7 +73,6 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Where it is.
     pub fn host(&self) -> &str {
         &self.host
     }

@@ -17,23 +17,18 @@ pub enum EngineError {
     Absent {
         /// Where it should.
         host: String,
-        /// Why not.
         reason: String,
     },
     /// This user may not.
     #[error(
         "this user may not use the container engine at {host}: add it to the group `docker`, {INSTEAD}"
     )]
-    Denied {
-        /// Where it is.
-        host: String,
-    },
+    Denied { host: String },
     /// It is too old.
     #[error(
         "the container engine at {host} speaks API {version}, and {needed} is needed (Docker 20.10): update it, {INSTEAD}"
     )]
     TooOld {
-        /// Where it is.
         host: String,
         /// What it speaks.
         version: String,
@@ -44,24 +39,15 @@ pub enum EngineError {
     #[error(
         "the container engine at {host} runs its containers on another machine, where they cannot reach the taps of this one: unset DOCKER_HOST to use an engine of this machine, {INSTEAD}"
     )]
-    Remote {
-        /// Where it is.
-        host: String,
-    },
+    Remote { host: String },
     /// An image is not there and is not ours to build.
     #[error(
         "there is no image `{image}` at the container engine, and it could not be pulled ({reason}): check its name, `docker pull` or build it, {INSTEAD}"
     )]
-    NoImage {
-        /// Which.
-        image: String,
-        /// Why.
-        reason: String,
-    },
+    NoImage { image: String, reason: String },
     /// An image of ours could not be built.
     #[error("cannot build the image `{image}` (docker/build): {output}\nmend that, {INSTEAD}")]
     Build {
-        /// Which.
         image: String,
         /// What the builder said last.
         output: String,
@@ -77,9 +63,7 @@ pub enum EngineError {
     /// A dependency's container ended or never answered.
     #[error("the container of `{name}` ({image}) is of no use: {reason}\n{output}")]
     Dependency {
-        /// Which dependency.
         name: String,
-        /// Its image.
         image: String,
         /// What is wrong.
         reason: String,

@@ -22,7 +22,7 @@ use super::network::Network;
 /// The first port that a process in a container is told to listen on.
 const FIRST_PORT: u16 = 8000;
 
-/// All pause container of one network; those that nobody uses wait for the next.
+/// All pause containers of one network; those that nobody uses wait for the next.
 #[derive(Clone, Debug)]
 pub(super) struct PauseContainers(Arc<Inner>);
 
@@ -43,7 +43,7 @@ struct Inner {
 
 /// One pause container. When it is dropped the next process may have it.
 #[derive(Debug)]
-pub struct PauseContainer {
+pub(super) struct PauseContainer {
     pauses: PauseContainers,
     /// There until it is dropped.
     held: Option<Held>,
@@ -217,7 +217,7 @@ impl PauseContainer {
     }
 
     /// Its address, which whoever joins it has too.
-    pub fn address(&self) -> IpAddr {
+    pub(super) fn address(&self) -> IpAddr {
         self.held().address.into()
     }
 
@@ -226,11 +226,11 @@ impl PauseContainer {
         &self.held().container
     }
 
-    pub(in crate::deployment) fn next_port(&self) -> u16 {
+    pub(super) fn next_port(&self) -> u16 {
         self.held().port.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(in crate::deployment) async fn cut_off(&self) -> Result<(), EngineError> {
+    pub(super) async fn cut_off(&self) -> Result<(), EngineError> {
         let Inner {
             engine, network, ..
         } = &*self.pauses.0;
@@ -254,7 +254,7 @@ impl PauseContainer {
     }
 
     /// Whether the engine tells of no network of it any more.
-    pub(in crate::deployment) async fn is_cut_off(&self) -> Result<bool, EngineError> {
+    pub(super) async fn is_cut_off(&self) -> Result<bool, EngineError> {
         let Inner { engine, .. } = &*self.pauses.0;
         let told = engine
             .docker()
@@ -265,7 +265,7 @@ impl PauseContainer {
         Ok(networks.is_none_or(|networks| networks.is_empty()))
     }
 
-    pub(in crate::deployment) async fn join(&self) -> Result<(), EngineError> {
+    pub(super) async fn join(&self) -> Result<(), EngineError> {
         let Inner {
             engine, network, ..
         } = &*self.pauses.0;

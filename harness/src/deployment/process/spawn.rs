@@ -28,7 +28,6 @@ use crate::kernel;
 /// Whom a process runs as instead of the harness's own user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// The user.
     pub user: Uid,
     /// Its group.
     pub group: Gid,

@@ -63,7 +63,6 @@ pub enum Cause {
     Died(ExitOutcome),
     /// It took longer than this.
     TooLate {
-        /// The limit.
         within: Duration,
         /// How long it was waited for, as it got on for a while.
         waited: Duration,
@@ -73,9 +72,7 @@ pub enum Cause {
 /// A process did not become ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotReady {
-    /// Which process.
     pub name: String,
-    /// Why.
     pub cause: Cause,
     /// What would have made it ready.
     pub expected: String,

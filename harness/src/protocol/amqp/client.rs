@@ -34,18 +34,6 @@ impl Access {
         }
     }
 
-    /// As a URL says, or else the default account.
-    pub(crate) fn of_url(url: &str) -> Self {
-        let url = reqwest::Url::parse(url).ok();
-        let part = |text: Option<&str>| {
-            crate::place::decode(text.filter(|it| !it.is_empty()).unwrap_or("guest"))
-        };
-        Self {
-            user: part(url.as_ref().map(reqwest::Url::username)),
-            password: part(url.as_ref().and_then(reqwest::Url::password)),
-        }
-    }
-
     /// The variables that make `RabbitMQ` create this account, in the default virtual host.
     pub(crate) fn variables(&self) -> [(String, String); 3] {
         [

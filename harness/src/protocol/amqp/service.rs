@@ -15,7 +15,6 @@ use super::management::{Management, escaped};
 use super::message::Message;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
 use super::view::View;
-use crate::dependency::amqp::RabbitServer;
 
 /// A broker counts no message that is on its way between queues or to a consumer. One that
 /// stays away for so long while nothing else happens is gone.
@@ -26,11 +25,9 @@ const LOGIN: Duration = Duration::from_secs(30);
 
 /// The broker of one rehearsal.
 pub(crate) struct Broker {
-    pub(crate) address: SocketAddr,
+    address: SocketAddr,
     pub(crate) view: Arc<View>,
     pub(crate) queues: IndexMap<String, AmqpQueue>,
-    /// The server, if it is embedded.
-    pub(crate) server: Option<RabbitServer>,
     access: Access,
     vhost: String,
     /// Set if the virtual host was made for this rehearsal.
@@ -64,7 +61,6 @@ impl Broker {
             address,
             view: Arc::new(View::new(dependency, &vhost, queues.clone())),
             queues,
-            server: None,
             access,
             vhost,
             management,
@@ -150,12 +146,13 @@ impl Broker {
             .into()
     }
 
-    /// The ports that others than the harness came from, if the server's log can be read.
-    pub(crate) fn callers(&self) -> io::Result<Option<BTreeSet<u16>>> {
-        let Some(server) = &self.server else {
-            return Ok(None);
-        };
-        Ok(Some(&server.callers(&self.vhost)? - &self.known().ports))
+    pub(crate) fn vhost(&self) -> &str {
+        &self.vhost
+    }
+
+    /// The ports of the harness's own connections.
+    pub(crate) fn own_ports(&self) -> BTreeSet<u16> {
+        self.known().ports.clone()
     }
 
     /// Lasting queues that got messages and that the manifest lacks, and whether messages go

@@ -21,7 +21,7 @@ const DATABASES: u32 = 16;
 
 /// The Redis of one rehearsal.
 pub(crate) struct RedisService {
-    pub(crate) address: SocketAddr,
+    address: SocketAddr,
     access: Access,
     pub(crate) queues: IndexMap<String, RedisQueue>,
     /// What becomes of their elements.
@@ -35,7 +35,7 @@ pub(crate) struct RedisService {
 
 /// What became of a delivery whose owner is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Expiry {
+pub enum Expiry {
     /// It is where the system itself finds it.
     Stays,
     /// It is visible again.

@@ -9,8 +9,9 @@ use tokio::net::TcpStream;
 use super::Coordinator;
 use super::boundary::HeldGuard;
 use super::state::State;
+use crate::dependency::ManagedServer;
 use crate::fault::armed::Phase;
-use crate::fault::{Calls, Effect, Fault, RealServer, inject};
+use crate::fault::{Calls, Effect, Fault, inject};
 use crate::history::Event;
 use crate::ids::{DependencyName, FaultId, Incarnation, MessageName};
 use crate::tap::{After, Before, Call, Discard, Line, Side};
@@ -37,7 +38,11 @@ impl State {
 
 impl Coordinator {
     /// A dependency has a server of its own.
-    pub(in crate::rehearsal) fn provide(&self, name: DependencyName, server: Arc<dyn RealServer>) {
+    pub(in crate::rehearsal) fn provide(
+        &self,
+        name: DependencyName,
+        server: Arc<dyn ManagedServer>,
+    ) {
         self.state().servers.insert(name, server);
     }
 
@@ -89,7 +94,7 @@ impl Coordinator {
         }
     }
 
-    pub(super) async fn restart(self, id: FaultId, server: Arc<dyn RealServer>) {
+    pub(super) async fn restart(self, id: FaultId, server: Arc<dyn ManagedServer>) {
         if let Err(reason) = server.restart().await {
             self.0.history.append(Event::Trouble { reason });
         }

@@ -15,9 +15,10 @@ use super::super::aliases::Aliases;
 use super::super::deliveries::{Deliveries, Delivery};
 use super::super::unattributed::Unattributed;
 use super::deferred::Deferrals;
+use crate::dependency::ManagedServer;
 use crate::deployment::sockets::Ends;
+use crate::fault::Effect;
 use crate::fault::armed::Faults;
-use crate::fault::{Effect, RealServer};
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
@@ -54,7 +55,7 @@ pub(super) struct State {
     /// The line from each living process to each dependency, with the address of its tap.
     pub(super) lines: BTreeMap<(Incarnation, DependencyName), (SocketAddr, Line)>,
     /// Servers that no other rehearsal uses.
-    pub(super) servers: BTreeMap<DependencyName, Arc<dyn RealServer>>,
+    pub(super) servers: BTreeMap<DependencyName, Arc<dyn ManagedServer>>,
     /// Open connections that have carried a call.
     pub(super) used: BTreeSet<ConnectionId>,
     /// Calls whose reply an outage treats.

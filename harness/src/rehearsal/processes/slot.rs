@@ -22,7 +22,7 @@ pub(super) struct Slot {
     pub(super) now: watch::Sender<Now>,
     pub(super) current: watch::Sender<Option<Current>>,
     /// Where it runs; taken at its first start.
-    pub(super) placement: Mutex<Option<Placement>>,
+    pub(super) placement: Mutex<Option<Arc<dyn Placement>>>,
 }
 
 /// What an instance is doing.
@@ -71,7 +71,7 @@ pub(super) struct Running {
     pub(super) current: Current,
     pub(super) ended: watch::Sender<bool>,
     pub(super) around: Wiring,
-    pub(super) placement: Placement,
+    pub(super) placement: Arc<dyn Placement>,
 }
 
 impl Slot {

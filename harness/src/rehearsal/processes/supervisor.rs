@@ -246,7 +246,7 @@ impl Processes {
             &self.0.dependencies,
             &incarnation,
             process.listens,
-            &placement,
+            &*placement,
             driver.near_side(),
         )
         .await?;
@@ -258,7 +258,7 @@ impl Processes {
         };
         coordinator.register(&incarnation, &around.gate);
         let room = &process.container.room;
-        let child = match driver.start(start, &placement, room).await {
+        let child = match placement.start(start, room).await {
             Ok(child) => child,
             Err(error) => {
                 coordinator.unregister(&incarnation);

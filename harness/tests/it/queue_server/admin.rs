@@ -1,9 +1,6 @@
 //! What the harness may ask and no SQS offers.
 
 use rehearsal::dependency::queue::QueueServer;
-use rehearsal::dependency::queue::admin::{
-    Duplicate, DuplicateWhen, Expire, Expired, ExpiryOutcome, Health, Log, Snapshot,
-};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -18,10 +15,6 @@ async fn post(server: &QueueServer, place: &str, request: &impl Serialize) -> re
     let url = format!("{}/_rehearsal/{place}", server.endpoint());
     let client = reqwest::Client::new();
     client.post(url).json(request).send().await.unwrap()
-}
-
-pub(crate) async fn snapshot(server: &QueueServer) -> Snapshot {
-    get(server, "queues").await
 }
 
 #[tokio::test]
@@ -40,77 +33,17 @@ async fn an_expired_receipt_wakes_a_long_poll() {
         .send();
     let poll = tokio::spawn(poll);
     let handle = first.receipt_handle.unwrap();
-    let expire = Expire {
-        receipt_handles: vec![handle.clone()],
+    let expire = || {
+        let change = client.change_message_visibility().queue_url(&url);
+        change.receipt_handle(&handle).visibility_timeout(0).send()
     };
-    let expired: Expired = post(&server, "expire", &expire).await.json().await.unwrap();
-    assert_eq!(expired.outcomes, [ExpiryOutcome::MadeVisible]);
+    expire().await.unwrap();
     let second = tokio::time::timeout(super::client::NEVER, poll).await;
     let second = second.expect("the poll goes on").unwrap().unwrap();
     assert_eq!(second.messages()[0].message_id, first.message_id);
-    let again: Expired = post(&server, "expire", &expire).await.json().await.unwrap();
-    assert_eq!(again.outcomes, [ExpiryOutcome::Superseded]);
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn a_duplicate_comes_now_or_after_the_deletion() {
-    let server = server().await;
-    let client = sdk(&server.endpoint());
-    let url = queue(&client, "jobs").await;
-    for when in [DuplicateWhen::Now, DuplicateWhen::AfterDelete] {
-        let send = client.send_message().queue_url(&url).message_body("x");
-        let id = send.send().await.unwrap().message_id.unwrap();
-        let receive = || client.receive_message().queue_url(&url).send();
-        let first = receive().await.unwrap().messages.unwrap().remove(0);
-        let request = Duplicate {
-            queue: "jobs".to_owned(),
-            message_id: id.parse().unwrap(),
-            when,
-        };
-        assert_eq!(post(&server, "duplicate", &request).await.status(), 200);
-        let delete = |handle: Option<String>| {
-            let delete = client.delete_message().queue_url(&url);
-            delete.receipt_handle(handle.unwrap()).send()
-        };
-        if when == DuplicateWhen::AfterDelete {
-            delete(first.receipt_handle.clone()).await.unwrap();
-        }
-        let second = receive().await.unwrap().messages.unwrap().remove(0);
-        assert_eq!(second.message_id, Some(id));
-        delete(second.receipt_handle).await.unwrap();
-        assert_eq!(counts(&client, &url).await, (0, 0, 0));
-    }
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn the_log_and_the_snapshot_tell_the_same_story() {
-    let server = server().await;
-    let client = sdk(&server.endpoint());
-    let url = queue(&client, "jobs").await;
-    queue(&client, "other").await;
-    let send = client.send_message().queue_url(&url).message_body("x");
-    send.send().await.unwrap();
-    let receive = client.receive_message().queue_url(&url).send().await;
-    let handle = receive.unwrap().messages.unwrap().remove(0).receipt_handle;
-    let log: Log = get(&server, "log?queue=jobs").await;
-    let events: Vec<&str> = log
-        .entries
-        .iter()
-        .map(|entry| entry.event.as_str())
-        .collect();
-    assert_eq!(events, ["sent", "delivered"]);
-    assert_eq!(log.entries[1].receipt_handle, handle);
-    let rest: Log = get(&server, &format!("log?after={}", log.next)).await;
-    assert!(rest.entries.is_empty());
-    let snapshot = snapshot(&server).await;
-    assert_eq!(snapshot.log, log.next);
-    let jobs = &snapshot.queues[0];
-    assert_eq!((jobs.name.as_str(), jobs.counts.in_flight), ("jobs", 1));
-    assert_eq!((jobs.tally.sent, jobs.tally.received), (1, 1));
-    let health: Health = get(&server, "health").await;
-    assert_eq!(health.server, "rehearsal queue");
+    // The later delivery is left alone.
+    expire().await.unwrap_err();
+    assert_eq!(counts(&client, &url).await, (0, 1, 0));
     server.stop().await;
 }
 
@@ -118,15 +51,12 @@ async fn the_log_and_the_snapshot_tell_the_same_story() {
 async fn a_wrong_request_says_what_is_wrong() {
     let server = server().await;
     for (place, request, status) in [
+        ("due", serde_json::json!({ "message_id": "x" }), 400),
+        ("release", serde_json::json!({ "queues": "x" }), 400),
+        ("release", serde_json::json!({ "queue": "none" }), 404),
         (
-            "expire",
-            serde_json::json!({ "receipt_handles": ["x"] }),
-            400,
-        ),
-        ("expire", serde_json::json!({ "receipt_handle": "x" }), 400),
-        (
-            "duplicate",
-            serde_json::json!({ "queue": "none", "message_id": uuid::Uuid::nil() }),
+            "forget",
+            serde_json::json!({ "message_id": uuid::Uuid::nil() }),
             404,
         ),
         ("nonsense", serde_json::json!({}), 404),

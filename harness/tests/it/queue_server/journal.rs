@@ -119,7 +119,7 @@ async fn acknowledged_calls_survive_a_kill() {
         url.split('/').nth(2).unwrap(),
         &server.address().to_string(),
     );
-    let (visible, in_flight, _) = counts(&client, &url).await;
+    let (visible, in_flight, delayed) = counts(&client, &url).await;
     // At most one unacknowledged send and one unacknowledged delete each round.
     let found = usize::try_from(visible + in_flight).unwrap();
     assert!(
@@ -127,8 +127,7 @@ async fn acknowledged_calls_survive_a_kill() {
         "{found} found, {} acknowledged",
         alive.len()
     );
-    let log = super::admin::snapshot(&server).await;
-    assert_eq!(log.queues[0].counts.all(), visible + in_flight);
+    assert_eq!(delayed, 0);
     server.stop().await;
 }
 

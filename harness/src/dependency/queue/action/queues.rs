@@ -90,7 +90,7 @@ pub(super) fn list(shared: &Shared, caller: &Caller, request: &List) -> Result<L
     Ok(shared.broker.read(|state, _| {
         let names = state
             .queues_after(&after)
-            .map(|queue| queue.name.as_ref())
+            .map(|queue| queue.name.as_str())
             .filter(|name| name.starts_with(prefix));
         let (names, next_token) = page(names, size);
         Listed {
@@ -129,7 +129,7 @@ pub(super) fn list_dead_letter_sources(
         state.queue(name)?;
         let names = state
             .dead_letter_sources(name, &after)
-            .map(|queue| queue.name.as_ref());
+            .map(|queue| queue.name.as_str());
         let (names, next_token) = page(names, size);
         Ok(Sources {
             queue_urls: names.iter().map(|name| caller.url(shared, name)).collect(),

@@ -5,24 +5,24 @@ use super::*;
 
 const Q: &str = "q.fifo";
 
-fn with_queue(pairs: &[(&str, &str)]) -> Queues {
-    let mut state = Queues::new(terms());
+fn with_queue(pairs: &[(&str, &str)]) -> QueueStore {
+    let mut state = QueueStore::new(terms());
     create(&mut state, Q, pairs).unwrap();
     state
 }
 
-fn create(state: &mut Queues, name: &str, pairs: &[(&str, &str)]) -> Result<bool, Refusal> {
+fn create(state: &mut QueueStore, name: &str, pairs: &[(&str, &str)]) -> Result<bool, Refusal> {
     let mut pairs = pairs.to_vec();
     pairs.push(("FifoQueue", "true"));
     state.create(name, &attributes(&pairs), &BTreeMap::new(), at(0))
 }
 
 /// Sends a body to a group, under itself as the deduplication id.
-fn send(state: &mut Queues, group: &str, body: &str, now: Moment) -> Sent {
+fn send(state: &mut QueueStore, group: &str, body: &str, now: Moment) -> Sent {
     send_as(state, group, body, body, now)
 }
 
-fn send_as(state: &mut Queues, group: &str, body: &str, id: &str, now: Moment) -> Sent {
+fn send_as(state: &mut QueueStore, group: &str, body: &str, id: &str, now: Moment) -> Sent {
     let number = u128::from(state.queue(Q).unwrap().tally.sent) + 1;
     let content = Content::new(
         body.to_owned(),
@@ -38,7 +38,7 @@ fn send_as(state: &mut Queues, group: &str, body: &str, id: &str, now: Moment) -
     state.send(Q, &[message], now).unwrap().remove(0)
 }
 
-fn receive(state: &mut Queues, max: usize, now: Moment) -> Vec<Delivery> {
+fn receive(state: &mut QueueStore, max: usize, now: Moment) -> Vec<Delivery> {
     let received = state.receive(Q, asked(max, None), now);
     received.unwrap().deliveries
 }
@@ -174,7 +174,7 @@ fn a_handle_whose_time_is_over_deletes_nothing_and_says_so() {
 
 #[test]
 fn dead_letters_go_to_a_queue_of_the_same_type_and_the_group_goes_on() {
-    let mut state = Queues::new(terms());
+    let mut state = QueueStore::new(terms());
     create(&mut state, "dead.fifo", &[]).unwrap();
     state
         .create("dead", &BTreeMap::new(), &BTreeMap::new(), at(0))
@@ -242,7 +242,7 @@ fn the_same_attempt_gets_the_same_deliveries_while_they_are_held() {
 
 #[test]
 fn names_end_in_fifo_and_types_stay() {
-    let mut state = Queues::new(terms());
+    let mut state = QueueStore::new(terms());
     for bad in [
         "q",
         ".fifo",
@@ -256,11 +256,6 @@ fn names_end_in_fifo_and_types_stay() {
     assert_eq!(create(&mut state, Q, &[]), Ok(false));
     let changed = state.set_attributes(Q, &attributes(&[("FifoQueue", "false")]), at(0));
     assert_eq!(changed.unwrap_err().code, Code::InvalidAttributeValue);
-    assert!(
-        state
-            .duplicate(Q, Uuid::from_u128(1), false, at(0))
-            .is_err()
-    );
 }
 
 #[test]
@@ -271,7 +266,7 @@ fn order_and_deduplication_survive_a_restart() {
     }
     receive(&mut state, 1, at(0));
     let text = serde_json::to_string(&state).unwrap();
-    let mut state: Queues = serde_json::from_str(&text).unwrap();
+    let mut state: QueueStore = serde_json::from_str(&text).unwrap();
     state.restore();
     assert!(
         receive(&mut state, 10, at(1)).is_empty(),
@@ -383,7 +378,7 @@ mod order {
                     }
                     Step::Expire(which) => {
                         if let Some((receipt, group, id)) = pick(which)
-                            && state.expire(receipt, now) == Expiry::MadeVisible
+                            && state.change_visibility(Q, receipt, 0, now).is_ok()
                         {
                             let members = model.get_mut(&group).unwrap();
                             members.iter_mut().find(|(known, _)| *known == id).unwrap().1 = None;

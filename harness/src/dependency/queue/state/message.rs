@@ -24,16 +24,8 @@ pub(crate) struct Message {
     /// When it was last received.
     pub(super) taken: Moment,
     pub(super) standing: Standing,
-    /// The oldest receive whose handle is still good.
-    pub(super) oldest_good: u32,
     /// The ARN of the queue from which it came as a dead letter.
     pub(crate) source: Option<String>,
-    /// A duplicate was asked for: the next receive leaves it visible.
-    pub(super) twice: bool,
-    /// It is on show as a duplicate: the next receive keeps older handles good.
-    pub(super) doubled: bool,
-    /// Its first deletion is lost, as by a replica that was away.
-    pub(super) revives: bool,
     /// `MessageDeduplicationId`, given or made of the body. FIFO queues only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deduplication: Option<String>,
@@ -64,11 +56,7 @@ impl Message {
             receives_before: 0,
             taken: sent,
             standing: Standing::Visible(0),
-            oldest_good: 0,
             source: None,
-            twice: false,
-            doubled: false,
-            revives: false,
             deduplication: None,
             sequence: None,
         }

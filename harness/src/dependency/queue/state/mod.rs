@@ -6,12 +6,12 @@
 //! in between (a visibility that ended, a message too old) happens in the order of
 //! its own moments, whenever somebody looks. That makes a replay exact.
 
-mod delivery_log;
 mod fifo;
 #[cfg(test)]
 mod fifo_rules;
 mod in_order;
 mod message;
+mod naming;
 mod outcome;
 mod queue;
 mod redrive;
@@ -37,12 +37,12 @@ use super::receipt::Receipt;
 use super::refusal::{Code, Refusal};
 use super::settings::Settings;
 
-pub(crate) use delivery_log::{DeliveryLog, Entry, Event};
 pub(crate) use fifo::Sent;
 pub(crate) use message::Message;
-pub(crate) use outcome::{Deletion, Delivery, Expiry, NotChanged};
+pub(crate) use naming::check_tags;
+use naming::{check_name, is_fifo};
+pub(crate) use outcome::{Deletion, Delivery, NotChanged};
 pub(crate) use queue::Queue;
-pub use tally::{Counts, Tally};
 pub(crate) use terms::Terms;
 pub(crate) use transfer::{Status, Transfer};
 
@@ -51,15 +51,13 @@ const COOL_DOWN: Duration = Duration::from_mins(1);
 
 /// All queues.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Queues {
+pub(crate) struct QueueStore {
     pub(crate) terms: Terms,
     queues: BTreeMap<String, Queue>,
     /// Names of deleted queues and when that was.
     deleted: BTreeMap<String, Moment>,
     transfers: Vec<Transfer>,
     next_queue: u64,
-    #[serde(skip)]
-    pub(crate) log: DeliveryLog,
     /// The queues that an operation had to do with since the last look at them.
     #[serde(skip)]
     touched: BTreeSet<String>,
@@ -96,10 +94,9 @@ pub(crate) struct Received {
     pub(crate) dead_lettered: bool,
 }
 
-impl Queues {
+impl QueueStore {
     pub(crate) fn new(terms: Terms) -> Self {
         Self {
-            log: DeliveryLog::new(terms.log_bound),
             terms,
             queues: BTreeMap::new(),
             deleted: BTreeMap::new(),
@@ -111,7 +108,6 @@ impl Queues {
 
     /// Makes a state that was read from a journal whole again.
     pub(crate) fn restore(&mut self) {
-        self.log = DeliveryLog::new(self.terms.log_bound);
         for queue in self.queues.values_mut() {
             queue.index();
         }
@@ -119,13 +115,10 @@ impl Queues {
 
     /// Puts other terms in force.
     pub(crate) fn agree(&mut self, terms: Terms) {
-        if terms.log_bound != self.terms.log_bound {
-            self.log = DeliveryLog::new(terms.log_bound);
-        }
         self.terms = terms;
     }
 
-    /// All queues, by name.
+    #[cfg(test)]
     pub(crate) fn queues(&self) -> impl Iterator<Item = &Queue> {
         self.queues.values()
     }
@@ -147,11 +140,12 @@ impl Queues {
     }
 
     /// The name of the queue with this number.
+    #[cfg(test)]
     pub(crate) fn name_of(&self, number: u64) -> Option<&str> {
         self.queues
             .values()
             .find(|queue| queue.number == number)
-            .map(|queue| queue.name.as_ref())
+            .map(|queue| queue.name.as_str())
     }
 
     /// Lets time pass in one queue, and in all move tasks.
@@ -159,7 +153,7 @@ impl Queues {
         // Tasks first: each of their steps has a moment of its own, at most `now`.
         self.advance_transfers(now);
         if let Some(queue) = self.queues.get_mut(name) {
-            queue.advance(now, &mut self.log);
+            queue.advance(now);
             touch(&mut self.touched, name);
         }
     }
@@ -168,7 +162,7 @@ impl Queues {
     pub(crate) fn advance_all(&mut self, now: Moment) {
         self.advance_transfers(now);
         for (name, queue) in &mut self.queues {
-            queue.advance(now, &mut self.log);
+            queue.advance(now);
             if queue.fresh > 0 {
                 touch(&mut self.touched, name);
             }
@@ -270,25 +264,6 @@ impl Queues {
         Ok(())
     }
 
-    pub(crate) fn tag(
-        &mut self,
-        name: &str,
-        tags: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
-        let queue = self.queue_mut(name)?;
-        let mut all = queue.tags.clone();
-        all.extend(tags.clone());
-        check_tags(&all)?;
-        queue.tags = all;
-        Ok(())
-    }
-
-    pub(crate) fn untag(&mut self, name: &str, keys: &[String]) -> Result<(), Refusal> {
-        let queue = self.queue_mut(name)?;
-        queue.tags.retain(|key, _| !keys.contains(key));
-        Ok(())
-    }
-
     pub(crate) fn purge(&mut self, name: &str, now: Moment) -> Result<(), Refusal> {
         self.advance(name, now);
         let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
@@ -301,7 +276,7 @@ impl Queues {
                 format!("Only one PurgeQueue operation on {name} is allowed every 60 seconds."),
             ));
         }
-        queue.purge(now, &mut self.log);
+        queue.purge(now);
         Ok(())
     }
 
@@ -314,11 +289,10 @@ impl Queues {
         self.advance(name, now);
         let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
         let messages = outgoing.iter();
-        let sent = messages.map(|message| queue.send(message, now, &mut self.log));
+        let sent = messages.map(|message| queue.send(message, now));
         Ok(sent.collect())
     }
 
-    /// Receives messages.
     pub(crate) fn receive(
         &mut self,
         name: &str,
@@ -360,8 +334,7 @@ impl Queues {
         }
         let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
         let arn = self.terms.arn(name);
-        let (deliveries, dead) =
-            queue.receive(max.min(room), visibility, limit, now, &mut self.log);
+        let (deliveries, dead) = queue.receive(max.min(room), visibility, limit, now);
         if let Some(id) = attempt {
             queue.remember_attempt(id.to_owned(), &deliveries, now);
         }
@@ -384,9 +357,9 @@ impl Queues {
         self.advance(name, now);
         let stale_deletes = self.terms.stale_handle_deletes;
         let limit = self.terms.in_flight_limit;
-        let (queue, log) = self.addressed(name, receipt)?;
+        let queue = self.addressed(name, receipt)?;
         let was_full = queue.in_flight() >= limit;
-        let deletion = queue.delete(receipt, stale_deletes, now, log);
+        let deletion = queue.delete(receipt, stale_deletes);
         if deletion == Deletion::Expired {
             return Err(Refusal::value(
                 receipt,
@@ -409,9 +382,9 @@ impl Queues {
         now: Moment,
     ) -> Result<(), Refusal> {
         self.advance(name, now);
-        let (queue, log) = self.addressed(name, receipt)?;
+        let queue = self.addressed(name, receipt)?;
         queue
-            .change_visibility(receipt, seconds, now, log)
+            .change_visibility(receipt, seconds, now)
             .map_err(|reason| match reason {
                 NotChanged::Gone | NotChanged::Stale => Refusal::value(
                     receipt,
@@ -430,37 +403,6 @@ impl Queues {
             })
     }
 
-    /// Makes a message visible at once, as the end of its visibility would.
-    pub(crate) fn expire(&mut self, receipt: Receipt, now: Moment) -> Expiry {
-        let Some(name) = self.name_of(receipt.queue).map(str::to_owned) else {
-            return Expiry::Gone;
-        };
-        self.advance(&name, now);
-        match self.queues.get_mut(&name) {
-            Some(queue) => queue.expire(receipt, now, &mut self.log),
-            None => Expiry::Gone,
-        }
-    }
-
-    /// Arranges one more delivery of a message. False when it is not there.
-    pub(crate) fn duplicate(
-        &mut self,
-        name: &str,
-        id: Uuid,
-        after_delete: bool,
-        now: Moment,
-    ) -> Result<bool, Refusal> {
-        self.advance(name, now);
-        let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
-        if queue.fifo.is_some() {
-            return Err(Refusal::new(
-                Code::UnsupportedOperation,
-                format!("{name} is a FIFO queue, which delivers nothing twice by itself."),
-            ));
-        }
-        Ok(queue.duplicate(id, after_delete, now, &mut self.log))
-    }
-
     /// Ends the delay of a message at once. False when it is not delayed (any more).
     pub(crate) fn make_due(&mut self, id: Uuid, now: Moment) -> Option<String> {
         let delayed = |(_, queue): &(&String, &Queue)| queue.delays(id);
@@ -471,7 +413,7 @@ impl Queues {
             .map(|(name, _)| name.clone())?;
         self.advance(&name, now);
         let queue = self.queues.get_mut(&name)?;
-        queue.make_due(id, now, &mut self.log).then_some(name)
+        queue.make_due(id).then_some(name)
     }
 
     /// Ends the deduplication of a message at once. None when nobody remembers it.
@@ -481,16 +423,12 @@ impl Queues {
     }
 
     /// The queue of a call, provided that the handle is one of that queue.
-    fn addressed(
-        &mut self,
-        name: &str,
-        receipt: Receipt,
-    ) -> Result<(&mut Queue, &mut DeliveryLog), Refusal> {
+    fn addressed(&mut self, name: &str, receipt: Receipt) -> Result<&mut Queue, Refusal> {
         let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
         if queue.number != receipt.queue {
             return Err(Refusal::bad_handle());
         }
-        Ok((queue, &mut self.log))
+        Ok(queue)
     }
 }
 
@@ -508,51 +446,4 @@ fn touch(touched: &mut BTreeSet<String>, name: &str) {
     if !touched.contains(name) {
         touched.insert(name.to_owned());
     }
-}
-
-/// Whether a queue with these attributes is to be a FIFO queue.
-fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {
-    let asked = attributes.get("FifoQueue");
-    asked.is_some_and(|value| value.eq_ignore_ascii_case("true"))
-}
-
-fn check_name(name: &str, fifo: bool) -> Result<(), Refusal> {
-    let stem = match name.strip_suffix(".fifo") {
-        Some(stem) if fifo => stem,
-        _ if fifo => "",
-        _ => name,
-    };
-    let well_formed = !stem.is_empty()
-        && name.len() <= 80
-        && stem
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-    if well_formed {
-        return Ok(());
-    }
-    let ending = if fifo { ", end with .fifo suffix" } else { "" };
-    Err(Refusal::new(
-        Code::InvalidParameterValue,
-        format!(
-            "The name of this queue can only include alphanumeric characters, hyphens, or underscores{ending} and be 1 to 80 in length."
-        ),
-    ))
-}
-
-/// The limits of tags that AWS states.
-pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), Refusal> {
-    let refuse = |reason: &str| Err(Refusal::new(Code::InvalidParameterValue, reason));
-    if tags.len() > 50 {
-        return refuse("A queue has at most 50 tags.");
-    }
-    for (key, value) in tags {
-        let length = key.chars().count();
-        if !(1..=128).contains(&length) || value.chars().count() > 256 {
-            return refuse("A tag's key has 1 to 128 characters and its value at most 256.");
-        }
-        if key.to_ascii_lowercase().starts_with("aws:") {
-            return refuse("A tag's key must not start with aws:.");
-        }
-    }
-    Ok(())
 }

@@ -44,12 +44,3 @@ pub(crate) enum NotChanged {
     NotInFlight,
     TooLong,
 }
-
-/// What expiring a receipt did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expiry {
-    MadeVisible,
-    AlreadyVisible,
-    Superseded,
-    Gone,
-}

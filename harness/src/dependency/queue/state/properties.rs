@@ -24,7 +24,6 @@ enum Step {
     },
     Delete(usize),
     Change(usize, u32),
-    Expire(usize),
     Purge,
     Move {
         rate: Option<u32>,
@@ -42,7 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(dead, max, visibility)| Step::Receive { dead, max, visibility }),
         3 => any::<usize>().prop_map(Step::Delete),
         2 => (any::<usize>(), 0_u32..30).prop_map(|(which, seconds)| Step::Change(which, seconds)),
-        1 => any::<usize>().prop_map(Step::Expire),
+        1 => any::<usize>().prop_map(|which| Step::Change(which, 0)),
         1 => Just(Step::Purge),
         1 => prop_oneof![Just(None), (1_u32..5).prop_map(Some)].prop_map(|rate| Step::Move { rate }),
         2 => Just(Step::Look),
@@ -53,8 +52,8 @@ fn name(dead: bool) -> &'static str {
     if dead { "dead" } else { "q" }
 }
 
-fn fresh() -> Queues {
-    let mut state = Queues::new(terms());
+fn fresh() -> QueueStore {
+    let mut state = QueueStore::new(terms());
     let attributes = |pairs: &[(&str, &str)]| {
         pairs
             .iter()
@@ -78,7 +77,7 @@ fn fresh() -> Queues {
 
 /// Runs the steps. With `looks`, reads come in between as written; without, they
 /// are left out, as they are from a journal.
-fn run(steps: &[Step], looks: bool) -> Queues {
+fn run(steps: &[Step], looks: bool) -> QueueStore {
     let mut state = fresh();
     let mut now = at(0);
     let mut receipts: Vec<(Receipt, Uuid)> = Vec::new();
@@ -126,13 +125,6 @@ fn run(steps: &[Step], looks: bool) -> Queues {
                     }
                 }
             }
-            Step::Expire(which) => {
-                if let Some((receipt, id)) = pick(*which)
-                    && state.expire(receipt, now) == Expiry::MadeVisible
-                {
-                    held.insert(id, now);
-                }
-            }
             Step::Purge => {
                 let _ = state.purge("q", now);
             }
@@ -163,7 +155,7 @@ fn run(steps: &[Step], looks: bool) -> Queues {
     state
 }
 
-fn as_json(state: &Queues) -> String {
+fn as_json(state: &QueueStore) -> String {
     serde_json::to_string(state).unwrap()
 }
 
@@ -193,7 +185,7 @@ proptest! {
     #[test]
     fn a_state_survives_being_written_and_read(steps in prop::collection::vec(step(), 1..60)) {
         let state = run(&steps, true);
-        let mut read: Queues = serde_json::from_str(&as_json(&state)).unwrap();
+        let mut read: QueueStore = serde_json::from_str(&as_json(&state)).unwrap();
         read.restore();
         for (ours, theirs) in state.queues().zip(read.queues()) {
             prop_assert_eq!(ours.counts(), theirs.counts());

@@ -11,22 +11,19 @@ use super::super::moment::Moment;
 use super::super::receipt::Receipt;
 use super::super::settings::Settings;
 use super::Outgoing;
-use super::delivery_log::{DeliveryLog, Event};
 use super::fifo::{Fifo, Sent};
 use super::in_order::Round;
 use super::message::{Message, Standing};
-use super::outcome::{Deletion, Delivery, Expiry, NotChanged};
+use super::outcome::{Deletion, Delivery, NotChanged};
 use super::tally::{Counts, Tally};
 
 /// The longest that a message may stay hidden in all.
 const MAX_HIDDEN: Duration = Duration::from_hours(12);
 
-/// A queue.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Queue {
     pub(crate) number: u64,
-    #[serde(with = "shared_name")]
-    pub(crate) name: Arc<str>,
+    pub(crate) name: String,
     pub(crate) created: Moment,
     pub(crate) modified: Moment,
     pub(crate) settings: Settings,
@@ -134,7 +131,7 @@ impl Queue {
 
     /// Lets time pass: delays and visibilities end, old messages are dropped, each
     /// in the order of its own moment.
-    pub(super) fn advance(&mut self, now: Moment, log: &mut DeliveryLog) {
+    pub(super) fn advance(&mut self, now: Moment) {
         let retention = self.settings.retention();
         loop {
             let timer = self.timers.first().copied();
@@ -147,30 +144,21 @@ impl Queue {
                 (timer, _) => timer.is_some(),
             };
             let next = if timer_is_next { timer } else { age };
-            let Some((at, key)) = next.filter(|(at, _)| *at <= now) else {
+            let Some((_, key)) = next.filter(|(at, _)| *at <= now) else {
                 return;
             };
             if timer_is_next {
-                self.write(log, key, at, self.end_of_hiding(key));
                 self.show(key);
             } else {
-                self.write(log, key, at, Event::RetentionEnded);
                 self.take(key);
                 self.tally.expired += 1;
             }
         }
     }
 
-    fn end_of_hiding(&self, key: u64) -> Event {
-        match self.messages.get(&key).map(|message| message.standing) {
-            Some(Standing::Delayed(_)) => Event::DelayEnded,
-            _ => Event::VisibilityEnded,
-        }
-    }
-
     /// Takes a new message in, and says as what. One that a FIFO queue was sent before is
     /// not taken in again.
-    pub(super) fn send(&mut self, outgoing: &Outgoing, now: Moment, log: &mut DeliveryLog) -> Sent {
+    pub(super) fn send(&mut self, outgoing: &Outgoing, now: Moment) -> Sent {
         let mut message = Message::new(outgoing.id, Arc::clone(&outgoing.content), now);
         if let Some(fifo) = &mut self.fifo {
             let id = outgoing.deduplication.clone().unwrap_or_default();
@@ -198,16 +186,12 @@ impl Queue {
             self.show(key);
         }
         self.tally.sent += 1;
-        self.write(log, key, now, Event::Sent);
         sent
     }
 
     /// Takes a message in that was taken out of another queue.
     pub(super) fn adopt(&mut self, mut message: Message) {
         message.receives_before = message.receives;
-        message.twice = false;
-        message.doubled = false;
-        message.revives = false;
         if let Some(fifo) = &mut self.fifo {
             message.sequence = Some(fifo.number());
         }
@@ -224,7 +208,6 @@ impl Queue {
         visibility: Option<u32>,
         limit: Option<u32>,
         now: Moment,
-        log: &mut DeliveryLog,
     ) -> (Vec<Delivery>, Vec<Message>) {
         let hidden = Duration::from_secs(u64::from(visibility.unwrap_or(self.settings.visibility)));
         let mut round = Round::default();
@@ -237,11 +220,10 @@ impl Queue {
             let exhausted =
                 |message: &Message| limit.is_some_and(|limit| message.receives_here() >= limit);
             if self.messages.get(&key).is_some_and(exhausted) {
-                self.write(log, key, now, Event::DeadLettered);
                 round.dead.extend(self.hand_over(key));
                 self.tally.dead_lettered += 1;
             } else {
-                self.hand_out(key, hidden, now, &mut round, log);
+                self.hand_out(key, hidden, now, &mut round);
             }
         }
         // Only now, so that one receive never holds a message twice.
@@ -251,26 +233,13 @@ impl Queue {
         (round.deliveries, round.dead)
     }
 
-    fn hand_out(
-        &mut self,
-        key: u64,
-        hidden: Duration,
-        now: Moment,
-        round: &mut Round,
-        log: &mut DeliveryLog,
-    ) {
+    fn hand_out(&mut self, key: u64, hidden: Duration, now: Moment, round: &mut Round) {
         let Some(message) = self.messages.get_mut(&key) else {
             return;
         };
         message.receives += 1;
         message.first_received.get_or_insert(now);
         message.taken = now;
-        if !message.doubled {
-            message.oldest_good = message.receives;
-        }
-        message.doubled = message.twice;
-        let stays_on_show = message.twice || hidden.is_zero();
-        message.twice = false;
         let receipt = Receipt {
             queue: self.number,
             message: key,
@@ -280,7 +249,7 @@ impl Queue {
             receipt,
             message: message.clone(),
         };
-        if stays_on_show {
+        if hidden.is_zero() {
             round.on_show_again.push(key);
             self.lift(key);
         } else {
@@ -288,19 +257,12 @@ impl Queue {
         }
         self.tally.received += 1;
         round.deliveries.push(delivery);
-        self.write(log, key, now, Event::Delivered(receipt));
     }
 
     /// Deletes a message by one of its handles.
-    pub(super) fn delete(
-        &mut self,
-        receipt: Receipt,
-        stale_deletes: bool,
-        now: Moment,
-        log: &mut DeliveryLog,
-    ) -> Deletion {
+    pub(super) fn delete(&mut self, receipt: Receipt, stale_deletes: bool) -> Deletion {
         let key = receipt.message;
-        let Some(message) = self.messages.get_mut(&key) else {
+        let Some(message) = self.messages.get(&key) else {
             return if self.moved.contains(&key) {
                 Deletion::Moved
             } else {
@@ -310,20 +272,11 @@ impl Queue {
         if self.fifo.is_some() {
             let held = matches!(message.standing, Standing::InFlight(_));
             if receipt.receive != message.receives || !held {
-                self.write(log, key, now, Event::StaleDelete);
                 return Deletion::Expired;
             }
-        } else if receipt.receive < message.oldest_good && !stale_deletes {
-            self.write(log, key, now, Event::StaleDelete);
+        } else if receipt.receive < message.receives && !stale_deletes {
             return Deletion::Stale;
         }
-        if message.revives {
-            message.revives = false;
-            self.write(log, key, now, Event::Revived);
-            self.show(key);
-            return Deletion::Deleted;
-        }
-        self.write(log, key, now, Event::Deleted);
         self.take(key);
         self.tally.deleted += 1;
         Deletion::Deleted
@@ -335,11 +288,10 @@ impl Queue {
         receipt: Receipt,
         seconds: u32,
         now: Moment,
-        log: &mut DeliveryLog,
     ) -> Result<(), NotChanged> {
         let key = receipt.message;
         let message = self.messages.get(&key).ok_or(NotChanged::Gone)?;
-        if receipt.receive < message.oldest_good {
+        if receipt.receive < message.receives {
             return Err(NotChanged::Stale);
         }
         if !matches!(message.standing, Standing::InFlight(_)) {
@@ -349,63 +301,12 @@ impl Queue {
         if until.since(message.taken) > MAX_HIDDEN {
             return Err(NotChanged::TooLong);
         }
-        self.write(log, key, now, Event::VisibilityChanged);
         if seconds == 0 {
             self.show(key);
         } else {
             self.hide(key, Standing::InFlight(until));
         }
         Ok(())
-    }
-
-    /// Does at once what the end of a visibility would have done.
-    pub(super) fn expire(
-        &mut self,
-        receipt: Receipt,
-        now: Moment,
-        log: &mut DeliveryLog,
-    ) -> Expiry {
-        let key = receipt.message;
-        let Some(message) = self.messages.get(&key) else {
-            return Expiry::Gone;
-        };
-        if receipt.receive != message.receives {
-            return Expiry::Superseded;
-        }
-        if !matches!(message.standing, Standing::InFlight(_)) {
-            return Expiry::AlreadyVisible;
-        }
-        self.write(log, key, now, Event::ReceiptExpired);
-        self.show(key);
-        Expiry::MadeVisible
-    }
-
-    /// Arranges that a message is delivered once more than its handles account
-    /// for: now, or after its deletion. False when it is not here.
-    pub(super) fn duplicate(
-        &mut self,
-        id: Uuid,
-        after_delete: bool,
-        now: Moment,
-        log: &mut DeliveryLog,
-    ) -> bool {
-        let Some((&key, message)) = self
-            .messages
-            .iter_mut()
-            .find(|(_, message)| message.id == id)
-        else {
-            return false;
-        };
-        if after_delete {
-            message.revives = true;
-        } else if matches!(message.standing, Standing::InFlight(_)) {
-            message.doubled = true;
-            self.show(key);
-        } else {
-            message.twice = true;
-        }
-        self.write(log, key, now, Event::DuplicateAsked);
-        true
     }
 
     fn find(&self, id: Uuid) -> Option<(u64, &Message)> {
@@ -421,20 +322,18 @@ impl Queue {
     }
 
     /// Does at once what the end of a message's delay would have done.
-    pub(super) fn make_due(&mut self, id: Uuid, now: Moment, log: &mut DeliveryLog) -> bool {
+    pub(super) fn make_due(&mut self, id: Uuid) -> bool {
         let Some((key, _)) = self.find(id).filter(|_| self.delays(id)) else {
             return false;
         };
-        self.write(log, key, now, Event::DelayEnded);
         self.show(key);
         true
     }
 
     /// Drops every message.
-    pub(super) fn purge(&mut self, now: Moment, log: &mut DeliveryLog) {
+    pub(super) fn purge(&mut self, now: Moment) {
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
-            self.write(log, key, now, Event::Purged);
             self.take(key);
             self.tally.purged += 1;
         }
@@ -448,9 +347,8 @@ impl Queue {
     }
 
     /// Takes that message out, for another queue.
-    pub(super) fn take_front(&mut self, now: Moment, log: &mut DeliveryLog) -> Option<Message> {
+    pub(super) fn take_front(&mut self) -> Option<Message> {
         let (_, &key) = self.visible.first_key_value()?;
-        self.write(log, key, now, Event::Moved);
         self.tally.moved_out += 1;
         self.hand_over(key)
     }
@@ -543,25 +441,5 @@ impl Queue {
             }
         }
         self.regroup(key);
-    }
-
-    fn write(&self, log: &mut DeliveryLog, key: u64, at: Moment, event: Event) {
-        if let Some(message) = self.messages.get(&key) {
-            log.write(at, &self.name, message.id, message.receives, event);
-        }
-    }
-}
-
-/// Serde's own support of shared strings is a feature that nothing else needs.
-mod shared_name {
-    use super::{Arc, Deserialize};
-    use serde::{Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(name: &Arc<str>, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(name)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
-        String::deserialize(from).map(Arc::from)
     }
 }

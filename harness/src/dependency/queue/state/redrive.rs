@@ -4,9 +4,9 @@ use super::super::moment::Moment;
 use super::super::refusal::Refusal;
 use super::super::settings::{Permission, Settings};
 use super::message::Message;
-use super::{Queue, Queues};
+use super::{Queue, QueueStore};
 
-impl Queues {
+impl QueueStore {
     /// The target of a queue's redrive policy, if it exists, and the limit.
     pub(super) fn dead_letter_queue(&self, queue: &Queue) -> Option<(String, u32)> {
         let redrive = queue.settings.redrive.as_ref()?;
@@ -22,7 +22,7 @@ impl Queues {
             return;
         };
         if !dead.is_empty() {
-            queue.advance(now, &mut self.log);
+            queue.advance(now);
             super::touch(&mut self.touched, target);
         }
         for mut message in dead {

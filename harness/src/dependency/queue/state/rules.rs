@@ -14,7 +14,6 @@ pub(super) fn terms() -> Terms {
         stale_handle_deletes: false,
         recreate_at_once: false,
         in_flight_limit: 120_000,
-        log_bound: 1_000,
     }
 }
 
@@ -29,8 +28,8 @@ pub(super) fn attributes(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         .collect()
 }
 
-fn with_queue(pairs: &[(&str, &str)]) -> Queues {
-    let mut state = Queues::new(terms());
+fn with_queue(pairs: &[(&str, &str)]) -> QueueStore {
+    let mut state = QueueStore::new(terms());
     state
         .create("q", &attributes(pairs), &BTreeMap::new(), at(0))
         .unwrap();
@@ -38,8 +37,8 @@ fn with_queue(pairs: &[(&str, &str)]) -> Queues {
 }
 
 /// A queue `q` whose dead letters go to `dead` after `limit` receives.
-fn with_dead_letters(limit: u32) -> Queues {
-    let mut state = Queues::new(terms());
+fn with_dead_letters(limit: u32) -> QueueStore {
+    let mut state = QueueStore::new(terms());
     state
         .create("dead", &BTreeMap::new(), &BTreeMap::new(), at(0))
         .unwrap();
@@ -76,13 +75,13 @@ pub(super) fn asked<'a>(max: usize, visibility: Option<u32>) -> Asked<'a> {
     }
 }
 
-fn send(state: &mut Queues, body: &str, now: Moment) {
+fn send(state: &mut QueueStore, body: &str, now: Moment) {
     let id = state.queue("q").unwrap().tally.sent + 1;
     let message = outgoing(u128::from(id), body, None);
     state.send("q", &[message], now).unwrap();
 }
 
-fn receive(state: &mut Queues, queue: &str, now: Moment) -> Vec<Delivery> {
+fn receive(state: &mut QueueStore, queue: &str, now: Moment) -> Vec<Delivery> {
     state
         .receive(queue, asked(10, None), now)
         .unwrap()
@@ -309,7 +308,7 @@ fn a_minute_lies_between_deletion_and_creation_and_between_purges() {
 
 #[test]
 fn names_are_checked() {
-    let mut state = Queues::new(terms());
+    let mut state = QueueStore::new(terms());
     let mut create = |name: &str| {
         state
             .create(name, &BTreeMap::new(), &BTreeMap::new(), at(0))
@@ -322,62 +321,6 @@ fn names_are_checked() {
     let too_long = "x".repeat(81);
     for bad in ["", "a b", "a.b", "ü", "a.fifo", &too_long] {
         assert_eq!(create(bad), Err(Code::InvalidParameterValue), "{bad}");
-    }
-}
-
-#[test]
-fn an_expired_receipt_is_what_the_time_out_would_have_been() {
-    let mut state = with_queue(&[]);
-    send(&mut state, "a", at(0));
-    let receipt = receive(&mut state, "q", at(0))[0].receipt;
-    assert_eq!(state.expire(receipt, at(1)), Expiry::MadeVisible);
-    assert_eq!(state.expire(receipt, at(1)), Expiry::AlreadyVisible);
-    let next = receive(&mut state, "q", at(1))[0].receipt;
-    assert_eq!(state.expire(receipt, at(1)), Expiry::Superseded);
-    assert_eq!(state.queue("q").unwrap().counts().in_flight, 1);
-    state.delete("q", next, at(1)).unwrap();
-    assert_eq!(state.expire(next, at(1)), Expiry::Gone);
-}
-
-#[test]
-fn a_duplicate_is_in_two_hands_and_either_may_delete() {
-    for ahead in [false, true] {
-        let mut state = with_queue(&[]);
-        send(&mut state, "a", at(0));
-        let id = Uuid::from_u128(1);
-        if ahead {
-            assert!(state.duplicate("q", id, false, at(0)).unwrap());
-        }
-        let first = receive(&mut state, "q", at(0));
-        assert_eq!(bodies(&first), ["a"], "one receive holds it once");
-        if !ahead {
-            assert!(state.duplicate("q", id, false, at(0)).unwrap());
-        }
-        let second = receive(&mut state, "q", at(0));
-        assert_eq!(second[0].message.id, first[0].message.id);
-        assert!(receive(&mut state, "q", at(0)).is_empty());
-        assert_eq!(
-            state.delete("q", first[0].receipt, at(1)).unwrap(),
-            Deletion::Deleted
-        );
-        assert_eq!(
-            state.delete("q", second[0].receipt, at(1)).unwrap(),
-            Deletion::Gone
-        );
-    }
-}
-
-#[test]
-fn a_lost_deletion_delivers_once_more() {
-    let mut state = with_queue(&[]);
-    send(&mut state, "a", at(0));
-    state
-        .duplicate("q", Uuid::from_u128(1), true, at(0))
-        .unwrap();
-    for expected in [1, 0] {
-        let delivery = receive(&mut state, "q", at(0));
-        state.delete("q", delivery[0].receipt, at(0)).unwrap();
-        assert_eq!(state.queue("q").unwrap().counts().all(), expected);
     }
 }
 
@@ -440,22 +383,6 @@ fn a_message_sent_to_the_dead_letter_queue_itself_has_no_way_back() {
         Some("CouldNotDetermineMessageSource")
     );
     assert_eq!(state.queue("dead").unwrap().counts().visible, 1);
-}
-
-#[test]
-fn the_log_is_bounded_and_says_what_it_dropped() {
-    let mut state = with_queue(&[]);
-    state.agree(Terms {
-        log_bound: 3,
-        ..terms()
-    });
-    for body in ["a", "b", "c", "d"] {
-        send(&mut state, body, at(0));
-    }
-    let numbers: Vec<u64> = state.log.after(0).map(|entry| entry.number).collect();
-    assert_eq!(numbers, [2, 3, 4]);
-    assert_eq!(state.log.dropped(), 1);
-    assert_eq!(state.log.after(3).count(), 1);
 }
 
 #[test]

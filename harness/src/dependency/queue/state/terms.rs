@@ -10,7 +10,6 @@ pub(crate) struct Terms {
     pub(crate) stale_handle_deletes: bool,
     pub(crate) recreate_at_once: bool,
     pub(crate) in_flight_limit: usize,
-    pub(crate) log_bound: usize,
 }
 
 impl Terms {

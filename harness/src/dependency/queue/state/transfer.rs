@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::super::moment::Moment;
 use super::super::refusal::{Code, Refusal};
-use super::Queues;
+use super::QueueStore;
 use super::message::Message;
 
 /// One move task.
@@ -65,7 +65,7 @@ impl Transfer {
     }
 }
 
-impl Queues {
+impl QueueStore {
     /// Starts a task; without a rate it has ended when this returns.
     pub(crate) fn start_transfer(
         &mut self,
@@ -207,7 +207,7 @@ impl Queues {
             fail(task, "AWS.SimpleQueueService.NonExistentQueue");
             return;
         };
-        source.advance(due, &mut self.log);
+        source.advance(due);
         let Some(front) = source.front().filter(|_| task.moved < task.to_move) else {
             task.status = Status::Completed;
             return;
@@ -226,11 +226,11 @@ impl Queues {
         let taken = self
             .queues
             .get_mut(&task.source)
-            .and_then(|source| source.take_front(due, &mut self.log));
+            .and_then(|source| source.take_front());
         if let (Some(message), Some(queue)) = (taken, self.queues.get_mut(&destination)) {
             // A moved message is a new one, with an id and a time of its own.
             let id = derived(task.id, message.id);
-            queue.advance(due, &mut self.log);
+            queue.advance(due);
             let deduplication = message.deduplication;
             queue.adopt(Message {
                 deduplication,

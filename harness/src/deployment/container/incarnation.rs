@@ -1,8 +1,6 @@
 //! One incarnation of a process in a container: started, watched to its end, its output
 //! kept.
 
-use std::fs::File;
-use std::io::Write as _;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,12 +11,10 @@ use futures::StreamExt as _;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use testcontainers::bollard::container::LogOutput;
 use testcontainers::bollard::errors::Error as Refusal;
 use testcontainers::bollard::models::{HostConfigLogConfig, ResourcesUlimits};
 use testcontainers::bollard::query_parameters::{
-    InspectContainerOptions, KillContainerOptionsBuilder, LogsOptionsBuilder,
-    WaitContainerOptionsBuilder,
+    InspectContainerOptions, KillContainerOptionsBuilder, WaitContainerOptionsBuilder,
 };
 use testcontainers::core::{AccessMode, Mount};
 use testcontainers::{ContainerRequest, GenericImage, ImageExt as _};
@@ -29,12 +25,12 @@ use tokio_util::task::TaskTracker;
 use super::engine::{Engine, blocking};
 use super::error::{EngineError, has_status, is_missing};
 use super::image::{self, Image};
+use super::output::{Copied, pump};
 use super::pause::PauseContainer;
 use crate::deployment::child::{Child, Control, ProcessState, Shared, Start, StartError};
 use crate::deployment::deaths;
 use crate::deployment::driver::Room;
 use crate::deployment::exit::ExitOutcome;
-use crate::deployment::output::Logs;
 use crate::deployment::procfs::{self, StartTime, Stat};
 use crate::deployment::variables::RUN_ID_VARIABLE;
 use crate::kernel;
@@ -113,33 +109,38 @@ pub(super) async fn start(
     Ok(child)
 }
 
+/// The program as its container names it, and the mount that puts it there if it is one of
+/// this machine.
+fn program(start: &Start, room: &Room) -> Result<(String, Option<Mount>), StartError> {
+    let written = start.program.to_string_lossy().into_owned();
+    if room.image.is_some() || !written.contains('/') {
+        return Ok((written, None));
+    }
+    let on_host = start.directory.join(&start.program);
+    let file = on_host
+        .canonicalize()
+        .map_err(|source| StartError::Launch {
+            name: start.name.clone(),
+            reason: format!(
+                "there is no program `{written}` (looked for from {}); is it built?",
+                start.directory.display()
+            ),
+            source,
+        })?;
+    let inside = Path::new(PROGRAMS).join(file.file_name().unwrap_or(file.as_os_str()));
+    let inside = inside.display().to_string();
+    let mount = Mount::bind_mount(file.display().to_string(), inside.clone())
+        .with_access_mode(AccessMode::ReadOnly);
+    Ok((inside, Some(mount)))
+}
+
 fn request(
     engine: &Engine,
     pause: &PauseContainer,
     start: &Start,
     room: &Room,
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
-    let written = start.program.to_string_lossy().into_owned();
-    let on_host = start.directory.join(&start.program);
-    let (program, mount) = if room.image.is_none() && written.contains('/') {
-        let file = on_host
-            .canonicalize()
-            .map_err(|source| StartError::Launch {
-                name: start.name.clone(),
-                reason: format!(
-                    "there is no program `{written}` (looked for from {}); is it built?",
-                    start.directory.display()
-                ),
-                source,
-            })?;
-        let inside = Path::new(PROGRAMS).join(file.file_name().unwrap_or(file.as_os_str()));
-        let inside = inside.display().to_string();
-        let mount = Mount::bind_mount(file.display().to_string(), inside.clone())
-            .with_access_mode(AccessMode::ReadOnly);
-        (inside, Some(mount))
-    } else {
-        (written, None)
-    };
+    let (program, mount) = program(start, room)?;
     let image = room.image.as_deref().unwrap_or(Image::Process.name());
     let (repository, tag) = image::split(image);
     let joined = format!("container:{}", pause.id());
@@ -395,63 +396,4 @@ impl Watching {
             _ => ExitOutcome::Code(code),
         }
     }
-}
-
-/// How many bytes of a container's output were copied.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Copied {
-    stdout: u64,
-    stderr: u64,
-}
-
-/// What of a piece was not copied yet; `seen` counts it.
-fn fresh<'p>(piece: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
-    let before = copied.saturating_sub(*seen).min(piece.len() as u64);
-    *seen += piece.len() as u64;
-    &piece[usize::try_from(before).unwrap_or(piece.len())..]
-}
-
-/// Copies a container's output into logs until it ends, but for what was copied: the
-/// engine begins with what the container's earlier starts wrote.
-pub(super) fn pump(
-    engine: &Engine,
-    id: &str,
-    mut stdout: File,
-    mut stderr: File,
-    copied: Copied,
-) -> JoinHandle<Copied> {
-    let options = LogsOptionsBuilder::new()
-        .follow(true)
-        .stdout(true)
-        .stderr(true)
-        .build();
-    let (docker, id) = (engine.docker().clone(), id.to_owned());
-    engine.runtime.spawn(async move {
-        let mut output = Box::pin(docker.logs(&id, Some(options)));
-        let mut seen = Copied::default();
-        while let Some(Ok(piece)) = output.next().await {
-            // A log that cannot be written any more loses the rest, not the run.
-            let _ = match piece {
-                LogOutput::StdErr { message } => {
-                    stderr.write_all(fresh(&message, copied.stderr, &mut seen.stderr))
-                }
-                LogOutput::StdOut { message } | LogOutput::Console { message } => {
-                    stdout.write_all(fresh(&message, copied.stdout, &mut seen.stdout))
-                }
-                LogOutput::StdIn { .. } => Ok(()),
-            };
-        }
-        seen
-    })
-}
-
-/// Logs for a container that is no incarnation.
-pub(super) fn pump_into(
-    engine: &Engine,
-    id: &str,
-    logs: &Logs,
-    copied: Copied,
-) -> Option<JoinHandle<Copied>> {
-    let (stdout, stderr) = logs.open().ok()?;
-    Some(pump(engine, id, stdout, stderr, copied))
 }

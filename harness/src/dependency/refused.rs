@@ -6,7 +6,7 @@ use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
 use sqlx::postgres::PgDatabaseError;
 
 /// Its code and message; where it did not answer at all, what the connection met.
-pub(super) fn why<E, R>(error: &SdkError<E, R>) -> String
+pub(crate) fn why<E, R>(error: &SdkError<E, R>) -> String
 where
     E: ProvideErrorMetadata + Error + 'static,
     R: std::fmt::Debug + 'static,
@@ -34,7 +34,7 @@ where
 
 /// Why a database did not do what it was asked: its own words without the line of its own
 /// program, or what the connection met.
-pub(super) fn why_of_database(error: &sqlx::Error) -> String {
+pub(crate) fn why_of_database(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::Database(error) => {
             let hint = error.try_downcast_ref::<PgDatabaseError>();

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::{EnvironmentError, address_of};
+use super::error::ProvideError;
+use super::external::address_of;
 use crate::deployment::{Registry, Variables};
 use crate::ids::{Author, DependencyName};
 use crate::manifest::{Dependency, Manifest, Protocol, Provide};
@@ -17,10 +18,9 @@ use crate::protocol::sqs::{Names, Signer};
 use crate::tap::{Tap, TapContext, Unwatched};
 use crate::tls::{Authority, Remote, Tls, Verification};
 
-/// See the module.
 #[derive(Default)]
-pub(in crate::rehearsal) struct Encryption {
-    authority: Option<Arc<Authority>>,
+pub(crate) struct Encryption {
+    authority: OnceLock<Arc<Authority>>,
     /// The dependencies whose taps offer TLS to the system.
     offered: BTreeSet<DependencyName>,
     secured: BTreeMap<DependencyName, Secured>,
@@ -37,10 +37,10 @@ struct Secured {
 
 impl Encryption {
     /// Verifies each dependency that is reached over TLS, and opens its relay.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         manifest: &Manifest,
         registry: &Registry,
-    ) -> Result<Self, EnvironmentError> {
+    ) -> Result<Self, ProvideError> {
         let mut encryption = Self::default();
         for (name, dependency) in &manifest.dependencies {
             if dependency.tls.offered {
@@ -54,35 +54,36 @@ impl Encryption {
     }
 
     /// Makes the run's authority, if any tap needs one.
-    pub(super) fn certify(&mut self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
+    pub(crate) fn certify(&self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
         if !self.offered.is_empty() {
             let authority = Authority::new(near_side, &registry.certificates())?;
-            self.authority = Some(Arc::new(authority));
+            self.authority.get_or_init(|| Arc::new(authority));
         }
         Ok(())
     }
 
     /// What the taps before a dependency speak.
-    pub(in crate::rehearsal) fn of(&self, name: &DependencyName) -> Tls {
+    pub(crate) fn of(&self, name: &DependencyName) -> Tls {
         Tls {
             authority: self
                 .authority
-                .clone()
+                .get()
+                .cloned()
                 .filter(|_| self.offered.contains(name)),
             remote: self.secured.get(name).map(|it| Arc::clone(&it.remote)),
         }
     }
 
-    pub(in crate::rehearsal) fn signer(&self, name: &DependencyName) -> Option<Arc<Signer>> {
+    pub(crate) fn signer(&self, name: &DependencyName) -> Option<Arc<Signer>> {
         self.secured.get(name)?.signer.clone()
     }
 
     /// Where the harness itself reaches an external dependency.
-    pub(super) fn address(
+    pub(crate) fn address(
         &self,
         name: &DependencyName,
         url: &str,
-    ) -> Result<SocketAddr, EnvironmentError> {
+    ) -> Result<SocketAddr, ProvideError> {
         match self.secured.get(name) {
             Some(secured) => Ok(secured.relay.address()),
             None => address_of(name, url),
@@ -90,7 +91,7 @@ impl Encryption {
     }
 
     /// Where the harness reaches the management API of an AMQP broker that speaks TLS.
-    pub(super) fn management(&self, name: &DependencyName) -> Option<SocketAddr> {
+    pub(crate) fn management(&self, name: &DependencyName) -> Option<SocketAddr> {
         self.secured
             .get(name)?
             .management
@@ -99,7 +100,7 @@ impl Encryption {
     }
 
     /// Where the server is that the harness itself reaches at `address`.
-    pub(in crate::rehearsal) fn behind(&self, address: SocketAddr) -> SocketAddr {
+    pub(crate) fn behind(&self, address: SocketAddr) -> SocketAddr {
         let found = self
             .secured
             .values()
@@ -107,18 +108,8 @@ impl Encryption {
         found.map_or(address, |secured| secured.remote.address)
     }
 
-    /// An error that names the server, not its relay.
-    pub(super) fn located(&self, mut error: EnvironmentError) -> EnvironmentError {
-        if let EnvironmentError::Sql { address, .. } | EnvironmentError::Queue { address, .. } =
-            &mut error
-        {
-            *address = self.behind(*address);
-        }
-        error
-    }
-
     /// A relay that offers TLS to the commands of `prepare`, if the database's taps do.
-    pub(super) async fn for_prepare(
+    pub(crate) async fn for_prepare(
         &self,
         name: &DependencyName,
         database: SocketAddr,
@@ -131,7 +122,7 @@ impl Encryption {
     }
 
     /// The placeholders of a dependency as they read where its taps offer TLS.
-    pub(in crate::rehearsal) fn values(
+    pub(crate) fn values(
         &self,
         name: &DependencyName,
         mut values: Vec<(String, String)>,
@@ -151,14 +142,18 @@ impl Encryption {
     }
 
     /// The variables that make processes trust the taps.
-    pub(in crate::rehearsal) fn variables(&self) -> Variables {
-        let variables = self.authority.iter().flat_map(|it| it.variables());
+    pub(crate) fn variables(&self) -> Variables {
+        let variables = self
+            .authority
+            .get()
+            .into_iter()
+            .flat_map(|it| it.variables());
         variables
             .map(|(name, file)| (name.into(), file.into()))
             .collect()
     }
 
-    pub(super) fn secrets(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = String> {
         let signers = self.secured.values().filter_map(|it| it.signer.as_deref());
         signers.flat_map(Signer::secrets)
     }
@@ -169,7 +164,7 @@ impl Secured {
         name: &DependencyName,
         dependency: &Dependency,
         registry: &Registry,
-    ) -> Result<Option<Self>, EnvironmentError> {
+    ) -> Result<Option<Self>, ProvideError> {
         let (Provide::External { url }, Some(verification)) =
             (&dependency.provide, &dependency.tls.verification)
         else {
@@ -179,12 +174,12 @@ impl Secured {
         let signer = region.map(|region| Signer::new(region, registry.ambient()).map(Arc::new));
         let signer = signer
             .transpose()
-            .map_err(|variable| EnvironmentError::Credentials {
+            .map_err(|variable| ProvideError::Credentials {
                 dependency: name.clone(),
                 variable,
             })?;
         let address = address_of(name, url)?;
-        let failed = |cause| EnvironmentError::Tls {
+        let failed = |cause| ProvideError::Tls {
             dependency: name.clone(),
             address,
             cause,
@@ -207,7 +202,7 @@ impl Secured {
                 protocol::sqs::open_signing(context, names, signer.clone()).await
             }
         };
-        let relay = relay.map_err(EnvironmentError::Encryption)?;
+        let relay = relay.map_err(ProvideError::Encryption)?;
         let mut management = None;
         if let Protocol::Amqp {
             management_port, ..
@@ -232,8 +227,8 @@ async fn https_relay(
     url: &str,
     address: SocketAddr,
     verification: &Verification,
-) -> Result<Tap, EnvironmentError> {
-    let failed = |cause| EnvironmentError::Tls {
+) -> Result<Tap, ProvideError> {
+    let failed = |cause| ProvideError::Tls {
         dependency: name.clone(),
         address,
         cause,
@@ -245,7 +240,7 @@ async fn https_relay(
         remote: Some(remote),
     };
     let relay = protocol::http::open(unwatched(name, address, tls)).await;
-    relay.map_err(EnvironmentError::Encryption)
+    relay.map_err(ProvideError::Encryption)
 }
 
 fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContext {

@@ -1,19 +1,15 @@
 //! The manifest's queries, prepared once against the prepared databases: what is wrong with
 //! one is told with its place in the file, before any scenario.
 
-use std::collections::BTreeMap;
-
 use sqlx::postgres::{PgConnection, PgDatabaseError, PgErrorPosition, PgTypeInfo};
 use sqlx::{
     AssertSqlSafe, Column as _, Connection as _, Executor as _, SqlSafeStr as _, Statement as _,
     TypeInfo as _,
 };
 
-use super::EnvironmentError;
-use super::origin::{Origin, connected};
-use crate::ids::DependencyName;
+use super::template_database::{TemplateDatabase, connected};
+use crate::dependency::ProvideError;
 use crate::manifest::{Manifest, Query, Refusal};
-use crate::rehearsal::dependencies::as_json;
 
 /// SQLSTATE of a table, a schema and a function that is not there.
 const ABSENT: [&str; 3] = ["42P01", "3F000", "42883"];
@@ -21,24 +17,21 @@ const ABSENT: [&str; 3] = ["42P01", "3F000", "42883"];
 const NUMBERS: [&str; 6] = ["INT2", "INT4", "INT8", "NUMERIC", "FLOAT4", "FLOAT8"];
 
 /// The queries that a database refuses, by their position among the manifest's.
-pub(super) async fn refused(
+pub(crate) async fn refused_queries(
     manifest: &Manifest,
-    databases: &BTreeMap<DependencyName, Origin>,
-) -> Result<Vec<(usize, Refusal)>, EnvironmentError> {
+    templates: &[TemplateDatabase],
+) -> Result<Vec<(usize, Refusal)>, ProvideError> {
     let mut refused = Vec::new();
-    for (name, origin) in databases {
+    for template in templates {
         let own = manifest.queries().iter().enumerate();
-        let own: Vec<_> = own.filter(|(_, query)| query.dependency == *name).collect();
+        let own: Vec<_> = own
+            .filter(|(_, query)| query.dependency == template.dependency)
+            .collect();
         if own.is_empty() {
             continue;
         }
-        let failed = |cause| EnvironmentError::Sql {
-            dependency: name.clone(),
-            address: origin.address,
-            what: "look at the queries of the manifest".to_owned(),
-            cause,
-        };
-        let options = origin.options(&origin.template);
+        let failed = |cause| template.failed("look at the queries of the manifest", cause);
+        let options = template.options(&template.name);
         let mut connection = connected(&options).await.map_err(failed)?;
         for (position, query) in own {
             let refusal = refusal(&mut connection, query).await.map_err(failed)?;
@@ -116,4 +109,12 @@ fn shown(types: &[String]) -> String {
         [one] => format!("one column of type {one}"),
         several => format!("{} columns ({})", several.len(), several.join(", ")),
     }
+}
+
+/// A query whose rows come as JSON, and what stands before it there. What follows stands on
+/// a line of its own, in case the query ends with a comment.
+pub(crate) fn as_json(query: &str) -> (&'static str, String) {
+    let before = "select row_to_json(row)::text from (";
+    let query = query.trim_end().trim_end_matches(';');
+    (before, format!("{before}{query}\n) as row"))
 }

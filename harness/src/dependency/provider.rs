@@ -1,0 +1,144 @@
+//! What a protocol knows of its servers.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::container::ContainerSpec;
+use super::encryption::Encryption;
+use super::error::ProvideError;
+use super::lease::Lease;
+use super::postgres::{Search, Tell, TemplateDatabase};
+use super::server::{ManagedServer, Server};
+use crate::deployment::Registry;
+use crate::deployment::container::Engine;
+use crate::ids::DependencyName;
+use crate::manifest::{Manifest, Provide};
+
+/// Starts the servers of one dependency, and gives each rehearsal its part of one.
+pub trait Provider: Send + Sync {
+    /// Whether one embedded server, or one container, serves all rehearsals. Otherwise each
+    /// gets its own. An external server is always shared.
+    fn shares(&self, provide: &Provide) -> bool;
+
+    /// Starts a server on this machine, and returns when it serves.
+    fn embedded<'a>(
+        &'a self,
+        site: &'a Site<'a>,
+    ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
+        Box::pin(async { Err(site.failed("the harness has no server of its own for it")) })
+    }
+
+    /// What its container is started with. `password` is this run's.
+    fn container(&self, _site: &Site<'_>, _password: &str) -> ContainerSpec {
+        ContainerSpec::default()
+    }
+
+    /// The database on a server that the commands of `prepare` fill, and that leases copy.
+    fn template(&self, _site: &Site<'_>, _server: &dyn Server) -> Option<TemplateDatabase> {
+        None
+    }
+
+    /// Makes a rehearsal's part of a server. Leaves nothing there when it fails.
+    fn lease<'a>(
+        &'a self,
+        site: &'a Site<'a>,
+        tenancy: Tenancy<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>>;
+}
+
+/// What the servers of a run are started with.
+pub struct Means {
+    pub manifest: Arc<Manifest>,
+    /// Whatever is started or made is registered here, so that it goes with the run.
+    pub registry: Registry,
+    /// Where programs are looked for.
+    pub search: Search,
+    /// The harness's own program, which also serves queues.
+    pub program: PathBuf,
+    /// The directory of the run's logs.
+    pub logs: PathBuf,
+    pub(crate) engine: Option<Engine>,
+    pub(crate) encryption: Arc<Encryption>,
+}
+
+/// For whom a server is started or leased.
+pub struct Site<'a> {
+    pub means: &'a Means,
+    pub name: &'a DependencyName,
+    /// The number of the rehearsal; none for what all of them share.
+    pub rehearsal: Option<u32>,
+    /// Gets what is happening now.
+    pub tell: Tell,
+}
+
+impl Site<'_> {
+    pub fn provide(&self) -> &Provide {
+        &self.means.manifest.dependencies[self.name].provide
+    }
+
+    /// Tells the servers of one dependency apart, in names of files and containers.
+    pub fn label(&self) -> String {
+        match self.rehearsal {
+            Some(number) => format!("{}-{number}", self.name),
+            None => self.name.to_string(),
+        }
+    }
+
+    /// The log of its server; `shared` is its name where all rehearsals use it.
+    pub fn log(&self, shared: &str) -> PathBuf {
+        let own = self.rehearsal.map(|_| self.label());
+        let name = own.as_deref().unwrap_or(shared);
+        self.means.logs.join(format!("{name}.log"))
+    }
+
+    /// An error that names the dependency.
+    pub fn failed(&self, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ProvideError {
+        ProvideError::Server {
+            dependency: self.name.clone(),
+            source: why.into(),
+        }
+    }
+}
+
+/// What a lease is made of.
+pub struct Tenancy<'a> {
+    pub server: &'a dyn Server,
+    /// Whether others use the server too. Otherwise it ends with the rehearsal.
+    pub shared: bool,
+    /// The run and the rehearsal's number. The name of all that is made on a shared server
+    /// holds it.
+    pub tag: String,
+    /// Values for `${setting.…}`.
+    pub settings: &'a BTreeMap<String, String>,
+}
+
+/// The provider of a protocol that needs nothing but an address, and its lease.
+#[derive(Clone, Copy)]
+pub struct AddressOnly {
+    /// What the dependency's `url` begins with.
+    pub scheme: &'static str,
+}
+
+impl Provider for AddressOnly {
+    fn shares(&self, provide: &Provide) -> bool {
+        matches!(provide, Provide::Container { .. })
+    }
+
+    fn lease<'a>(
+        &'a self,
+        _: &'a Site<'a>,
+        _: Tenancy<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
+        Box::pin(async { Ok(Box::new(*self) as _) })
+    }
+}
+
+impl Lease for AddressOnly {
+    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+        vec![("url".to_owned(), format!("{}://{at}", self.scheme))]
+    }
+}

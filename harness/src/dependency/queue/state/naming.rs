@@ -1,0 +1,74 @@
+//! The names and tags of queues, with the limits that AWS states for them.
+
+use std::collections::BTreeMap;
+
+use super::super::refusal::{Code, Refusal};
+use super::QueueStore;
+
+impl QueueStore {
+    pub(crate) fn tag(
+        &mut self,
+        name: &str,
+        tags: &BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        let queue = self.queue_mut(name)?;
+        let mut all = queue.tags.clone();
+        all.extend(tags.clone());
+        check_tags(&all)?;
+        queue.tags = all;
+        Ok(())
+    }
+
+    pub(crate) fn untag(&mut self, name: &str, keys: &[String]) -> Result<(), Refusal> {
+        let queue = self.queue_mut(name)?;
+        queue.tags.retain(|key, _| !keys.contains(key));
+        Ok(())
+    }
+}
+
+/// Whether a queue with these attributes is to be a FIFO queue.
+pub(super) fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {
+    let asked = attributes.get("FifoQueue");
+    asked.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), Refusal> {
+    let stem = match name.strip_suffix(".fifo") {
+        Some(stem) if fifo => stem,
+        _ if fifo => "",
+        _ => name,
+    };
+    let well_formed = !stem.is_empty()
+        && name.len() <= 80
+        && stem
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+    if well_formed {
+        return Ok(());
+    }
+    let ending = if fifo { ", end with .fifo suffix" } else { "" };
+    Err(Refusal::new(
+        Code::InvalidParameterValue,
+        format!(
+            "The name of this queue can only include alphanumeric characters, hyphens, or underscores{ending} and be 1 to 80 in length."
+        ),
+    ))
+}
+
+/// The limits of tags that AWS states.
+pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), Refusal> {
+    let refuse = |reason: &str| Err(Refusal::new(Code::InvalidParameterValue, reason));
+    if tags.len() > 50 {
+        return refuse("A queue has at most 50 tags.");
+    }
+    for (key, value) in tags {
+        let length = key.chars().count();
+        if !(1..=128).contains(&length) || value.chars().count() > 256 {
+            return refuse("A tag's key has 1 to 128 characters and its value at most 256.");
+        }
+        if key.to_ascii_lowercase().starts_with("aws:") {
+            return refuse("A tag's key must not start with aws:.");
+        }
+    }
+    Ok(())
+}

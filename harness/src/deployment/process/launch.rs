@@ -1,0 +1,224 @@
+//! Starts a process on this machine, and watches it to its end.
+
+use std::io;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::{Arc, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::wait::{WaitPidFlag, WaitStatus};
+use nix::unistd::Pid;
+use tokio::sync::oneshot;
+
+use super::mark::Mark;
+use super::spawn::{Launch, Ties};
+use crate::deployment::child::{Child, Control, ProcessState, Shared, Start, StartError};
+use crate::deployment::procfs::{self, StartTime, Stat};
+use crate::deployment::{ExitOutcome, Leftover, Logs, Registry, deaths, variables};
+
+/// How long members of a dead process's group may take to die of SIGKILL. Only a
+/// process stuck in the kernel takes longer, and it cannot be helped.
+const GROUP_DEATH: Duration = Duration::from_secs(2);
+
+/// A child of this process, signalled by its pid.
+#[derive(Debug)]
+struct OwnChild(Pid);
+
+impl Control for OwnChild {
+    fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno> {
+        if group {
+            killpg(self.0, signal)
+        } else {
+            kill(self.0, signal)
+        }
+    }
+}
+
+impl Child {
+    /// Starts a process of a run and records it there.
+    ///
+    /// # Errors
+    /// When it cannot be started; nothing is left running then.
+    pub async fn start(start: Start, registry: &Registry) -> Result<Self, StartError> {
+        let ties = if start.namespace {
+            Ties::Namespace
+        } else {
+            Ties::Group
+        };
+        let variables = variables::compose(
+            registry.ambient().clone(),
+            &start.environment,
+            registry.run(),
+        );
+        let (stdout, stderr) = start
+            .logs
+            .open()
+            .map_err(|(path, source)| StartError::Log {
+                name: start.name.clone(),
+                path,
+                source,
+            })?;
+        let mark = Mark::next_of(registry.run());
+        let launch = Launch {
+            program: start.program.clone(),
+            arguments: start.arguments,
+            variables,
+            directory: start.directory.clone(),
+            stdin: Stdio::null(),
+            stdout,
+            stderr,
+            account: start.account,
+            memory: start.memory,
+            mark: Some(mark),
+            ties,
+        };
+        let failed = |source: io::Error| StartError::Launch {
+            name: start.name.clone(),
+            reason: reason(&source, &start.program, &start.directory),
+            source,
+        };
+        let child = launch_watched(launch, start.name.clone(), start.logs)
+            .await
+            .map_err(failed)?;
+        let record = Leftover::Process {
+            name: start.name.clone(),
+            pid: child.pid().as_raw(),
+            started: child.started(),
+        };
+        registry
+            .register(&record)
+            .map_err(|source| StartError::Record {
+                name: start.name,
+                source,
+            })?;
+        let logs = child.logs().clone();
+        registry.cut_logs().keep(logs, child.exited());
+        Ok(child)
+    }
+}
+
+impl Shared {
+    /// Publishes every change of the process's state until its end.
+    fn watch(&self, mut process: std::process::Child, mark: Option<Mark>) {
+        let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
+        let look = WaitPidFlag::WEXITED
+            | WaitPidFlag::WSTOPPED
+            | WaitPidFlag::WCONTINUED
+            | WaitPidFlag::WNOWAIT;
+        loop {
+            match wait(look) {
+                Ok(WaitStatus::Stopped(..)) => {
+                    if let Ok(WaitStatus::Stopped(..)) =
+                        wait(WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG)
+                    {
+                        self.state.send_replace(ProcessState::Stopped);
+                    }
+                }
+                Ok(WaitStatus::Continued(_)) => {
+                    if let Ok(WaitStatus::Continued(_)) =
+                        wait(WaitPidFlag::WCONTINUED | WaitPidFlag::WNOHANG)
+                    {
+                        self.state.send_replace(ProcessState::Running);
+                    }
+                }
+                Err(Errno::EINTR) => {}
+                // Dead. EINVAL is a death by a signal that nix has no name for.
+                Ok(_) | Err(_) => break,
+            }
+        }
+        self.end_offspring(mark);
+        let mut reaped = self.reaped.lock().unwrap_or_else(PoisonError::into_inner);
+        let outcome = process
+            .wait()
+            .map_or(ExitOutcome::Unknown, ExitOutcome::from);
+        *reaped = true;
+        self.state.send_replace(ProcessState::Exited(outcome));
+    }
+
+    /// Kills what is left of the group, and what left it: a daemon that goes on would do
+    /// the work of a process that counts as dead. The group's leader is dead and not
+    /// reaped yet, so its number cannot have become somebody else's.
+    fn end_offspring(&self, mark: Option<Mark>) {
+        let is_meant = |pid, stat: &Stat| {
+            // Only what is younger can have come of it.
+            let escaped =
+                || stat.started >= self.started && mark.is_some_and(|mark| mark.is_on(pid));
+            stat.group == self.pid || escaped()
+        };
+        deaths::end_all(GROUP_DEATH, is_meant, || {
+            let _ = killpg(self.pid, Signal::SIGKILL);
+        });
+    }
+}
+
+/// Starts a process from a thread of its own, which then watches it to its end.
+async fn launch_watched(launch: Launch, name: String, logs: Logs) -> io::Result<Child> {
+    let (tell, told) = oneshot::channel();
+    let mark = launch.mark;
+    thread::Builder::new()
+        .name(format!("watch {name}"))
+        .stack_size(256 * 1024)
+        .spawn(move || {
+            let process = match launch.spawn() {
+                Ok(process) => process,
+                Err(error) => {
+                    let _ = tell.send(Err(error));
+                    return;
+                }
+            };
+            let pid = Pid::from_raw(process.id().cast_signed());
+            // Our own child and not reaped: it has an entry, dead or alive.
+            let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
+            let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
+            // A caller that gave up drops the handle, which kills the process.
+            let _ = tell.send(Ok(Child::of(&shared)));
+            shared.watch(process, mark);
+        })?;
+    told.await
+        .unwrap_or_else(|_| Err(io::Error::other("the thread that starts it ended")))
+}
+
+fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
+    let (file, program) = (program, program.display());
+    if !directory.is_dir() {
+        return format!(
+            "its working directory {} does not exist",
+            directory.display()
+        );
+    }
+    match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
+            if let Some(interpreter) = interpreter(&directory.join(file)) {
+                return format!(
+                    "the first line of `{program}` names `{interpreter}`, and there is no such program here"
+                );
+            }
+            format!(
+                "there is no program `{program}` (looked for from {}); is it built?",
+                directory.display()
+            )
+        }
+        io::ErrorKind::PermissionDenied if directory.join(file).is_dir() => {
+            format!("`{program}` is a directory, and no program")
+        }
+        io::ErrorKind::PermissionDenied => {
+            format!("`{program}` may not be executed: {error}; `chmod +x` lets it")
+        }
+        _ => format!("`{program}`: {error}"),
+    }
+}
+
+/// What the first line of a script says shall run it, where it is one.
+fn interpreter(script: &Path) -> Option<String> {
+    let mut line = Vec::new();
+    let script = std::fs::File::open(script).ok()?;
+    let mut script = io::BufReader::new(io::Read::take(script, 512));
+    io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
+    let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?)
+        .trim()
+        .to_owned();
+    line.split_whitespace().next().map(str::to_owned)
+}
