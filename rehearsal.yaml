@@ -437,6 +437,7 @@ operator:
   resolve: { command: [target/debug/document-service, operator, resolve, "${message.job}", "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
   done: { command: [target/debug/document-service, operator, resolve, "${message.job}", done], environment: { DATABASE_URL: "${database.url}" } }
   looked: { command: [target/debug/document-service, operator, resolve, "${message.job}", not-done, --checked, "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
+  found: { command: [target/debug/document-service, operator, resolve, "${message.job}", done, --checked, "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
   status: { command: [target/debug/document-service, operator, status, --json], environment: { DATABASE_URL: "${database.url}" } }
   pause: { command: [target/debug/document-service, operator, pause], environment: { DATABASE_URL: "${database.url}" } }
   resume: { command: [target/debug/document-service, operator, resume], environment: { DATABASE_URL: "${database.url}" } }
@@ -493,6 +494,7 @@ observations:
   label: { operator: show, path: $.label }
   first end on record: { operator: show, path: "$.attempts[0].state" }
   first stage on record: { operator: show, path: "$.attempts[0].stage" }
+  first error on record: { operator: show, path: "$.attempts[0].diagnostics" }
   cause on record: { operator: show, path: $.cause }
   checked on record: { operator: show, path: $.checked }
   evidence: { operator: show, path: "$.evidence[0].what" }

@@ -593,7 +593,7 @@ malformed-blamed-on-the-store:
 ill-probe-taken-for-well:
   rules: [21, 22]
   what: "Whatever answers a probe is well."
-  scenarios: ["several-deaths: is ill"]
+  scenarios: ["several-deaths: the outside is ill"]
 
 outage-charged:
   rules: [22]
@@ -648,12 +648,12 @@ deaths-always-taken-back:
 deaths-stay-charged-in-an-outage:
   rules: [23]
   what: "Several deaths stay charged although a dependency is ill."
-  scenarios: ["several-deaths: is ill"]
+  scenarios: ["several-deaths: the outside is ill"]
 
 one-dependency-probed-after-deaths:
   rules: [23]
   what: "After several deaths one dependency is probed."
-  scenarios: ["several-deaths: is ill"]
+  scenarios: ["several-deaths: the outside is ill"]
 
 start-needs-a-well-database:
   rules: [24]
@@ -968,7 +968,7 @@ two-deaths-are-several:
 three-deaths-are-not-several:
   rules: [23]
   what: "Three deaths close together are not several."
-  scenarios: ["several-deaths: all dependencies are well"]
+  scenarios: ["several-deaths: the outside is ill"]
 
 receives-not-kept:
   rules: [32]
@@ -1034,7 +1034,7 @@ unsendable-counts-as-unsent:
 lag-told-too-early:
   rules: [6]
   what: "The outbox counts as lagging at a quarter of its time."
-  scenarios: ["publishing: oldest row waits"]
+  scenarios: ["publishing: before its time"]
 
 numbers-go-on-from-any-message:
   rules: [7, 9]
@@ -1175,6 +1175,7 @@ timed-out-while-asking:
 a-restarted-database-kills-all:
   rules: [13]
   what: "A restart of the database is the death of all."
+  prepares: true
   scenarios: ["waiting-for-the-database: has killed nobody"]
 
 trial-after-every-death:
@@ -1391,3 +1392,124 @@ reconciler-leaves-with-an-error:
   rules: [33]
   what: "SIGTERM ends a reconciler in an error."
   scenarios: ["dead-letters: runs as a process"]
+
+# The same rules on the paths beside the usual one.
+too-large-is-a-passing-failure:
+  rules: [5]
+  what: "A row that is too large is tried for ever."
+  scenarios: ["publishing: in between takes no refusal back"]
+
+refused-entry-is-a-passing-failure:
+  rules: [5]
+  what: "An entry of a batch that is refused for good is tried for ever."
+  scenarios: ["batches: refuses its entry"]
+
+unsendable-rows-age:
+  rules: [6]
+  what: "A row that can never be sent makes the outbox lag for ever."
+  scenarios: ["publishing: can never be sent"]
+
+failed-job-started-again:
+  rules: [7, 32]
+  what: "A copy of a failed job is worked on."
+  scenarios: ["dead-letters: pending until it is"]
+
+quarantined-job-failed:
+  rules: [32, 27]
+  what: "The reconciler fails a job that is in quarantine."
+  scenarios: ["client: told as such"]
+
+one-batch-reconciled:
+  rules: [32]
+  what: "`operator reconcile` ends after its first receive."
+  scenarios: ["dead-letters: K16"]
+
+no-pause-when-throttled:
+  rules: [21, 11]
+  what: "What was throttled comes back at once."
+  scenarios: ["visibility: followed by the pause too"]
+
+no-pause-after-a-dependency:
+  rules: [11]
+  what: "What failed against a dependency comes back at once."
+  scenarios: ["visibility: followed by the pause too"]
+
+slow-read-is-the-documents:
+  rules: [21, 10]
+  what: "A read that times out is the document's failure."
+  scenarios: ["outage-edges: store that swallows"]
+
+reset-read-is-the-documents:
+  rules: [21, 10]
+  what: "A read that is reset is the document's failure."
+  scenarios: ["outage-edges: store that resets"]
+
+receive-recorded-twice:
+  rules: [7]
+  what: "A receive whose record is repeated makes two attempts."
+  scenarios: ["attempts: whose answer is lost is taken once"]
+
+own-intent-not-recognised:
+  rules: [17]
+  what: "An attempt does not know its own intent when it is repeated."
+  scenarios: ["attempts: whose answer is lost is taken once"]
+
+outage-replaces-a-persons-pause:
+  rules: [30, 22]
+  what: "An outage takes the place of a person's pause, and ends it."
+  scenarios: ["outage: comes and goes"]
+
+end-of-an-outage-ends-the-trial:
+  rules: [30]
+  what: "The end of an outage ends the trial."
+  scenarios: ["trial: an outage keeps"]
+
+probed-deaths-count-again:
+  rules: [23]
+  what: "Deaths that were probed pause the fleet once more."
+  scenarios: ["several-deaths: all dependencies are well"]
+
+deaths-are-never-far-apart:
+  rules: [23]
+  what: "Deaths count as several however far apart they are."
+  scenarios: ["several-deaths: not close together"]
+
+store-not-probed-after-deaths:
+  rules: [23]
+  what: "After several deaths the document store is not probed."
+  scenarios: ["several-deaths: the document-store is ill"]
+
+errors-not-on-record:
+  rules: [25]
+  what: "The record lacks why the attempts failed."
+  scenarios: ["content: byte for byte"]
+
+content-kept-at-the-limit-alone:
+  rules: [25]
+  what: "Only what ends at the attempt limit is kept with its content."
+  scenarios: ["outcome-unknown: after the outside request"]
+
+what-was-found-done-lost:
+  rules: [27]
+  what: "What a person checked before `resolve done` is not kept."
+  scenarios: ["operator: completed without another"]
+
+resolution-stands-for-a-cause:
+  rules: [27]
+  what: "What was resolved as not done is replayed without a cause."
+  scenarios: ["operator: found that it was not done"]
+
+capacity-counts-the-replayed:
+  rules: [28]
+  what: "Replayed records fill quarantine."
+  scenarios: ["replay: both records"]
+
+replay-forgets-the-write:
+  rules: [18, 27]
+  what: "A replay repeats a write that was performed."
+  scenarios: ["replay: does not repeat"]
+
+foreign-bodies-pass-the-capacity:
+  rules: [28]
+  what: "A full quarantine still takes what cannot be decoded."
+  scenarios: ["foreign: a full quarantine"]

@@ -232,3 +232,28 @@ Feature: A failed attempt is not a failed job
       | left in queue           | 0 |
       | outside requests        | 0 |
     And the client label of M1 is "timed out"
+    And the stored content of M1 is exactly its content
+    And the last stage of M1 is "processing"
+
+  # Nothing is to show of it.
+  @always
+  Scenario: a durable step whose answer is lost is taken once
+    Given the messages M1 to M5
+    And M5 is malformed
+    And the attempt limit is 1
+    And the worker loses the reply at attempt-recorded of M1 once
+    And the worker loses the reply at started of M2 once
+    And the worker loses the reply at outside-intended of M3 once
+    And the worker loses the reply at outside-answered of M4 once
+    And the worker loses the reply at quarantined of M5 once
+    When all messages are submitted
+    Then M1 to M5 pass deleted within 12s
+    And the totals are
+      | attempts started            | 5 |
+      | attempts counted            | 1 |
+      | completed                   | 4 |
+      | quarantined (attempt limit) | 1 |
+      | outside requests            | 4 |
+    And M1 to M4 were received 1 time
+    And the records of M5 is 1
+    And the worker was started 1 time

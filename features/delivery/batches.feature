@@ -3,15 +3,16 @@ Feature: A row that is refused condemns nobody
   The queue may refuse a batch as a whole for what one of its rows is. It is halved until that row
   stands alone.
 
-  Scenario Outline: one row for which the queue refuses its batch with <code>
+  Scenario Outline: one row for which the queue refuses its <what> with <code>
     Given the messages M1 to M5
     And the publish batch is 5
     And the system is running
     When the publisher is stopped
     And all messages are submitted
-    And the publisher is refused with <code> at accepted of M3 every time
+    And the publisher <is refused> with <code> at accepted of M3 every time
     And the publisher is started
-    Then the totals are
+    Then the unsendable rows of M3 becomes "1" within 8s
+    And the totals are
       | attempts started | 4 |
       | completed        | 4 |
       | unsendable       | 1 |
@@ -19,9 +20,11 @@ Feature: A row that is refused condemns nobody
       | outside requests | 4 |
     And M1, M2, M4 and M5 were sent 1 time
     And M3 was sent 0 times
+    And M3 passed sending <tries> times
     And the client state of M3 is "pending"
 
     Examples:
-      | code                   |
-      | InvalidMessageContents |
-      | BatchRequestTooLong    |
+      | what  | is refused              | code                   | tries      |
+      | batch | is refused              | InvalidMessageContents | at least 3 |
+      | batch | is refused              | BatchRequestTooLong    | at least 3 |
+      | entry | finds its entry refused | InvalidMessageContents | 3          |

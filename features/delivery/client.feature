@@ -27,6 +27,12 @@ Feature: What a client is told
     Then M1 ended as quarantined
     And the client state of M1 is "quarantined"
     And the client label of M1 is "attempt limit"
+    When a copy of M1 is put on the queue jobs-dead
+    And the operator runs reconcile
+    Then the totals are
+      | failed       | 0 |
+      | dead letters | 0 |
+    And the client state of M1 is "quarantined"
 
   Scenario: a failed job is told with its last error
     Given the message M1

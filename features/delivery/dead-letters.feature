@@ -3,28 +3,29 @@ Feature: The dead-letter queue proves nothing
   The redrive policy counts receives, not failures. What became of a job stands in the database: the
   reconciler looks there before it calls anything failed, and only when nobody can commit any more.
 
+  # One more than a receive brings.
   Scenario: finished work in the dead-letter queue (K16)
-    Given the messages M1 to M3
+    Given the messages M1 to M11
     And the max receives is 4
     And the worker is refused with InternalError at deleted of any message every time
     And the visibility of each message ends at deleted every time
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
-      | dead letters     | 3 |
-      | left in queue    | 0 |
-      | attempts started | 3 |
-    And M1 to M3 were received 4 times
+      | completed        | 11 |
+      | dead letters     | 11 |
+      | left in queue    | 0  |
+      | attempts started | 11 |
+    And M1 to M11 were received 4 times
     When all faults are over
     And the operator runs reconcile
     Then the operator is told '"failed": 0'
     And the totals are
-      | attempts started | 3 |
-      | completed        | 3 |
-      | failed           | 0 |
-      | dead letters     | 0 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | attempts started | 11 |
+      | completed        | 11 |
+      | failed           | 0  |
+      | dead letters     | 0  |
+      | left in queue    | 0  |
+      | outside requests | 11 |
     And the client state of M1 is "succeeded"
 
   Scenario: a job is pending until it is reconciled, and then the truth is told with its errors
@@ -52,6 +53,9 @@ Feature: The dead-letter queue proves nothing
     And the given-up receives of M1 is 2
     And the preflight warned "maxReceiveCount is 2"
     And the worker logged "maxReceiveCount is 2"
+    When a copy of M1 is put on the queue jobs
+    Then M1 has 2 attempts started
+    And M1 passed deleted 1 time
 
   Scenario: a message that was never attempted is told apart
     Given the message M1
@@ -97,12 +101,14 @@ Feature: The dead-letter queue proves nothing
       | dead letters | 0 |
       | completed    | 0 |
     And M1 passed given-up 1 time
+    And M1 passed received-dead <receives> times
+    And the reconciler was killed 1 time
 
     Examples:
-      | stage      |
-      | found-dead |
-      | given-up   |
-      | reconciled |
+      | stage      | receives |
+      | found-dead | 2        |
+      | given-up   | 2        |
+      | reconciled | 1        |
 
   Scenario: while an attempt can still commit, the reconciler waits
     Given the message M1
@@ -128,6 +134,8 @@ Feature: The dead-letter queue proves nothing
     And the client state of M1 is "succeeded"
     And M1 passed received-dead not before 1900ms after received-dead
 
+  # Stopping the reconciler only widens the race: its end is the same.
+  @always
   Scenario: the owner wakes while the reconciler calls the job failed (K11)
     Given the message M1
     And 2 instances of the worker run
@@ -150,6 +158,8 @@ Feature: The dead-letter queue proves nothing
       | outside requests | 0 |
     And the client state of M1 is "failed"
 
+  # Stopping the reconciler only widens the race: its end is the same.
+  @always
   Scenario: the owner is about to commit while the reconciler calls the job failed (K11)
     Given the message M1
     And 2 instances of the worker run
@@ -173,6 +183,8 @@ Feature: The dead-letter queue proves nothing
     And M1 never passed committed
     And M1 ended as failed
 
+  # A result stands, whether its message became a dead letter meanwhile or not.
+  @always
   Scenario: the owner commits before the reconciler looks (K11)
     Given the message M1
     And 2 instances of the worker run
@@ -232,6 +244,7 @@ Feature: The dead-letter queue proves nothing
       | dead letters                  | 0          |
       | outside requests              | <requests> |
     And M1 ended as quarantined
+    And the stored content of M1 is exactly its content
 
     Examples:
       | stage            | requests |

@@ -43,6 +43,7 @@ Feature: What else may stand in the queue
       | left in queue             | 0 |
       | outside requests          | 2 |
     And M3 ended as quarantined
+    And M3 was received 1 time
     And the stored body of M3 is exactly what the queue delivered
 
   Scenario: a worker dies while it puts a foreign body aside
@@ -68,3 +69,14 @@ Feature: What else may stand in the queue
       | quarantined (undecodable) | 1 |
       | quarantined (unknown job) | 1 |
       | dead letters              | 0 |
+    And the stored body of M2 is exactly what the queue delivered
+
+  Scenario: a full quarantine takes no foreign body either
+    Given the quarantine capacity is 1
+    And consumption is expected to stop
+    When M1 is put on the queue jobs with the body "not JSON"
+    And M2 is put on the queue jobs with the body "nor this"
+    Then the totals are
+      | quarantined (undecodable) | 1 |
+      | left in queue             | 1 |
+    And stopped was passed with "quarantine full"

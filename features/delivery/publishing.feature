@@ -41,12 +41,13 @@ Feature: The gap between the outbox and the queue
     Then the unsent rows of M1 is still "3"
     And the client state of M1 is still "pending"
     When the operator runs outbox
-    Then the operator is told "oldest_unsent_seconds"
+    Then the operator is told '"unsent": 3'
+    And the operator is told "oldest_unsent_seconds"
     When the publisher is started
-    Then the totals are
+    Then the unsent rows of M1 becomes "0" within 8s
+    And the totals are
       | completed     | 3 |
       | left in queue | 0 |
-    And the unsent rows of M1 is 0
 
   Scenario: two publishers share the outbox and send each row once
     Given the messages M1 to M20
@@ -143,13 +144,14 @@ Feature: The gap between the outbox and the queue
     And the unsendable rows of M2 is 1
     And the unsent rows of M2 is 0
     When the operator runs outbox
-    Then the operator is told "unsendable"
+    Then the operator is told '"unsendable": 1'
+    And the operator is told '"oldest_unsent_seconds": null'
 
   Scenario: a send that fails in between takes no refusal back
     Given the message M1
     And the publisher is refused with InvalidMessageContents at accepted of M1 the first 2 times
     And the publisher is refused with InternalFailure at accepted of M1 on time 3
-    And the publisher is refused with InvalidMessageContents at accepted of M1 on time 4
+    And the publisher is refused with InvalidParameterValue at accepted of M1 on time 4
     When M1 is submitted
     Then the unsendable rows of M1 becomes "1" within 10s
     And the totals are
@@ -171,6 +173,8 @@ Feature: The gap between the outbox and the queue
     And M1 was sent 1 time
     And M1 passed sending 5 times
 
+  # That the mark of M2 was not answered is to change nothing.
+  @always
   Scenario: the mark itself is lost
     Given the messages M1 and M2
     And the publisher loses its request at marked of M1 once
@@ -206,6 +210,7 @@ Feature: The gap between the outbox and the queue
     And the totals are
       | completed     | 3 |
       | left in queue | 0 |
+    And M1 passed sending at least 2 times
 
   Scenario: the outbox lags for as long as its oldest row waits too long
     Given the messages M1 and M2

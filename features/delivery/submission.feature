@@ -3,6 +3,8 @@ Feature: The gap before the queue
   The API records a pending job and "enqueue this job" in one transaction, and names the job only
   once it is durable. A client whose answer was lost asks again under the same key.
 
+  # The delay only widens the race.
+  @always
   Scenario: twenty posts at once with one key make one job (K10 a)
     Given the message M1
     And the api is delayed by 300 ms at recording of M1 once
@@ -91,6 +93,8 @@ Feature: The gap before the queue
       | completed        | 1 |
     And M1 passed submitted 1 time
 
+  # Nothing is to show of the repetition.
+  @always
   Scenario: a submission that the network repeats makes one job
     Given the message M1
     And the client is heard twice when it submits M1 once

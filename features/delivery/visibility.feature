@@ -12,7 +12,10 @@ Feature: A message stays invisible while its job works
       | completed        | 2 |
       | left in queue    | 0 |
     And M1 and M2 were received 1 time
+    And the visibility of M1 was extended at least 1 time
 
+  # Nothing is to show of it.
+  @always
   Scenario: an extension that the queue swallows costs nothing
     Given the messages M1 and M2
     And 3 instances of the worker run
@@ -78,3 +81,16 @@ Feature: A message stays invisible while its job works
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
+
+  Scenario: throttling and a dependency's failure are followed by the pause too
+    Given the messages M1 to M3
+    And the retry backoff is 1s
+    And the worker is refused with 429 at read of M1 once
+    And the worker is refused with 429 at outside-asked of M2 once
+    And the worker is refused with 503 at outside-asked of M3 once
+    When all messages are submitted
+    Then the totals are
+      | attempts started | 6 |
+      | attempts counted | 1 |
+      | completed        | 3 |
+    And M1 to M3 passed received not before 900ms after released

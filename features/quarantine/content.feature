@@ -10,6 +10,7 @@ Feature: What a quarantine record holds
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
     And the stored content of M1 is exactly its content
+    And the first error on record of M1 is "there is no parser for `image/x-unknown`"
     And M1 passed released 2 times
 
   Scenario: the last stage is that of the last attempt

@@ -2,6 +2,8 @@ Feature: Deaths on the last attempt
 
   Three attempts, four receives, and never a fourth attempt, whatever dies during the hand-over.
 
+  # The restarts are to change nothing.
+  @always
   Scenario: everything goes down after the last attempt and comes up again
     Given the message M1
     And the worker is killed at processing of M1 every time

@@ -19,6 +19,12 @@ Feature: The hand-over to quarantine
     And consumption is "stopped"
     And stopped was passed with "quarantine refuses writes"
     And M2 never passed deleted
+    When the database is well again
+    And the operator runs resume
+    Then the totals are
+      | quarantined (attempt limit) | 1 |
+      | completed                   | 4 |
+      | left in queue               | 0 |
 
   Scenario: a hand-over whose document cannot be read waits for it
     Given the attempt limit is 1
@@ -47,6 +53,7 @@ Feature: The hand-over to quarantine
       | completed                   | 4 |
       | left in queue               | 0 |
     And M2 has 3 attempts started
+    And M2 was received 5 times
     And quarantined was passed 1 time
 
   Scenario: the deletion fails three times after the record is durable
@@ -59,6 +66,7 @@ Feature: The hand-over to quarantine
       | completed                   | 4 |
       | left in queue               | 0 |
     And M2 has 3 attempts started
+    And M2 was received at least 7 times
     And quarantined was passed 1 time
 
   Scenario: a full quarantine stops consumption until an operator settled something
@@ -73,7 +81,8 @@ Feature: The hand-over to quarantine
     And consumption is "stopped"
     And stopped was passed with "quarantine full"
     When the operator runs resolve "done" for M2
-    And the operator runs resume
+    Then consumption is "stopped"
+    When the operator runs resume
     Then the totals are
       | quarantined (attempt limit) | 2 |
       | completed                   | 3 |

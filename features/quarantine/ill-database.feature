@@ -7,6 +7,8 @@ Feature: The database itself is ill
     And the concurrency is 5
     And the database timeout is 2s
 
+  # Nothing is to show of it.
+  @always
   Scenario: the database is frozen at the first receive
     Given the database has a server of its own
     And the system is running
@@ -44,6 +46,8 @@ Feature: The database itself is ill
       | outside requests | 50 |
     And the worker logged "trying again"
 
+  # Nothing is to show of it.
+  @always
   Scenario: the database dies and comes back with what it had acknowledged
     Given the database has a server of its own
     And the system is running

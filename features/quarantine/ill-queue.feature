@@ -5,6 +5,8 @@ Feature: The queue itself is ill
   Background:
     Given the messages M1 to M10
 
+  # Nothing is to show of it.
+  @always
   Scenario: the queue server stands still for a while
     Given the queue freezes
       | from  | 3 completed |
@@ -18,6 +20,8 @@ Feature: The queue itself is ill
       | dead letters     | 0  |
       | outside requests | 10 |
 
+  # Nothing is to show of it.
+  @always
   Scenario: the queue server dies and comes back
     Given the visibility timeout is 2
     And the queue dies

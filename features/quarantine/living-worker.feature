@@ -20,6 +20,8 @@ Feature: A living worker is taken for dead
       | outside requests | 4 |
     And the worker logged "reporting back"
 
+  # The delay only widens the race.
+  @always
   Scenario: a worker reports back while another is charging its death
     Given the message M1
     And 2 instances of the worker run

@@ -45,6 +45,7 @@ Feature: A person decides what happens to a quarantined message
     And the decisions of M2 is "cause, replay"
     And the operator may not run replay for M2
     And the operator may not run done for M2
+    And the operator is told "settled already"
     When the operator runs list
     Then the operator is told '"cause": "the worker was killed by hand"'
 
@@ -58,6 +59,10 @@ Feature: A person decides what happens to a quarantined message
     Then the checked on record of M3 is "the service's own log"
     And the operator may not run done for M3
     And the decisions of M3 is "cause, resolve not done"
+    And the state of M3 is "quarantined"
+    When the operator runs looked "the service's own log" for M2
+    Then the operator may not run replay for M2
+    And the operator is told "a replay needs a recorded cause"
     When the operator runs replay for M3
     Then M3 ended as completed
     And M3 has 1 outside requests
@@ -66,11 +71,13 @@ Feature: A person decides what happens to a quarantined message
     Given the worker is killed at outside-sent of M3 the first time
     When all messages are submitted
     Then the label of M3 is "outcome unknown"
-    When the operator runs resolve "done" for M3
+    When the operator runs found "the service's own log" for M3
     Then the state of M3 is "succeeded"
+    And the checked on record of M3 is "the service's own log"
     And M3 has 1 outside requests
     And the client text of M3 is exactly its content
     And M3 was sent 1 time
+    And the state of M2 is "quarantined"
     When the operator runs cause "the worker was killed by hand" for M3
     Then the operator may not run replay for M3
     And the operator is told "nothing is left to replay"

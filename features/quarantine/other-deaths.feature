@@ -41,6 +41,8 @@ Feature: Deaths that nobody ordered with a signal to kill
       | left in queue           | 0 |
       | outside requests        | 4 |
 
+  # Nobody is to be charged for it: all is as it would have been.
+  @always
   Scenario: a heartbeat starves while its worker works
     Given the messages M1 to M4
     And 2 instances of the worker run

@@ -169,3 +169,23 @@ Feature: What is an outage and what is none
       | left in queue                 | 0 |
       | outside requests              | 4 |
     And paused was passed with "outside service"
+
+  Scenario Outline: a document store that <is ill> is ill, and no document is to blame
+    Given the message M1
+    And the variable DOCUMENT_TIMEOUT of the worker is "1s"
+    And the variable PROBE_TIMEOUT of the worker is "500ms"
+    And the attempt limit is 1
+    And the document-store <is ill>
+      | until | paused |
+    When M1 is submitted
+    And M1 has passed released
+    Then the charges of M1 is still "0"
+    And the totals are
+      | attempts counted | 0 |
+      | completed        | 1 |
+    And paused was passed with "document store"
+
+    Examples:
+      | is ill              |
+      | resets connections  |
+      | swallows everything |

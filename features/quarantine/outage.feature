@@ -41,6 +41,7 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0   |
       | dead letters     | 0   |
       | outside requests | 200 |
+    And paused was passed at least 1 time
 
     Examples:
       | is ill              |
@@ -80,6 +81,7 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0   |
       | outside requests | 200 |
     And paused was passed 0 times
+    And released was passed at least 1 time
 
   Scenario: one message that fails against a dependency is no outage
     Given the messages M1 to M5
@@ -136,3 +138,20 @@ Feature: A shared outage is nobody's failure
       | completed        | 5 |
       | left in queue    | 0 |
       | outside requests | 5 |
+
+  Scenario: an outage that comes and goes does not end a person's pause
+    Given the message M1
+    And the worker is held at processing of M1 once
+    When M1 is submitted
+    And M1 has passed processing
+    And the operator runs pause
+    And the outside refuses connections
+    And the held worker goes on
+    And M1 has passed released
+    And the outside is well again
+    Then the totals are
+      | attempts started | 1 |
+      | attempts counted | 0 |
+      | completed        | 0 |
+      | left in queue    | 1 |
+    And consumption is "paused by an operator"

@@ -6,6 +6,7 @@ Feature: What was replayed may end in quarantine again
     Given the messages M1 and M2
     And M2 is malformed
     And the attempt limit is 1
+    And the quarantine capacity is 1
     When all messages are submitted
     Then M2 ended as quarantined
     When the operator runs cause "nobody knows" for M2
@@ -19,3 +20,17 @@ Feature: What was replayed may end in quarantine again
       | left in queue               | 0 |
     And the records of M2 is 2
     And the attempts in quarantine of M2 is 1
+    And the operator may not run replay for M2
+
+  Scenario: a replay does not repeat a write that was performed
+    Given the message M1
+    And the attempt limit is 1
+    And the worker is killed at finishing of M1 once
+    When M1 is submitted
+    Then M1 ended as quarantined
+    When the operator runs cause "the worker was killed by hand" for M1
+    And the operator runs replay for M1
+    Then the totals are
+      | attempts started | 2 |
+      | completed        | 1 |
+      | outside requests | 1 |

@@ -16,22 +16,24 @@ Feature: Several messages kill workers close together
       | outside requests | 5 |
     And paused was passed 0 times
 
+  # The fourth death is the first after the probes.
   Scenario: all dependencies are well, and the deaths stay charged
-    Given the worker is killed at processing of M1, M2 and M3 once
+    Given the worker is killed at processing of M1 to M4 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 8 |
-      | attempts counted | 3 |
+      | attempts started | 9 |
+      | attempts counted | 4 |
       | completed        | 5 |
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 5 |
     And paused was passed with "several deaths"
+    And paused was passed 1 time
     And consumption is "normal"
 
-  Scenario: a dependency is ill, and nobody stays charged
+  Scenario Outline: the <dependency> is ill, and nobody stays charged
     Given the worker is killed at processing of M1, M2 and M3 once
-    And the outside answers 503
+    And the <dependency> answers 503
       | only  | GET /healthz  |
       | until | deaths-blamed |
     When all messages are submitted
@@ -44,3 +46,18 @@ Feature: Several messages kill workers close together
       | outside requests | 5 |
     And paused was passed with "several deaths"
     And consumption is "normal"
+
+    Examples:
+      | dependency     |
+      | outside        |
+      | document-store |
+
+  Scenario: deaths that are not close together are no reason to pause
+    Given the variable DEATH_WINDOW of the worker is "1ms"
+    And the worker is killed at processing of M1, M2 and M3 once
+    When all messages are submitted
+    Then the totals are
+      | attempts started | 8 |
+      | attempts counted | 3 |
+      | completed        | 5 |
+    And paused was passed 0 times

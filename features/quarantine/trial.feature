@@ -92,3 +92,19 @@ Feature: A fleet on trial
     Then the totals are
       | completed     | 1 |
       | left in queue | 0 |
+
+  Scenario: an outage keeps the trial, and what fails in it does not advance it
+    Given the messages M1 to M3
+    And the worker is held at processing of M1 and M2 once
+    When M1 and M2 are submitted
+    And M1 and M2 have passed processing
+    And the worker is killed
+    Then M1 and M2 ended as completed
+    When the outside refuses connections
+    And M3 is submitted
+    And M3 has passed released
+    And the outside is well again
+    Then M3 ended as completed
+    And paused was passed with "outside service"
+    When the operator runs status
+    Then the operator is told '"trial_left": 1'

@@ -52,6 +52,7 @@ Feature: A process waits for its database
       | outside requests | 1 |
     And M1 passed committing 2 times
     And the worker was started 1 time
+    And paused was passed 0 times
 
     Examples:
       | code  |
@@ -59,22 +60,28 @@ Feature: A process waits for its database
       | 53300 |
       | 57014 |
 
+  # The restart takes every lock. One worker cannot report back before the other has looked at it.
   Scenario: a database that was restarted has killed nobody
     Given the messages M1 and M2
     And 2 instances of the worker run
+    And the lease is 30s
     And the database has a server of its own
-    And the worker is held at processing of M1 and M2 once
-    When all messages are submitted
-    And M1 and M2 have passed processing
+    And the worker gets SIGSTOP at processing of M1 once
+    When M1 is submitted
+    And M1 has passed processing
     And the database dies
-      | until | 1s |
-    And the held worker goes on
+      | until | 500ms |
+    And the client submits M2 until it is told its job
+    And M2 has passed committed
+    Then the charges of M1 is still "0"
+    When the worker goes on
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
       | completed        | 2 |
       | outside requests | 2 |
     And charging was passed 0 times
+    And the worker logged "reporting back"
 
   Scenario Outline: the <process> gives up connections that have gone silent
     Given the message M1
@@ -91,8 +98,9 @@ Feature: A process waits for its database
       | left in queue    | 0 |
       | outside requests | 1 |
     And the <process> was started 1 time
+    And the <process> logged "<complaint>"
 
     Examples:
-      | process   | statement           |
-      | publisher | skip locked         |
-      | worker    | insert into results |
+      | process   | statement           | complaint              |
+      | publisher | skip locked         | cannot read the outbox |
+      | worker    | insert into results | cannot commit a result |

@@ -162,11 +162,12 @@ impl Queue {
                 failed.message().unwrap_or_default()
             );
             if let Some(outcome) = entry(outcomes, failed.id()) {
-                *outcome = if failed.sender_fault() {
-                    Sent::Refused(why)
-                } else {
-                    Sent::Failed(why)
-                };
+                *outcome =
+                    if failed.sender_fault() && !defect!("refused-entry-is-a-passing-failure") {
+                        Sent::Refused(why)
+                    } else {
+                        Sent::Failed(why)
+                    };
             }
         }
         Ok(())
@@ -290,7 +291,8 @@ where
         .and_then(ProvideErrorMetadata::code)
         .unwrap_or_default();
     // SQS says `AWS.SimpleQueueService.…` for some codes, and a shape's name for others.
-    let refusal = REFUSALS.iter().any(|known| code.ends_with(known));
+    let refusal = REFUSALS.iter().any(|known| code.ends_with(known))
+        && !(defect!("too-large-is-a-passing-failure") && code == "InvalidParameterValue");
     let why = DisplayErrorContext(error).to_string();
     if refusal {
         Sent::Refused(why)

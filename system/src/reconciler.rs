@@ -125,6 +125,9 @@ impl Reconciler {
             all.failed += round.failed;
             all.quarantined += round.quarantined;
             all.waiting += round.waiting;
+            if defect!("one-batch-reconciled") {
+                return Ok(all);
+            }
         }
     }
 

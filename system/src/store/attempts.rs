@@ -59,6 +59,7 @@ impl Store {
                      select $1, coalesce(max(number), 0) + 1, $2, $3, $4
                      from attempts where message_id = $1
                      on conflict (delivery) do nothing",
+                    "receive-recorded-twice": "+ 1, $2, $3" => "+ 1, case when bool_or(delivery = $2) then gen_random_uuid() else $2 end, $3",
                     "numbers-go-on-from-any-message": "from attempts where message_id = $1" => "from attempts",
                 ))
                 .bind(received.message_id)

@@ -71,7 +71,9 @@ struct Situation<'a> {
 
 impl Situation<'_> {
     fn decide(&self, document: String) -> Decision {
-        if self.state != "pending" && !defect!("finished-job-started-again") {
+        let again = defect!("finished-job-started-again")
+            || self.state == "failed" && defect!("failed-job-started-again");
+        if self.state != "pending" && !again {
             return Decision::Duplicate;
         }
         if self.others_alive && !defect!("living-owner-ignored") {
@@ -274,6 +276,7 @@ pub(super) async fn several_deaths(
         "select count(distinct job_id) from attempts, fleet
          where state = 'died' and counted and ended_at > deaths_since
            and ended_at > clock_timestamp() - make_interval(secs => $1)",
+        "deaths-are-never-far-apart": "secs => $1" => "secs => $1 + 86400",
         "deaths-of-one-message-are-several": "count(distinct job_id)" => "count(*)",
     ))
     .bind(rules.death_window.as_secs_f64())

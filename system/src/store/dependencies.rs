@@ -163,9 +163,10 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
     if defect!("outage-does-not-pause") {
         return Ok(());
     }
-    sqlx::query(
+    sqlx::query(altered!(
         "update fleet set paused_reason = $1, paused_at = clock_timestamp() where paused_reason is null",
-    )
+        "outage-replaces-a-persons-pause": " where paused_reason is null" => "",
+    ))
     .bind(dependency.name())
     .execute(connection)
     .await

@@ -181,11 +181,13 @@ impl Store {
     pub(crate) async fn end_pause(&self, reason: &str, at_least: f64) -> Result<bool, StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
-            let ended = sqlx::query(
+            let ended = sqlx::query(altered!(
                 "update fleet set paused_reason = null, paused_at = null,
                      deaths_since = case when $1 = 'several deaths' then clock_timestamp() else deaths_since end
                  where paused_reason = $1 and paused_at + make_interval(secs => $2) <= clock_timestamp()",
-            )
+                "end-of-an-outage-ends-the-trial": "paused_at = null," => "paused_at = null, trial_left = null,",
+                "probed-deaths-count-again": "then clock_timestamp() else" => "then deaths_since else",
+            ))
             .bind(reason)
             .bind(at_least)
             .execute(&mut *transaction)

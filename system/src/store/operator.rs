@@ -78,7 +78,9 @@ impl Latest {
         if self.resolution.as_deref() == Some("done") && !defect!("replayed-after-done") {
             return Err(Refusal::Done);
         }
-        if self.cause.is_none() && !defect!("replayed-without-a-cause") {
+        let excused = defect!("replayed-without-a-cause")
+            || self.resolution.is_some() && defect!("resolution-stands-for-a-cause");
+        if self.cause.is_none() && !excused {
             return Err(Refusal::NoCause);
         }
         let looked = self.resolution.is_some() || defect!("unknown-outcome-replayed-unseen");
@@ -284,6 +286,12 @@ impl Store {
                     .execute(&mut *transaction)
                     .await?;
             }
+            if defect!("replay-forgets-the-write") {
+                sqlx::query("delete from outside_writes where job_id = $1")
+                    .bind(job)
+                    .execute(&mut *transaction)
+                    .await?;
+            }
             if defect!("attempts-deleted-by-a-replay") {
                 sqlx::query("delete from attempts where job_id = $1")
                     .bind(job)
@@ -338,7 +346,9 @@ async fn record_resolution(
     resolution: &str,
     checked: &str,
 ) -> Result<(), sqlx::Error> {
-    let checked = if defect!("what-was-checked-lost") {
+    let checked = if defect!("what-was-checked-lost")
+        || resolution == "done" && defect!("what-was-found-done-lost")
+    {
         ""
     } else {
         checked

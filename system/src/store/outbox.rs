@@ -100,6 +100,7 @@ impl Store {
                 "unsendable-not-counted": "filter (where state = 'unsendable')" => "filter (where false)",
                 "unsendable-counts-as-unsent": "filter (where state = 'unsent') as unsent" => "filter (where state <> 'delivered') as unsent",
                 "age-in-milliseconds": "extract(epoch from" => "1000 * extract(epoch from",
+                "unsendable-rows-age": "min(created_at) filter (where state = 'unsent')" => "min(created_at) filter (where state <> 'delivered')",
                 "age-of-every-row": "min(created_at) filter (where state = 'unsent')" => "min(created_at)",
             ))
             .fetch_one(&self.pool)

@@ -50,6 +50,7 @@ impl Store {
                  where w.state = 'not_performed'
                     or (w.state = 'intended' and w.message_id = $1 and w.number = $2)",
                     "intent-of-the-superseded": " and a.state = 'started'\n                   and may_act(a.incarnation)" => "",
+                    "own-intent-not-recognised": "or (w.state = 'intended'" => "or (false",
                     "answered-write-repeated": "where w.state = 'not_performed'" => "where w.state <> 'unknown'",
                 ),
             )

@@ -125,6 +125,11 @@ impl Store {
             } else if defect!("stages-not-on-record") {
                 "update quarantine q set attempts = (select jsonb_agg(a - 'stage')
                      from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+            } else if defect!("errors-not-on-record") {
+                "update quarantine q set attempts = (select jsonb_agg(a - 'diagnostics')
+                 from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+            } else if defect!("content-kept-at-the-limit-alone") {
+                "update quarantine set content = body where job_id = $1 and label <> 'attempt limit'"
             } else if defect!("count-not-on-record") {
                 "update quarantine set counted = 0 where job_id = $1"
             } else if defect!("replayed-by-itself") {
@@ -220,6 +225,7 @@ async fn reason_to_stop(
          from (select j.state, j.label from jobs j, fleet f
                where j.ended_at > f.brake_since order by j.ended_at desc limit 50) recent",
             "capacity-counts-the-settled": "where resolution is distinct from 'done' and replayed_at is null" => "where true",
+            "capacity-counts-the-replayed": " and replayed_at is null" => "",
             "resumed-brake-looks-back": "j.ended_at > f.brake_since" => "j.ended_at is not null",
             "window-too-narrow": "limit 50" => "limit 20",
             "window-too-wide": "limit 50" => "limit 500",
@@ -259,7 +265,9 @@ impl Recent {
         if defect!("capacity-one-less") {
             capacity -= 1;
         }
-        if self.open >= capacity && !defect!("capacity-ignored") {
+        let ignored = defect!("capacity-ignored")
+            || label == "undecodable" && defect!("foreign-bodies-pass-the-capacity");
+        if self.open >= capacity && !ignored {
             return Some("quarantine full");
         }
         let share = i64::from(limits.quarantine_share);

@@ -62,7 +62,9 @@ async fn reconcile(
     };
     adopt(connection, &delivery.message_id, job, series).await?;
     let judged = judge_others(connection, None, job, judge).await?;
-    if state != "pending" && !defect!("finished-job-failed") {
+    let anyway = defect!("finished-job-failed")
+        || state == "quarantined" && defect!("quarantined-job-failed");
+    if state != "pending" && !anyway {
         return Ok(Finding::Ended);
     }
     if judged.others_alive && !defect!("failed-under-a-living-owner") {

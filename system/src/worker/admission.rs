@@ -102,7 +102,8 @@ impl Worker {
             } else {
                 Dependency::ALL.len()
             };
-            for dependency in Dependency::ALL.into_iter().take(asked) {
+            let skipped = usize::from(defect!("store-not-probed-after-deaths"));
+            for dependency in Dependency::ALL.into_iter().take(asked).skip(skipped) {
                 if !self.probes.is_well(dependency).await || defect!("deaths-always-taken-back") {
                     tracing::warn!("several deaths while the {} is ill", dependency.name());
                     self.store

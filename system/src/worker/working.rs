@@ -71,7 +71,7 @@ impl Worker {
                 let stopped = ending.state == "stopped";
                 let after = if stopped && defect!("stop-hides-for-hours") {
                     Duration::from_hours(10)
-                } else if stopped {
+                } else if stopped || !ending.counted && defect!("no-pause-when-throttled") {
                     Duration::ZERO
                 } else {
                     self.backoff(attempt)
@@ -85,7 +85,7 @@ impl Worker {
                 tracing::warn!(job = %work.job, "{}: {}", ending.reason, ending.diagnostics);
                 let blame = self.blame(attempt, dependency, Some(&ending)).await?;
                 let outage = blame == Blame::Outage;
-                let after = if outage {
+                let after = if outage || defect!("no-pause-after-a-dependency") {
                     Duration::ZERO
                 } else {
                     self.backoff(attempt)
