@@ -1,8 +1,10 @@
-//! What an AMQP tap adds to a publish with its confirm, beside what a proxy adds that only
-//! copies bytes: `cargo bench --bench tap_amqp`.
+//! What an AMQP tap adds to a publish with its confirm: `cargo bench --bench tap_amqp`.
 
-#[path = "tap_redis/beside.rs"]
-mod beside;
+mod round_trip;
+#[path = "round_trip/scripted.rs"]
+mod scripted;
+
+use round_trip::Routes;
 
 const BODY: &[u8; 46] = br#"{"job":"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10"}"#;
 
@@ -37,11 +39,14 @@ fn main() {
         ),
         frame(3, &[BODY]),
     ];
-    let exchanges = beside::Exchanges {
+    let exchanges = scripted::Exchanges {
         opening: opening.concat().leak(),
         opened: opened.concat().leak(),
         command: publish.concat().leak(),
         answer: |number| frame(1, &[&[0, 60, 0, 80], &number.to_be_bytes(), &[0]]),
     };
-    beside::measure("basic.publish", exchanges, rehearsal::protocol::amqp::open);
+    let routes = Routes::to(scripted::serve(exchanges), rehearsal::protocol::amqp::open);
+    routes.compare("basic.publish", |address| {
+        scripted::connect(address, exchanges)
+    });
 }

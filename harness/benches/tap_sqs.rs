@@ -1,7 +1,10 @@
 //! What an SQS tap adds to a receive that finds a message: `cargo bench --bench tap_sqs`.
 
-#[path = "tap_http/latency.rs"]
-mod latency;
+#[path = "round_trip/http.rs"]
+mod http;
+mod round_trip;
+
+use round_trip::Routes;
 
 const RECEIVE: &str = r#"{"QueueUrl":"http://127.0.0.1:9324/000000000000/jobs","WaitTimeSeconds":20,"MaxNumberOfMessages":1,"MessageSystemAttributeNames":["ApproximateReceiveCount"]}"#;
 const RECEIVED: &str = r#"{"Messages":[{"MessageId":"5fea7756-0ea4-451a-a703-a558b933e274","ReceiptHandle":"MbZj6wDWli+JvwwJaBV+3dcjk2YW2vA3+STFFljTM8tJJg6HRG6PYSasuWXPJB+CwLj1FjgXUv1uSj1gUPAWV66FU","MD5OfBody":"be4c2ffd8ec7a9abd2e1e5f2a3cfb2c5","Body":"{\"job_id\":\"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10\",\"attempt\":1}","Attributes":{"ApproximateReceiveCount":"1"}}]}"#;
@@ -22,17 +25,10 @@ fn main() {
          {RECEIVED}",
         RECEIVED.len()
     );
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let direct = latency::serve(Box::leak(reply.into_bytes().into_boxed_slice()));
-    let tap = runtime.block_on(rehearsal::protocol::sqs::open(
-        latency::context(direct),
-        std::sync::Arc::default(),
-    ));
-    let tap = tap.expect("a free port");
-    latency::compare(
-        "SQS ReceiveMessage",
-        request.as_bytes(),
-        direct,
-        tap.address(),
-    );
+    let routes = Routes::to(http::serve(reply.into_bytes().leak()), async |context| {
+        rehearsal::protocol::sqs::open(context, std::sync::Arc::default()).await
+    });
+    routes.compare("SQS ReceiveMessage", |address| {
+        http::connect(address, request.as_bytes())
+    });
 }

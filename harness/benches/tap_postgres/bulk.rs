@@ -11,28 +11,18 @@ const COPY_MIB: usize = 256;
 const ROWS: usize = 1_000;
 const INSERTS: usize = 100;
 
-pub(crate) async fn measure(direct: &mut PgConnection, tapped: &mut PgConnection) {
+/// Prints one row.
+pub(crate) async fn measure(route: &str, connection: &mut PgConnection) {
     let wanted = std::env::var("COPY_MIB").ok();
     let mib = wanted.and_then(|mib| mib.parse().ok()).unwrap_or(COPY_MIB);
-    run(direct, "CREATE UNLOGGED TABLE loaded (line text)").await;
+    run(connection, "CREATE UNLOGGED TABLE loaded (line text)").await;
     let before = resident();
-    for (way, into) in [("COPY in", true), ("COPY out", false)] {
-        let alone = copy(direct, into, mib).await;
-        let through = copy(tapped, into, mib).await;
-        println!(
-            "{way:<9} {mib} MiB: {:>6.0} MiB/s direct, {:>6.0} tapped; the process grew by {} MiB",
-            rate(mib, alone),
-            rate(mib, through),
-            resident().saturating_sub(before) / 1024
-        );
-    }
-    let (alone, through) = (insert(direct).await, insert(tapped).await);
-    println!(
-        "inserts of {ROWS} rows: {:>8.0} rows/s direct, {:>8.0} tapped",
-        rate(ROWS * INSERTS, alone),
-        rate(ROWS * INSERTS, through)
-    );
-    run(direct, "DROP TABLE loaded").await;
+    let copied_in = rate(mib, copy(connection, true, mib).await);
+    let copied_out = rate(mib, copy(connection, false, mib).await);
+    let inserted = rate(ROWS * INSERTS, insert(connection).await);
+    let grew = resident().saturating_sub(before) / 1024;
+    println!("{route:<9}{copied_in:>15.0}{copied_out:>16.0}{inserted:>17.0}{grew:>17} MiB");
+    run(connection, "DROP TABLE loaded").await;
 }
 
 async fn run(connection: &mut PgConnection, statement: &'static str) {
