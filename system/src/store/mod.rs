@@ -95,6 +95,8 @@ impl Store {
             .ssl_mode(PgSslMode::Disable)
             .application_name(&format!("document-service {role}"))
             .options([
+                // No statement has a better plan for some values than for others.
+                ("plan_cache_mode", "force_generic_plan".to_owned()),
                 ("statement_timeout", timeout.as_millis().to_string()),
                 (
                     "idle_in_transaction_session_timeout",
