@@ -18,6 +18,7 @@ mod drain;
 mod gate;
 mod line;
 mod listener;
+mod recorder;
 mod unwatched;
 pub(crate) mod wire;
 
@@ -25,6 +26,7 @@ pub use director::{After, Before, Director, Discard, Side};
 pub use gate::{Extent, Gate};
 pub use line::Line;
 pub use listener::{ConnectionContext, Tap, TapContext};
+pub use recorder::{Recorder, Told};
 pub(crate) use unwatched::Unwatched;
 
 pub use crate::call::{Call, Reply, Request};

@@ -16,16 +16,16 @@ pub(crate) mod witness;
 use std::sync::Arc;
 
 use rehearsal::protocol::http;
-use rehearsal::tap::{Gate, Tap};
+use rehearsal::tap::{Gate, Recorder, Tap};
 
-use witness::{Dependency, Peer, Witness, context};
+use witness::{Dependency, Peer, context};
 
 const GET: &str = "GET /a HTTP/1.1\r\nHost: service.example\r\n\r\n";
 const REPLY: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
 
 /// A tap in front of a dependency that the test plays.
 struct Stand {
-    witness: Arc<Witness>,
+    witness: Arc<Recorder>,
     gate: Arc<Gate>,
     dependency: Dependency,
     tap: Tap,
@@ -34,7 +34,7 @@ struct Stand {
 impl Stand {
     async fn new() -> Self {
         let dependency = Dependency::start().await;
-        let witness = Witness::new();
+        let witness = Recorder::new();
         let context = context(dependency.address(), &witness);
         let gate = Arc::clone(&context.gate);
         let tap = http::open(context).await.unwrap();

@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use rehearsal::protocol::sqs;
 use rehearsal::protocol::sqs::SqsRequest;
-use rehearsal::tap::Tap;
+use rehearsal::tap::{Recorder, Tap};
 
-use crate::tap_http::witness::{Witness, context};
+use crate::tap_http::witness::context;
 use queue::Queue;
 
 /// A tap in front of a small queue server.
 struct Stand {
-    witness: Arc<Witness>,
+    witness: Arc<Recorder>,
     queue: Queue,
     tap: Tap,
 }
@@ -27,7 +27,7 @@ struct Stand {
 impl Stand {
     async fn new() -> Self {
         let queue = Queue::start().await;
-        let witness = Witness::new();
+        let witness = Recorder::new();
         let tap = sqs::open(context(queue.address, &witness), Arc::default())
             .await
             .unwrap();
@@ -52,7 +52,7 @@ impl Stand {
     }
 }
 
-fn requests(witness: &Witness) -> Vec<SqsRequest> {
+fn requests(witness: &Recorder) -> Vec<SqsRequest> {
     let request =
         |call: &Arc<rehearsal::tap::Call>| call.request.get::<SqsRequest>().unwrap().clone();
     witness.calls().iter().map(request).collect()

@@ -1,107 +1,46 @@
 //! The tap before a real server, as a published client's bytes come to it.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command as Program};
 
 use super::{RedisReply, describe, open_before};
-use crate::ids::{Author, CallId, ConnectionId, DependencyName};
-use crate::tap::{
-    After, Before, Call, Director, Discard, Extent, Gate, Reply, Side, Tap, TapContext,
-};
+use crate::ids::{Author, CallId};
+use crate::tap::{After, Before, Discard, Extent, Gate, Recorder, Reply, Tap, TapContext, Told};
 use crate::tls::Tls;
 
-/// Writes down what it is asked, and decides as it was told, one after the other.
-#[derive(Default)]
-struct Recorder {
-    seen: Mutex<Vec<String>>,
-    before: Mutex<VecDeque<Before>>,
-    after: Mutex<VecDeque<After>>,
-    /// What is held is merely late, until it is released.
-    late: Mutex<Option<tokio::sync::oneshot::Receiver<()>>>,
-    is_late: std::sync::atomic::AtomicBool,
-}
-
-impl Recorder {
-    fn note(&self, what: String) {
-        self.seen.lock().unwrap().push(what);
-    }
-
-    fn seen(&self) -> Vec<String> {
-        self.seen.lock().unwrap().clone()
-    }
-
-    async fn sees(&self, what: &str) {
-        let looking = async {
-            while !self.seen().iter().any(|seen| seen == what) {
-                tokio::time::sleep(Duration::from_millis(2)).await;
+/// What a recorder heard, in lines: calls by their commands, and of forwarding only what went wrong.
+fn lines(events: &[Told]) -> Vec<String> {
+    let commands = |id: &CallId| {
+        let call = events.iter().find_map(|told| match told {
+            Told::Before(call) if call.id == *id => call.request.get(),
+            _ => None,
+        });
+        describe::request(call.unwrap())
+    };
+    let line = |told: &Told| {
+        Some(match told {
+            Told::Disconnected(_, reason) => format!("over: {reason}"),
+            Told::Before(call) => format!("before {}", commands(&call.id)),
+            Told::Forwarded(id, extent) if *extent != Extent::Whole => {
+                format!("{extent:?} of {}", commands(id))
             }
-        };
-        let found = tokio::time::timeout(Duration::from_secs(20), looking).await;
-        assert!(found.is_ok(), "no `{what}` in {:?}", self.seen());
-    }
-}
-
-fn told(call: &Call) -> String {
-    describe::request(call.request.get().unwrap())
-}
-
-impl Director for Recorder {
-    fn next_call(&self) -> CallId {
-        CallId(1)
-    }
-    fn connected(&self, _: &Author, _: &DependencyName) -> ConnectionId {
-        ConnectionId(1)
-    }
-    fn disconnected(&self, _: ConnectionId, reason: &str) {
-        self.note(format!("over: {reason}"));
-    }
-    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before> {
-        self.note(format!("before {}", told(&call)));
-        let decided = self.before.lock().unwrap().pop_front();
-        let late = self.late.lock().unwrap().take();
-        Box::pin(async move {
-            if let Some(late) = late {
-                let _ = late.await;
-            }
-            decided.unwrap_or(Before::Forward)
+            Told::After(_, reply, got) => format!(
+                "after {}{}",
+                reply.describe(),
+                if *got { "" } else { " (lost)" }
+            ),
+            Told::Late(id) => format!("late {}", commands(id)),
+            Told::Abandoned(id, side) => format!("abandoned {} {side:?}", commands(id)),
+            _ => return None,
         })
-    }
-    fn forwarded(&self, call: &Call, extent: Extent) {
-        if extent != Extent::Whole {
-            self.note(format!("{extent:?} of {}", told(call)));
-        }
-    }
-    fn after(&self, _: Arc<Call>, reply: Arc<Reply>, got: bool) -> BoxFuture<'static, After> {
-        let reply = reply
-            .get()
-            .map_or_else(|| format!("{reply:?}"), describe::reply);
-        let lost = if got { "" } else { " (lost)" };
-        self.note(format!("after {reply}{lost}"));
-        let decided = if got {
-            self.after.lock().unwrap().pop_front()
-        } else {
-            None
-        };
-        Box::pin(async move { decided.unwrap_or(After::Deliver) })
-    }
-    fn is_late(&self, call: &Call) -> bool {
-        let late = self.is_late.load(std::sync::atomic::Ordering::Relaxed);
-        if late {
-            self.note(format!("late {}", told(call)));
-        }
-        late
-    }
-    fn abandoned(&self, call: &Call, side: Side) {
-        self.note(format!("abandoned {} {side:?}", told(call)));
-    }
+    };
+    events.iter().filter_map(line).collect()
 }
 
 struct Bench {
@@ -148,7 +87,7 @@ impl Bench {
         while TcpStream::connect(server).await.is_err() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let (recorder, gate) = (Arc::new(Recorder::default()), Arc::new(Gate::new()));
+        let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
         let context = TapContext {
             author: Author::Client,
             dependency: "redis".into(),
@@ -174,11 +113,11 @@ impl Bench {
     }
 
     fn decide(&self, before: Before) {
-        self.recorder.before.lock().unwrap().push_back(before);
+        self.recorder.decide_before(before);
     }
 
     fn decide_after(&self, after: After) {
-        self.recorder.after.lock().unwrap().push_back(after);
+        self.recorder.decide_after(after);
     }
 
     /// What the server itself says, past the tap.
@@ -190,6 +129,15 @@ impl Bench {
             "$3\r\nend\r\n",
         )
         .await
+    }
+
+    fn seen(&self) -> Vec<String> {
+        lines(&self.recorder.events())
+    }
+
+    async fn sees(&self, what: &str) {
+        let seen = |events: &[Told]| lines(events).into_iter().find(|line| line == what);
+        self.recorder.until(seen).await;
     }
 }
 
@@ -220,7 +168,7 @@ async fn a_pipeline_passes_unchanged_and_each_command_is_a_call() {
     bench.asked("FLUSHALL").await;
     let mut direct = TcpStream::connect(bench.server).await.unwrap();
     assert_eq!(through, says(&mut direct, sent, "$1\r\nz\r\n").await);
-    let seen = bench.recorder.seen();
+    let seen = bench.seen();
     let expected = [
         "before LPUSH jobs",
         "after 2",
@@ -243,10 +191,7 @@ async fn a_transaction_is_one_call_at_exec() {
     let sent = "MULTI\r\nLPUSH jobs a\r\nSET k v\r\nEXEC\r\n";
     let answer = says(&mut client, sent, "*2\r\n:1\r\n+OK\r\n").await;
     assert_eq!(answer, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n+OK\r\n");
-    assert_eq!(
-        bench.recorder.seen(),
-        ["before LPUSH jobs; SET k", "after 1; OK"]
-    );
+    assert_eq!(bench.seen(), ["before LPUSH jobs; SET k", "after 1; OK"]);
     // It is refused, and the server has forgotten it.
     bench.decide(Before::Answer(Reply::new(RedisReply::failed(
         "LOADING rehearsal answers LOADING",
@@ -276,12 +221,7 @@ async fn a_transaction_is_one_call_at_exec() {
             .await
             .ends_with("*-1\r\n")
     );
-    assert!(
-        bench
-            .recorder
-            .seen()
-            .contains(&"after nothing executed".to_owned())
-    );
+    assert!(bench.seen().contains(&"after nothing executed".to_owned()));
 }
 
 #[tokio::test]
@@ -319,13 +259,10 @@ async fn a_pop_that_waits_takes_nothing_once_its_client_is_gone() {
     };
     let mut client = bench.client().await;
     client.write_all(b"BLPOP jobs 0\r\n").await.unwrap();
-    bench.recorder.sees("before BLPOP jobs").await;
+    bench.sees("before BLPOP jobs").await;
     drop(client);
-    bench
-        .recorder
-        .sees("over: the client closed its connection")
-        .await;
-    bench.recorder.sees("abandoned BLPOP jobs After").await;
+    bench.sees("over: the client closed its connection").await;
+    bench.sees("abandoned BLPOP jobs After").await;
     assert!(bench.asked("LPUSH jobs a").await.starts_with(":1"));
     assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
     // One that is there gets it.
@@ -339,17 +276,15 @@ async fn a_late_call_reaches_its_dependency_though_its_client_left() {
     let Some(bench) = Bench::new().await else {
         return;
     };
-    let (release, late) = tokio::sync::oneshot::channel();
-    *bench.recorder.late.lock().unwrap() = Some(late);
-    let is_late = &bench.recorder.is_late;
-    is_late.store(true, std::sync::atomic::Ordering::Relaxed);
+    let release = bench.recorder.hold_before();
+    bench.recorder.be_late();
     let mut client = bench.client().await;
     client.write_all(b"LPUSH jobs a\r\n").await.unwrap();
-    bench.recorder.sees("before LPUSH jobs").await;
+    bench.sees("before LPUSH jobs").await;
     drop(client);
-    bench.recorder.sees("late LPUSH jobs").await;
-    release.send(()).unwrap();
-    bench.recorder.sees("after 1 (lost)").await;
+    bench.sees("late LPUSH jobs").await;
+    release.send(Before::Forward).unwrap();
+    bench.sees("after 1 (lost)").await;
     assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
 }
 
@@ -365,10 +300,7 @@ async fn nothing_passes_a_closed_gate() {
     drop(client);
     bench.tap.drain().await;
     assert!(bench.asked("LLEN jobs").await.starts_with(":0"));
-    assert_eq!(
-        bench.recorder.seen().last().unwrap(),
-        "over: the gate was closed"
-    );
+    assert_eq!(bench.seen().last().unwrap(), "over: the gate was closed");
 }
 
 #[tokio::test]
@@ -395,7 +327,7 @@ async fn channels_go_by_and_the_connection_serves_on() {
             says(&mut client, "GET none\r\n", "\r\n").await.len(),
             if version == "3" { 3 } else { 5 }
         );
-        bench.recorder.sees("after nothing").await;
+        bench.sees("after nothing").await;
     }
 }
 

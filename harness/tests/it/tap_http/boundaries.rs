@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use rehearsal::protocol::http::HttpReply;
-use rehearsal::tap::{After, Before, Discard, Reply};
+use rehearsal::tap::{After, Before, Discard, Reply, Told};
 
-use crate::tap_http::witness::Event;
+use crate::tap_http::witness::HeardOfHttp;
 use crate::tap_http::{GET, REPLY, Stand};
 
 fn teapot() -> Reply {
@@ -269,7 +269,7 @@ async fn a_dependency_that_closes_in_place_of_a_reply_ends_the_call_as_broken() 
     drop(peer);
     client.closed().await;
     stand.witness.told("broken").await;
-    let Event::After(_, reply, true) = &stand.witness.events()[3] else {
+    let Told::After(_, reply, true) = &stand.witness.events()[3] else {
         panic!("no after")
     };
     let Reply::Broken { reason } = &**reply else {

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use rehearsal::checkpoint::{Announcement, Checkpoint, DEPENDENCY};
-use rehearsal::tap::{Before, Director, Discard, Gate};
+use rehearsal::tap::{Before, Director, Discard, Gate, Recorder};
 
-use crate::tap_http::witness::{Peer, Witness, author, soon};
+use crate::tap_http::witness::{HeardOfHttp, Peer, author, soon};
 
 struct Stand {
-    witness: Arc<Witness>,
+    witness: Arc<Recorder>,
     gate: Arc<Gate>,
     checkpoint: Checkpoint,
 }
 
 impl Stand {
     async fn new() -> Self {
-        let witness = Witness::new();
+        let witness = Recorder::new();
         let gate = Arc::new(Gate::new());
         let director: Arc<dyn Director> = witness.clone();
         let checkpoint = Checkpoint::open(author(), director, Arc::clone(&gate))
@@ -160,7 +160,7 @@ async fn what_is_no_announcement_is_refused_and_its_reason_recorded() {
         );
         let reasons = stand.witness.reasons();
         assert!(reasons[0].contains(said), "{reasons:?}");
-        assert_eq!(stand.witness.misannounced(), reasons);
+        assert_eq!(stand.witness.misannouncements(), reasons);
         assert!(
             !reasons[0].contains(path.trim_start_matches('/')),
             "{reasons:?}"

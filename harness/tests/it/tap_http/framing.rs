@@ -1,6 +1,6 @@
 //! HTTP/1.1 itself: bodies, lengths, versions, and what is none of it.
 
-use crate::tap_http::witness::Peer;
+use crate::tap_http::witness::{HeardOfHttp, Peer};
 use crate::tap_http::{GET, REPLY, Stand};
 
 #[tokio::test]

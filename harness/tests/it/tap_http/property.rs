@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use tokio::io::AsyncWriteExt;
 
 use crate::tap_http::Stand;
-use crate::tap_http::witness::soon;
+use crate::tap_http::witness::{HeardOfHttp, soon};
 
 fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread()

@@ -7,7 +7,7 @@ use rehearsal::tap::{Before, Discard, Side};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::tap_http::witness::{Peer, soon};
+use crate::tap_http::witness::{HeardOfHttp, Peer, soon};
 use crate::tap_http::{GET, REPLY, Stand};
 
 const MIB: usize = 1024 * 1024;

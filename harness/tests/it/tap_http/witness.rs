@@ -1,21 +1,15 @@
-//! A director that remembers all it was told and decides as a test wants, a client and
-//! a dependency made of plain sockets.
-#![allow(dead_code, reason = "each test binary uses its own share of this")]
+//! A client and a dependency made of plain sockets, and what a recorder heard of HTTP.
 
-use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use rehearsal::ids::{Author, CallId, ConnectionId, DependencyName, Incarnation};
+use rehearsal::ids::{Author, Incarnation};
 use rehearsal::protocol::http::HttpRequest;
-use rehearsal::tap::{After, Before, Call, Director, Extent, Gate, Reply, Side, TapContext};
+use rehearsal::tap::{Call, Director, Gate, Recorder, Side, TapContext, Told};
 use rehearsal::tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{oneshot, watch};
 
 /// How long a test waits for what must come before it counts as hanging.
 const HANG: Duration = Duration::from_secs(30);
@@ -26,252 +20,30 @@ pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
         .expect("this must not hang")
 }
 
-#[derive(Clone, Debug)]
-pub(crate) enum Event {
-    Connected(ConnectionId),
-    Disconnected(ConnectionId, String),
-    Before(Arc<Call>),
-    Forwarded(CallId, Extent),
-    After(CallId, Arc<Reply>, bool),
-    Abandoned(CallId, Side),
-    /// It was asked whether a call is late, and it is.
-    Late,
-    /// How many bytes passed, their SHA-256, and whether that was all.
-    Streamed(Side, u64, Vec<u8>, bool),
-    Misannounced(String),
+pub(crate) trait HeardOfHttp {
+    fn requests(&self) -> Vec<HttpRequest>;
+    fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)>;
+    fn misannouncements(&self) -> Vec<String>;
 }
 
-impl Event {
-    /// The event in a word, for comparing orders.
-    pub(crate) fn word(&self) -> String {
-        match self {
-            Self::Connected(_) => "connected".to_owned(),
-            Self::Misannounced(_) => "misannounced".to_owned(),
-            Self::Disconnected(..) => "disconnected".to_owned(),
-            Self::Before(_) => "before".to_owned(),
-            Self::Forwarded(_, extent) => format!("forwarded {extent:?}"),
-            Self::After(_, reply, deliverable) => {
-                let what = if matches!(**reply, Reply::Broken { .. }) {
-                    "broken"
-                } else {
-                    "after"
-                };
-                if *deliverable {
-                    what.to_owned()
-                } else {
-                    format!("{what} for nobody")
-                }
-            }
-            Self::Abandoned(_, side) => format!("abandoned {side:?}"),
-            Self::Late => "late".to_owned(),
-            Self::Streamed(side, _, _, true) => format!("streamed {side:?}"),
-            Self::Streamed(side, _, _, false) => format!("broken off {side:?}"),
-        }
-    }
-}
-
-enum Plan<T> {
-    Do(T),
-    Hold(oneshot::Receiver<T>),
-}
-
-impl<T: Send + 'static> Plan<T> {
-    fn run(plan: Option<Self>, usual: T) -> BoxFuture<'static, T> {
-        Box::pin(async move {
-            match plan {
-                None => usual,
-                Some(Self::Do(decision)) => decision,
-                Some(Self::Hold(decision)) => decision.await.unwrap_or(usual),
-            }
-        })
-    }
-}
-
-pub(crate) struct Witness {
-    events: watch::Sender<Vec<Event>>,
-    befores: Mutex<VecDeque<Plan<Before>>>,
-    afters: Mutex<VecDeque<Plan<After>>>,
-    reads_no_bodies: AtomicBool,
-    late: AtomicBool,
-}
-
-impl Witness {
-    pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self {
-            events: watch::Sender::default(),
-            befores: Mutex::default(),
-            afters: Mutex::default(),
-            reads_no_bodies: AtomicBool::new(false),
-            late: AtomicBool::new(false),
-        })
-    }
-
-    /// Nothing that is looked for stands in bodies.
-    pub(crate) fn read_no_bodies(&self) {
-        self.reads_no_bodies.store(true, Ordering::Relaxed);
-    }
-
-    /// What is held is merely late.
-    pub(crate) fn be_late(&self) {
-        self.late.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)> {
-        let stream = |event| match event {
-            Event::Streamed(side, len, sha256, whole) => Some((side, len, sha256, whole)),
-            _ => None,
-        };
-        self.events().into_iter().filter_map(stream).collect()
-    }
-
-    pub(crate) fn decide_before(&self, decision: Before) {
-        self.befores.lock().unwrap().push_back(Plan::Do(decision));
-    }
-
-    pub(crate) fn decide_after(&self, decision: After) {
-        self.afters.lock().unwrap().push_back(Plan::Do(decision));
-    }
-
-    pub(crate) fn hold_before(&self) -> oneshot::Sender<Before> {
-        let (release, held) = oneshot::channel();
-        self.befores.lock().unwrap().push_back(Plan::Hold(held));
-        release
-    }
-
-    pub(crate) fn hold_after(&self) -> oneshot::Sender<After> {
-        let (release, held) = oneshot::channel();
-        self.afters.lock().unwrap().push_back(Plan::Hold(held));
-        release
-    }
-
-    fn tell(&self, event: Event) {
-        self.events.send_modify(|events| events.push(event));
-    }
-
-    pub(crate) fn events(&self) -> Vec<Event> {
-        self.events.borrow().clone()
-    }
-
-    pub(crate) fn words(&self) -> Vec<String> {
-        self.events().iter().map(Event::word).collect()
-    }
-
-    /// Waits until something was told, named by [`Event::word`].
-    pub(crate) async fn told(&self, word: &str) {
-        self.told_times(word, 1).await;
-    }
-
-    pub(crate) async fn told_times(&self, word: &str, times: usize) {
-        let mut events = self.events.subscribe();
-        let enough = events
-            .wait_for(|events| events.iter().filter(|event| event.word() == word).count() >= times);
-        let told = tokio::time::timeout(HANG, enough).await.is_ok();
-        assert!(
-            told,
-            "`{word}` was never told {times} times; told: {:?}",
-            self.words()
-        );
-    }
-
-    pub(crate) fn calls(&self) -> Vec<Arc<Call>> {
-        let call = |event| match event {
-            Event::Before(call) => Some(call),
-            _ => None,
-        };
-        self.events().into_iter().filter_map(call).collect()
-    }
-
-    pub(crate) fn requests(&self) -> Vec<HttpRequest> {
+impl HeardOfHttp for Recorder {
+    fn requests(&self) -> Vec<HttpRequest> {
         let request = |call: &Arc<Call>| call.request.get::<HttpRequest>().unwrap().clone();
         self.calls().iter().map(request).collect()
     }
 
-    pub(crate) fn replies(&self) -> Vec<Arc<Reply>> {
-        let reply = |event| match event {
-            Event::After(_, reply, _) => Some(reply),
+    fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)> {
+        self.picked(|told| match told {
+            Told::Streamed(side, len, sha256, whole) => Some((side, len, sha256, whole)),
             _ => None,
-        };
-        self.events().into_iter().filter_map(reply).collect()
+        })
     }
 
-    pub(crate) fn misannounced(&self) -> Vec<String> {
-        let reason = |event| match event {
-            Event::Misannounced(reason) => Some(reason),
+    fn misannouncements(&self) -> Vec<String> {
+        self.picked(|told| match told {
+            Told::Misannounced(reason) => Some(reason),
             _ => None,
-        };
-        self.events().into_iter().filter_map(reason).collect()
-    }
-
-    pub(crate) fn reasons(&self) -> Vec<String> {
-        let reason = |event| match event {
-            Event::Disconnected(_, reason) => Some(reason),
-            _ => None,
-        };
-        self.events().into_iter().filter_map(reason).collect()
-    }
-}
-
-impl Director for Witness {
-    fn next_call(&self) -> CallId {
-        CallId(self.calls().len() as u64 + 1)
-    }
-
-    fn connected(&self, _: &Author, _: &DependencyName) -> ConnectionId {
-        let count = self
-            .words()
-            .iter()
-            .filter(|word| *word == "connected")
-            .count();
-        let id = ConnectionId(count as u64 + 1);
-        self.tell(Event::Connected(id));
-        id
-    }
-
-    fn disconnected(&self, connection: ConnectionId, reason: &str) {
-        self.tell(Event::Disconnected(connection, reason.to_owned()));
-    }
-
-    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before> {
-        self.tell(Event::Before(call));
-        Plan::run(self.befores.lock().unwrap().pop_front(), Before::Forward)
-    }
-
-    fn forwarded(&self, call: &Call, extent: Extent) {
-        self.tell(Event::Forwarded(call.id, extent));
-    }
-
-    fn after(
-        &self,
-        call: Arc<Call>,
-        reply: Arc<Reply>,
-        deliverable: bool,
-    ) -> BoxFuture<'static, After> {
-        self.tell(Event::After(call.id, reply, deliverable));
-        Plan::run(self.afters.lock().unwrap().pop_front(), After::Deliver)
-    }
-
-    fn reads_bodies(&self, _: &DependencyName) -> bool {
-        !self.reads_no_bodies.load(Ordering::Relaxed)
-    }
-
-    fn streamed(&self, _: &Call, side: Side, len: u64, sha256: &[u8], whole: bool) {
-        self.tell(Event::Streamed(side, len, sha256.to_vec(), whole));
-    }
-
-    fn misannounced(&self, _: &Author, reason: &str) {
-        self.tell(Event::Misannounced(reason.to_owned()));
-    }
-
-    fn is_late(&self, _: &Call) -> bool {
-        let late = self.late.load(Ordering::Relaxed);
-        if late {
-            self.tell(Event::Late);
-        }
-        late
-    }
-
-    fn abandoned(&self, call: &Call, side: Side) {
-        self.tell(Event::Abandoned(call.id, side));
+        })
     }
 }
 
@@ -283,7 +55,7 @@ pub(crate) fn author() -> Author {
     })
 }
 
-pub(crate) fn context(upstream: SocketAddr, director: &Arc<Witness>) -> TapContext {
+pub(crate) fn context(upstream: SocketAddr, director: &Arc<Recorder>) -> TapContext {
     let director: Arc<dyn Director> = director.clone();
     TapContext {
         author: author(),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use rehearsal::protocol::postgres::PgReply;
-use rehearsal::tap::{After, Before, Extent, Gate, Side};
+use rehearsal::tap::{After, Before, Extent, Gate, Side, Told};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::raw::{self, Raw};
-use super::recorder::{Event, Recorder};
+use super::recorder::PgRecorder;
 use super::stage::{Stage, tap};
 
 #[tokio::test]
@@ -24,10 +24,10 @@ async fn the_director_hears_each_boundary_before_bytes_pass() {
     assert!(matches!(
         events.as_slice(),
         [
-            Event::Connected(_),
-            Event::Before(call),
-            Event::Forwarded(forwarded, Extent::Whole),
-            Event::After(answered, _, true),
+            Told::Connected(_),
+            Told::Before(call),
+            Told::Forwarded(forwarded, Extent::Whole),
+            Told::After(answered, _, true),
         ] if call.id == *forwarded && call.id == *answered
     ));
 }
@@ -62,7 +62,7 @@ async fn nothing_of_a_killed_client_passes_the_closed_gate() {
         .until(|events| {
             events
                 .iter()
-                .find(|it| matches!(it, Event::Forwarded(..)))
+                .find(|it| matches!(it, Told::Forwarded(..)))
                 .map(|_| ())
         })
         .await;
@@ -110,7 +110,7 @@ async fn a_late_call_reaches_its_dependency_though_its_client_left() {
     raw.send(&raw::query("INSERT INTO t VALUES (1)")).await;
     stage.recorder.held("(1)").await;
     drop(raw);
-    stage.recorder.asked_whether_late().await;
+    stage.recorder.told("late").await;
     assert!(stage.rows().await.is_empty());
     release.send(()).unwrap();
     assert_eq!(stage.recorder.abandoned().await, Side::After);
@@ -133,7 +133,7 @@ async fn a_caller_that_leaves_a_held_reply_abandons_it() {
         .until(|events| {
             events
                 .iter()
-                .find(|it| matches!(it, Event::After(..)))
+                .find(|it| matches!(it, Told::After(..)))
                 .map(|_| ())
         })
         .await;
@@ -147,7 +147,7 @@ async fn a_caller_that_leaves_a_held_reply_abandons_it() {
 #[tokio::test]
 async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
+    let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
     let tap = tap(listener.local_addr().unwrap(), &recorder, &gate).await;
     let session = Raw::session(tap.address(), "any");
     let serving = async {
@@ -179,7 +179,7 @@ async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
     let reply = recorder
         .until(|events| {
             events.iter().find_map(|event| match event {
-                Event::After(_, reply, false) => Some(Arc::clone(reply)),
+                Told::After(_, reply, false) => Some(Arc::clone(reply)),
                 _ => None,
             })
         })
@@ -188,7 +188,7 @@ async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
         panic!("{reply:?}")
     };
     assert_eq!((reply.tags.len(), reply.durable.len()), (2, 2));
-    let ended = |event: &Event| matches!(event, Event::Disconnected(..));
+    let ended = |event: &Told| matches!(event, Told::Disconnected(..));
     assert!(
         !recorder.events().iter().any(ended),
         "the server has not ended its side"
@@ -245,7 +245,7 @@ async fn what_is_sent_ahead_waits_for_the_answer_before_it() {
         .until(|events| {
             events
                 .iter()
-                .find(|it| matches!(it, Event::After(..)))
+                .find(|it| matches!(it, Told::After(..)))
                 .map(|_| ())
         })
         .await;

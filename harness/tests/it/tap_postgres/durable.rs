@@ -8,11 +8,11 @@ use rehearsal::tap::{Gate, TapContext};
 use rehearsal::tls::Tls;
 
 use super::raw::{self, Raw};
-use super::recorder::Recorder;
+use super::recorder::PgRecorder;
 use super::stage::Stage;
 
 /// All that became durable.
-fn durable(recorder: &Recorder) -> Vec<Statement> {
+fn durable(recorder: &PgRecorder) -> Vec<Statement> {
     let replies = recorder.replies().into_iter();
     replies.flat_map(|reply| reply.durable).collect()
 }
@@ -142,8 +142,8 @@ async fn a_session_in_another_database_than_the_declared_one_says_so() {
     let Some(stage) = Stage::new().await else {
         return;
     };
-    let recorder = Recorder::new();
-    let director = Arc::clone(&recorder);
+    let recorder = PgRecorder::new();
+    let director = recorder.director();
     let context = TapContext {
         author: Author::Client,
         dependency: "database".into(),

@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use rehearsal::tap::{After, Gate, Reply};
+use rehearsal::tap::{After, Gate, Reply, Told};
 use sqlx::Connection;
 use tokio::net::TcpListener;
 
 use super::raw::{self, Raw};
-use super::recorder::{Event, Recorder};
+use super::recorder::PgRecorder;
 use super::stage::{Stage, tap};
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn the_lock_of_a_client_cut_in_mid_call_is_free_once_its_end_is_told() {
             .until(|events| {
                 events
                     .iter()
-                    .find(|it| matches!(it, Event::After(..)))
+                    .find(|it| matches!(it, Told::After(..)))
                     .map(|_| ())
             })
             .await;
@@ -134,7 +134,7 @@ async fn a_server_that_ends_a_connection_is_passed_on_with_its_last_words() {
         .recorder
         .until(|events| {
             events.iter().find_map(|event| match event {
-                Event::After(_, reply, true) => match &**reply {
+                Told::After(_, reply, true) => match &**reply {
                     Reply::Broken { reason } => Some(reason.clone()),
                     _ => None,
                 },
@@ -150,7 +150,7 @@ async fn a_dependency_that_is_not_there_loses_the_client_its_connection() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let nobody = listener.local_addr().unwrap();
     drop(listener);
-    let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
+    let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
     let tap = tap(nobody, &recorder, &gate).await;
     let mut raw = Raw::open(tap.address()).await;
     raw.send(&raw::startup(&["user", "raw"])).await;

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::raw::{self, Raw};
-use super::recorder::Recorder;
+use super::recorder::PgRecorder;
 use super::server::USER;
 use super::stage::{Stage, options, tap};
 
@@ -123,7 +123,7 @@ async fn what_is_not_the_protocol_is_refused() {
 #[tokio::test]
 async fn a_server_that_speaks_another_protocol_ends_the_connection() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
+    let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
     let tap = tap(listener.local_addr().unwrap(), &recorder, &gate).await;
     let mut raw = Raw::open(tap.address()).await;
     raw.send(&raw::startup(&["user", "raw"])).await;

@@ -12,20 +12,20 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, PgConnection};
 
 use super::raw::Raw;
-use super::recorder::{LONG, Recorder};
+use super::recorder::{LONG, PgRecorder};
 use super::server::{PASSWORD, Server, USER, server};
 
 pub struct Stage {
     pub server: Arc<Server>,
-    pub recorder: Arc<Recorder>,
+    pub recorder: Arc<PgRecorder>,
     pub gate: Arc<Gate>,
     pub tap: Tap,
     pub database: String,
 }
 
 /// A tap at `upstream` that knows nobody's database.
-pub async fn tap(upstream: SocketAddr, recorder: &Arc<Recorder>, gate: &Arc<Gate>) -> Tap {
-    let director = Arc::clone(recorder);
+pub async fn tap(upstream: SocketAddr, recorder: &Arc<PgRecorder>, gate: &Arc<Gate>) -> Tap {
+    let director = recorder.director();
     postgres::open(TapContext {
         author: Author::Client,
         dependency: "database".into(),
@@ -54,7 +54,7 @@ impl Stage {
             .await
             .unwrap();
         owner.close().await.unwrap();
-        let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
+        let (recorder, gate) = (PgRecorder::new(), Arc::new(Gate::new()));
         let tap = tap(server.address, &recorder, &gate).await;
         let stage = Self {
             server,

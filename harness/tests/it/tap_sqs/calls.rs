@@ -6,10 +6,10 @@ use aws_sdk_sqs::types::SendMessageBatchRequestEntry;
 use rehearsal::protocol::http::HttpRequest;
 use rehearsal::protocol::sqs;
 use rehearsal::protocol::sqs::SqsReply;
-use rehearsal::tap::{After, Before, Discard, Reply};
+use rehearsal::tap::{After, Before, Discard, Recorder, Reply};
 use serde_json::{Value, json};
 
-use crate::tap_http::witness::{Dependency, Peer, Witness, context, soon};
+use crate::tap_http::witness::{Dependency, Peer, context, soon};
 use crate::tap_sqs::{Stand, requests};
 
 #[tokio::test]
@@ -218,7 +218,7 @@ async fn one_entry_of_a_batch_can_be_made_to_fail() {
 #[tokio::test]
 async fn a_dead_clients_long_poll_is_ended_and_what_it_took_is_reported() {
     let dependency = Dependency::start().await;
-    let witness = Witness::new();
+    let witness = Recorder::new();
     let tap = sqs::open(context(dependency.address(), &witness), Arc::default())
         .await
         .unwrap();

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -15,42 +14,23 @@ use super::super::frame::{self, GREETING, HEARTBEAT};
 use super::super::message::Message;
 use super::super::method::id;
 use super::super::upward::BARRIER;
-use crate::ids::{Author, CallId, ConnectionId, DependencyName};
-use crate::tap::{After, Before, Call, Director, Extent, Gate, Reply, Side, Tap, TapContext};
+use crate::ids::Author;
+use crate::tap::{After, Before, Gate, Recorder, Tap, TapContext};
 use crate::tls::Tls;
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// Lets one boundary be passed for each permit.
-struct Turnstile(Arc<Semaphore>);
-
-impl Turnstile {
-    fn pass<T: Send + 'static>(&self, decision: T) -> BoxFuture<'static, T> {
-        let permit = Arc::clone(&self.0).acquire_owned();
-        async move {
-            permit.await.unwrap().forget();
-            decision
-        }
-        .boxed()
+fn turnstile(permits: &Arc<Semaphore>) -> Arc<Recorder> {
+    async fn pass<T>(permits: Arc<Semaphore>, decision: T) -> T {
+        permits.acquire().await.unwrap().forget();
+        decision
     }
-}
-
-impl Director for Turnstile {
-    fn next_call(&self) -> CallId {
-        CallId(1)
-    }
-    fn connected(&self, _: &Author, _: &DependencyName) -> ConnectionId {
-        ConnectionId(1)
-    }
-    fn disconnected(&self, _: ConnectionId, _: &str) {}
-    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, Before> {
-        self.pass(Before::Forward)
-    }
-    fn forwarded(&self, _: &Call, _: Extent) {}
-    fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, After> {
-        self.pass(After::Deliver)
-    }
-    fn abandoned(&self, _: &Call, _: Side) {}
+    let recorder = Recorder::new();
+    let (before, after) = (Arc::clone(permits), Arc::clone(permits));
+    recorder.rule_before(move |_| Some(pass(Arc::clone(&before), Before::Forward).boxed()));
+    recorder.rule_after(move |_| Some(pass(Arc::clone(&after), After::Deliver).boxed()));
+    recorder
 }
 
 struct End(TcpStream);
@@ -97,7 +77,7 @@ async fn bench(permits: usize) -> Bench {
         dependency: "broker".into(),
         upstream: listener.local_addr().unwrap(),
         near_side: Ipv4Addr::LOCALHOST.into(),
-        director: Arc::new(Turnstile(Arc::clone(&permits))),
+        director: turnstile(&permits),
         gate: Arc::clone(&gate),
         tls: Tls::default(),
     };
