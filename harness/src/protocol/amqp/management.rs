@@ -8,6 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::client::{Access, BrokerError};
+use crate::place::encode;
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
@@ -16,20 +17,9 @@ pub(crate) struct Management {
     pub(crate) access: Access,
 }
 
-/// A text as a part of a URL.
-pub(super) fn escaped(text: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'-' | b'.' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
-}
-
 impl Management {
     pub(super) async fn create(&self, vhost: &str) -> Result<(), BrokerError> {
-        let (vhost, user) = (escaped(vhost), escaped(&self.access.user));
+        let (vhost, user) = (encode(vhost), encode(&self.access.user));
         self.ask(Method::PUT, format!("vhosts/{vhost}"), json!({}))
             .await?;
         let all = json!({ "configure": ".*", "write": ".*", "read": ".*" });
@@ -40,7 +30,7 @@ impl Management {
     pub(super) async fn remove(&self, vhost: &str) -> Result<(), BrokerError> {
         self.ask(
             Method::DELETE,
-            format!("vhosts/{}", escaped(vhost)),
+            format!("vhosts/{}", encode(vhost)),
             json!({}),
         )
         .await

@@ -11,10 +11,11 @@ use tokio::net::TcpStream;
 
 use super::AmqpQueue;
 use super::client::{Access, BrokerError, Client};
-use super::management::{Management, escaped};
+use super::management::Management;
 use super::message::Message;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
 use super::view::View;
+use crate::place::encode;
 
 /// A broker counts no message that is on its way between queues or to a consumer. One that
 /// stays away for so long while nothing else happens is gone.
@@ -132,9 +133,9 @@ impl Broker {
         let Access { user, password } = &self.access;
         let url = format!(
             "amqp://{}:{}@{at}/{}",
-            escaped(user),
-            escaped(password),
-            escaped(&self.vhost)
+            encode(user),
+            encode(password),
+            encode(&self.vhost)
         );
         let own = [
             ("url", &url),
