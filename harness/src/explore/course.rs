@@ -167,12 +167,7 @@ pub async fn explore(
     let mut outcomes: BTreeMap<usize, Outcome> = BTreeMap::new();
     let mut open = Vec::new();
     for (index, point) in mine {
-        // What the harness failed at is tried again.
-        let known = request
-            .done
-            .get(&point.key())
-            .filter(|outcome| outcome.mark != Mark::Error);
-        match known {
+        match request.outcome_of(&point.key()) {
             Some(outcome) => {
                 results.keep(outcome)?;
                 outcomes.insert(index, outcome.clone());
@@ -313,5 +308,13 @@ impl Trying<'_> {
             of: self.all,
             left: until.map_or(left, |until| left.min(until.saturating_sub(elapsed))),
         });
+    }
+}
+
+impl Request {
+    /// What an earlier exploration found at a point. What the harness failed at is tried again.
+    fn outcome_of(&self, key: &str) -> Option<&Outcome> {
+        let known = self.done.get(key);
+        known.filter(|outcome| outcome.mark != Mark::Error)
     }
 }

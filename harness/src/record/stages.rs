@@ -179,15 +179,7 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
             })
         }
         Asked::Request { method, path } => {
-            let routes = manifest.dependencies.get(dependency)?.routes();
-            let route = routes.iter().find(|route| {
-                passed.shape.asked
-                    == Asked::Request {
-                        method: method.clone(),
-                        path: crate::shape::without_ids(manifest, dependency, &route.path),
-                    }
-            });
-            let path = route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone());
+            let path = as_pattern(manifest, dependency, path);
             let request = names::yaml(&format!("{method} {path}"));
             let call = format!("{{ dependency: {dependency}, request: {request} }}");
             let fixed = path
@@ -230,6 +222,14 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
             Some(found(call, command.clone(), None))
         }
     }
+}
+
+/// The path of a shape as a manifest writes it: that of its route, if it has one.
+fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> String {
+    let mut routes = manifest.dependencies[dependency].routes().iter();
+    let route =
+        routes.find(|route| crate::shape::without_ids(manifest, dependency, &route.path) == path);
+    route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 
 /// The statement that says best what a round trip made durable: an insert that names a

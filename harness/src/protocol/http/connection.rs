@@ -6,15 +6,15 @@
 //! client ◀──bytes── after ◀── whole ◀────┴──reply────── dependency
 //! ```
 
+mod again;
+mod ending;
+
 use std::net::SocketAddr;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-
+pub(crate) use self::again::AGAIN;
+pub(crate) use self::ending::Ending;
 use super::HttpRequest;
 use super::body::Rest;
 use super::client::{Client, Incoming, Parting};
@@ -22,42 +22,10 @@ use super::dialect::Dialect;
 use super::message::{RequestMessage, ResponseMessage};
 use super::reader::{BODY_LIMIT, Malformed};
 use super::upstream::{Broken, Forwarded, Hold, Instead, Upstream};
-use crate::protocol::sqs::SqsRequest;
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Discard, Extent, Gate, Reply, Request, Side,
 };
 use crate::tls::Stream;
-
-/// How a connection comes to its end.
-pub(crate) struct Ending {
-    pub(crate) parting: Parting,
-    pub(crate) reason: String,
-}
-
-impl Ending {
-    pub(crate) fn new(parting: Parting, reason: impl Into<String>) -> Self {
-        Self {
-            parting,
-            reason: reason.into(),
-        }
-    }
-
-    pub(crate) fn left() -> Self {
-        Self::new(Parting::Left, "the client closed the connection")
-    }
-
-    pub(crate) fn gate_closed() -> Self {
-        Self::new(Parting::AwaitDeath, "the gate was closed")
-    }
-
-    pub(crate) fn close(reason: impl Into<String>) -> Self {
-        Self::new(Parting::Discard(Discard::Close), reason)
-    }
-
-    pub(crate) fn discarded(how: Discard) -> Self {
-        Self::new(Parting::Discard(how), "the call was discarded")
-    }
-}
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
 pub(crate) async fn serve<D: Dialect>(
@@ -100,11 +68,6 @@ pub(super) struct Exchanges<D> {
     /// Where the tap listens.
     near: Option<SocketAddr>,
 }
-
-/// What all wire attempts of one call of an SDK have in common.
-const INVOCATION: &str = "amz-sdk-invocation-id";
-/// How the invocation of a call begins that a tap makes again.
-pub(crate) const AGAIN: &str = "rehearsal-again-";
 
 /// How much of a body is held where nothing that is looked for stands in it.
 const HELD: usize = 1024 * 1024;
@@ -205,53 +168,6 @@ impl<D: Dialect> Exchanges<D> {
         }
     }
 
-    /// Makes a call again as the process would, on a connection of its own to this tap; what is
-    /// answered is heard by nobody.
-    fn make_again(&self, call: &Arc<Call>, request: &RequestMessage, later: Option<Duration>) {
-        let (context, near) = (self.context.clone(), self.near);
-        let (call, mut request) = (Arc::clone(call), request.clone());
-        // What the first one is decided to be does not hold for this one.
-        request.headers.remove(INVOCATION);
-        let invocation = format!("{AGAIN}{}", call.id);
-        request.headers.push(INVOCATION, invocation.into_bytes());
-        tokio::spawn(async move {
-            let director = &context.tap.director;
-            let moment = async {
-                match later {
-                    Some(later) => {
-                        tokio::time::sleep(later).await;
-                        true
-                    }
-                    None => director.moment(&call).await,
-                }
-            };
-            let its_time = tokio::select! {
-                its_time = moment => its_time,
-                () = context.closing.cancelled() => false,
-            };
-            if !its_time || context.tap.gate.is_closed() {
-                return director.misbehaved(&call, Err("its process was gone before its time"));
-            }
-            let made = async {
-                let near = near.ok_or(std::io::ErrorKind::NotConnected)?;
-                let mut stream = TcpStream::connect(near).await?;
-                stream.write_all(&request.head()).await?;
-                stream.write_all(&request.body).await?;
-                director.misbehaved(&call, Ok("was made again"));
-                let mut answer = Vec::new();
-                tokio::select! {
-                    read = stream.read_buf(&mut answer) => read.map(|_| ()),
-                    () = context.closing.cancelled() => Ok(()),
-                }
-            };
-            let made: std::io::Result<()> = made.await;
-            if let Err(error) = made {
-                let reason = format!("it could not be made again: {error}");
-                director.misbehaved(&call, Err(&reason));
-            }
-        });
-    }
-
     /// A request as a dependency behind TLS gets it: under the name that its certificate bears.
     fn addressed(&self, request: &RequestMessage) -> Option<RequestMessage> {
         let remote = self.context.tap.tls.remote.as_ref()?;
@@ -288,7 +204,12 @@ impl<D: Dialect> Exchanges<D> {
                 self.director().misbehaved(&call, Err(reason));
             }
             Some(Before::ForwardInstead(body)) => {
-                call = instead(&call, &body);
+                // What is told of its effect is told of the call that its dependency gets.
+                let request_instead = self.dialect.with_body(&call.request, &body);
+                call = Arc::new(Call {
+                    request: request_instead,
+                    ..Call::clone(&call)
+                });
                 altered = RequestMessage {
                     body,
                     ..request.clone()
@@ -306,19 +227,41 @@ impl<D: Dialect> Exchanges<D> {
 
         let addressed = self.addressed(request);
         let request = addressed.as_ref().unwrap_or(request);
-        let body = request.body.clone();
         if twice {
-            let first = upstream
-                .forward(self.gate(), client, request.head(), body.clone())
-                .await;
-            if first.extent == Extent::Whole {
-                let to_head = request.method == "HEAD";
-                let reply = upstream
-                    .reply(Some(client), to_head, self.hold(), || {})
-                    .await;
-                self.undelivered(&call, reply).await;
-            }
+            self.first_of_two(&call, request, client, upstream).await;
         }
+        self.pass_on(call, request, rest, client, upstream).await
+    }
+
+    /// Forwards a request whose reply nobody gets.
+    async fn first_of_two(
+        &self,
+        call: &Arc<Call>,
+        request: &RequestMessage,
+        client: &mut Client,
+        upstream: &mut Upstream,
+    ) {
+        let first = upstream
+            .forward(self.gate(), client, request.head(), request.body.clone())
+            .await;
+        if first.extent == Extent::Whole {
+            let to_head = request.method == "HEAD";
+            let reply = upstream
+                .reply(Some(client), to_head, self.hold(), || {})
+                .await;
+            self.undelivered(call, reply).await;
+        }
+    }
+
+    /// Forwards a request and delivers what is answered.
+    async fn pass_on(
+        &self,
+        call: Arc<Call>,
+        request: &RequestMessage,
+        rest: &mut Option<Rest>,
+        client: &mut Client,
+        upstream: &mut Upstream,
+    ) -> ControlFlow<Ending> {
         let forwarded = match rest {
             Some(_) => {
                 self.forward_stream(&call, request, rest, client, upstream)
@@ -326,7 +269,7 @@ impl<D: Dialect> Exchanges<D> {
             }
             None => {
                 upstream
-                    .forward(self.gate(), client, request.head(), body)
+                    .forward(self.gate(), client, request.head(), request.body.clone())
                     .await
             }
         };
@@ -377,7 +320,6 @@ impl<D: Dialect> Exchanges<D> {
         self.deliver(call, request, reply, client, upstream).await
     }
 
-    /// Reports a reply that nobody will get.
     /// What is decided on a call before its dependency gets it. A client that goes away takes
     /// a call along that is held, but none that is late.
     async fn decided(&self, call: &Arc<Call>, client: &mut Client) -> Option<Before> {
@@ -390,6 +332,7 @@ impl<D: Dialect> Exchanges<D> {
         client.hold(&mut decision).await
     }
 
+    /// Reports a reply that nobody will get.
     async fn undelivered(&self, call: &Arc<Call>, reply: Result<Answer, Broken>) {
         let (reply, _) = self.read_reply(call, reply);
         self.director().after(Arc::clone(call), reply, false).await;
@@ -503,25 +446,4 @@ impl<D: Dialect> Exchanges<D> {
             (true, false) => Break(Ending::close("the dependency closes after its reply")),
         }
     }
-}
-
-/// The call that its dependency gets: what is told of its effect is told of that one.
-fn instead(call: &Call, body: &Bytes) -> Arc<Call> {
-    let request = if let Some(request) = call.request.get::<HttpRequest>() {
-        Request::new(HttpRequest {
-            body: body.clone(),
-            ..request.clone()
-        })
-    } else if let Some(request) = call.request.get::<SqsRequest>() {
-        Request::new(SqsRequest {
-            body: serde_json::from_slice(body).unwrap_or_default(),
-            ..request.clone()
-        })
-    } else {
-        call.request.clone()
-    };
-    Arc::new(Call {
-        request,
-        ..call.clone()
-    })
 }

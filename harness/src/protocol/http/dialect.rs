@@ -1,5 +1,8 @@
 //! What a protocol on top of HTTP makes of requests and replies.
 
+use bytes::Bytes;
+
+use super::HttpRequest;
 use super::message::{RequestMessage, ResponseMessage};
 use crate::tap::{Call, Reply, Request};
 
@@ -30,6 +33,9 @@ pub(crate) trait Dialect: Send + Sync + 'static {
     /// A director's reply in the protocol's form; nothing if it is no reply but a
     /// broken connection.
     fn answer(&self, reply: &Reply) -> Option<ResponseMessage>;
+
+    /// A request as it reads with another body.
+    fn with_body(&self, request: &Request, body: &Bytes) -> Request;
 }
 
 /// HTTP and nothing on top.
@@ -50,5 +56,15 @@ impl Dialect for Plain {
 
     fn answer(&self, reply: &Reply) -> Option<ResponseMessage> {
         reply.get().map(ResponseMessage::from_recorded)
+    }
+
+    fn with_body(&self, request: &Request, body: &Bytes) -> Request {
+        match request.get::<HttpRequest>() {
+            Some(request) => Request::new(HttpRequest {
+                body: body.clone(),
+                ..request.clone()
+            }),
+            None => request.clone(),
+        }
     }
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::copy::{CopyIn, Within};
+use super::ending::Ending;
 use super::frame::{self, HEADER, Malformed};
 use super::round_trip::{Progress, RoundTrip, Session};
 use super::segment::{Cutter, End, Segment};
 use crate::call::QueueEffect;
 use crate::protocol::postgres::PgReply;
 use crate::protocol::table::Watch;
-use crate::tap::wire::{self, Side, Stopped, ended};
+use crate::tap::wire::{self, Side, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Discard, Extent, Reply, Request, Side as Boundary,
 };
@@ -23,41 +24,6 @@ const LARGEST_HELD: usize = 8 << 20;
 /// How much a client may send ahead. Beyond, its bytes wait in its socket, and the tap
 /// learns that it left only when it reads again.
 const LARGEST_AHEAD: usize = 16 << 20;
-
-/// Why a connection ends.
-#[derive(Debug)]
-pub(super) enum Ending {
-    /// The client left.
-    Client(String),
-    /// The client said that it would leave.
-    Terminated,
-    /// The tap is being closed.
-    Closing,
-    /// The dependency ended the connection.
-    Upstream(String),
-    /// The director wants it so.
-    Discarded(Discard),
-    /// The gate is closed, and the client may not notice.
-    GateClosed,
-    /// The client does not speak the protocol.
-    Malformed(Malformed),
-}
-
-impl From<Stopped> for Ending {
-    fn from(stopped: Stopped) -> Self {
-        match stopped {
-            Stopped::GateClosed => Self::GateClosed,
-            Stopped::Client(reason) => Self::Client(reason),
-            Stopped::Closing => Self::Closing,
-        }
-    }
-}
-
-impl From<Malformed> for Ending {
-    fn from(malformed: Malformed) -> Self {
-        Self::Malformed(malformed)
-    }
-}
 
 /// A round trip that was forwarded and whose answer is not whole, or not yet told of.
 #[derive(Debug)]
@@ -392,45 +358,6 @@ impl Connection {
                 return Err(Ending::Terminated);
             }
         }
-    }
-
-    /// The dependency ended the connection in the middle of a round trip.
-    async fn broken(&mut self, reason: String) -> Ending {
-        let Some(Outstanding {
-            call, round_trip, ..
-        }) = self.outstanding.take()
-        else {
-            return self.upstream_ended(reason).await;
-        };
-        let reason = match round_trip.error() {
-            Some(error) => format!("{reason} ({} {})", error.code, error.message),
-            None => reason,
-        };
-        if let Some(call) = call {
-            match self
-                .held_after(
-                    &call,
-                    Reply::Broken {
-                        reason: reason.clone(),
-                    },
-                )
-                .await
-            {
-                Ok(After::Deliver) => {}
-                Ok(After::Discard(discard)) => return Ending::Discarded(discard),
-                Ok(After::Replace(reply)) => {
-                    self.upstream.buffer.clear();
-                    if let Some(PgReply {
-                        error: Some(error), ..
-                    }) = reply.get()
-                    {
-                        frame::put_error(&mut self.upstream.buffer, "FATAL", error);
-                    }
-                }
-                Err(ending) => return ending,
-            }
-        }
-        self.upstream_ended(reason).await
     }
 
     /// Delivers the dependency's last bytes.

@@ -8,12 +8,47 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use futures::FutureExt;
 
-use super::PgError;
-use super::connection::{Connection, Ending, Outstanding, tell};
+use super::connection::{Connection, Outstanding, tell};
 use super::frame::{self, HEADER, Malformed};
 use super::round_trip::{Progress, RoundTrip};
-use crate::tap::wire::Side;
-use crate::tap::{Call, Discard, Reply, Side as Boundary};
+use super::{PgError, PgReply};
+use crate::tap::wire::{Side, Stopped};
+use crate::tap::{After, Call, Discard, Reply, Side as Boundary};
+
+/// Why a connection ends.
+#[derive(Debug)]
+pub(super) enum Ending {
+    /// The client left.
+    Client(String),
+    /// The client said that it would leave.
+    Terminated,
+    /// The tap is being closed.
+    Closing,
+    /// The dependency ended the connection.
+    Upstream(String),
+    /// The director wants it so.
+    Discarded(Discard),
+    /// The gate is closed, and the client may not notice.
+    GateClosed,
+    /// The client does not speak the protocol.
+    Malformed(Malformed),
+}
+
+impl From<Stopped> for Ending {
+    fn from(stopped: Stopped) -> Self {
+        match stopped {
+            Stopped::GateClosed => Self::GateClosed,
+            Stopped::Client(reason) => Self::Client(reason),
+            Stopped::Closing => Self::Closing,
+        }
+    }
+}
+
+impl From<Malformed> for Ending {
+    fn from(malformed: Malformed) -> Self {
+        Self::Malformed(malformed)
+    }
+}
 
 impl Connection {
     /// Ends both sides, and says why.
@@ -92,6 +127,45 @@ impl Connection {
             director.queue_effects(&call, &effects);
         }
         reason(&ending)
+    }
+
+    /// The dependency ended the connection in the middle of a round trip.
+    pub(super) async fn broken(&mut self, reason: String) -> Ending {
+        let Some(Outstanding {
+            call, round_trip, ..
+        }) = self.outstanding.take()
+        else {
+            return self.upstream_ended(reason).await;
+        };
+        let reason = match round_trip.error() {
+            Some(error) => format!("{reason} ({} {})", error.code, error.message),
+            None => reason,
+        };
+        if let Some(call) = call {
+            match self
+                .held_after(
+                    &call,
+                    Reply::Broken {
+                        reason: reason.clone(),
+                    },
+                )
+                .await
+            {
+                Ok(After::Deliver) => {}
+                Ok(After::Discard(discard)) => return Ending::Discarded(discard),
+                Ok(After::Replace(reply)) => {
+                    self.upstream.buffer.clear();
+                    if let Some(PgReply {
+                        error: Some(error), ..
+                    }) = reply.get()
+                    {
+                        frame::put_error(&mut self.upstream.buffer, "FATAL", error);
+                    }
+                }
+                Err(ending) => return ending,
+            }
+        }
+        self.upstream_ended(reason).await
     }
 }
 

@@ -6,7 +6,8 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::connection::{Connection, Ending};
+use super::connection::Connection;
+use super::ending::Ending;
 use super::frame;
 use super::round_trip::RoundTrip;
 use super::segment::{Cutter, End};

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::connection::{Connection, Ending, Outstanding};
+use super::connection::{Connection, Outstanding};
+use super::ending::Ending;
 use super::frame;
 use super::round_trip::RoundTrip;
 use super::segment::{Cutter, End, Segment};

@@ -55,6 +55,7 @@ mod injection;
 mod message;
 mod misbehaving;
 mod names;
+mod queued;
 mod round_trip;
 mod scram;
 mod segment;

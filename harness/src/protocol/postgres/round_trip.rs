@@ -1,14 +1,15 @@
 //! One round trip: what a segment asks for, and how far its answer has come.
 
+mod answer;
+
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
 use super::call::ReturnedRow;
 use super::columns::Columns;
 use super::copied::RowReader;
-use super::frame::{self, Body, Malformed, lossy};
+use super::frame::{self, Body, Malformed};
 use super::message::{Message, Target};
 use super::names::{Executed, Names};
 use super::segment::{End, Segment};
@@ -17,7 +18,7 @@ use super::transaction::Transaction;
 use super::value;
 use super::{PgError, PgReply, PgRequest, Statement, TransactionStatus};
 use crate::protocol::table::{Returned, Seen};
-use crate::sql::{CopyFormat, Kind, split};
+use crate::sql::{Kind, split};
 
 /// What one connection remembers from round trip to round trip.
 #[derive(Debug, Default)]
@@ -286,138 +287,6 @@ impl RoundTrip {
         self.whole
     }
 
-    /// Takes note of one frame of the answer.
-    pub(super) fn frame(
-        &mut self,
-        tag: u8,
-        body: &[u8],
-        session: &mut Session,
-    ) -> Result<Progress, Malformed> {
-        let progress = self.note(tag, body, session)?;
-        self.whole |= progress == Progress::Whole;
-        Ok(progress)
-    }
-
-    fn note(&mut self, tag: u8, body: &[u8], session: &mut Session) -> Result<Progress, Malformed> {
-        if session.rows != Rows::Passed {
-            self.read_rows(tag, body, session)?;
-        }
-        match (tag, self.steps.front_mut()) {
-            (b'D', Some(Step::Execute(executed))) => {
-                executed.returned += 1;
-                return Ok(Progress::More);
-            }
-            (b'D' | b'd' | b'A' | b'N', _) => return Ok(Progress::More),
-            (b'S', _) => session.parameter(body),
-            (b'1', Some(Step::Parse))
-            | (b'2', Some(Step::Bind))
-            | (b'3', Some(Step::Close))
-            | (b'T' | b'n', Some(Step::DescribeStatement(_) | Step::DescribePortal))
-            | (b'I' | b's', Some(Step::Execute(_))) => {
-                let suspended = tag == b's';
-                if let (Some(Step::Execute(mut executed)), true) = (self.advance(), suspended) {
-                    executed.statement.returned = self.take_kept();
-                    session.transaction.suspended(executed);
-                }
-            }
-            (b't', Some(Step::DescribeStatement(name))) => {
-                let mut body = Body::new(tag, body);
-                let count = body.u16("the count of types")?;
-                let oids = (0..count)
-                    .map(|_| body.u32("a type"))
-                    .collect::<Result<_, Malformed>>()?;
-                session.names.described(name, oids);
-            }
-            (b'C', _) => {
-                let tag = lossy(Body::new(tag, body).text("the command tag")?);
-                let executed = match self.steps.front_mut() {
-                    Some(Step::Query(statements)) => statements.pop_front(),
-                    Some(Step::Execute(_)) => match self.advance() {
-                        Some(Step::Execute(executed)) => Some(executed),
-                        _ => None,
-                    },
-                    _ => None,
-                };
-                if let Some(mut executed) = executed {
-                    let rows = self.rows.take().map(RowReader::finish);
-                    executed.statement.copied = rows.map(Arc::new);
-                    executed.statement.returned = self.take_kept();
-                    self.completed(executed, &tag, session);
-                }
-                self.tags.push(tag);
-            }
-            (b'V', Some(Step::Function(executed))) => {
-                let executed = executed.clone();
-                self.completed(executed, "", session);
-            }
-            (b'G', step) => {
-                let format = match step {
-                    Some(Step::Execute(executed)) => copy_format(&executed.kind),
-                    Some(Step::Query(statements)) => {
-                        statements.front().and_then(|it| copy_format(&it.kind))
-                    }
-                    _ => None,
-                };
-                self.rows = format.map(RowReader::new);
-                return Ok(Progress::CopyIn);
-            }
-            (b'W', _) => return Err(Malformed::Replication),
-            (b'E', _) => return Ok(self.failed(frame::read_error(body), session)),
-            (b'Z', _) => {
-                let status = match Body::new(tag, body).byte("the status")? {
-                    b'T' => TransactionStatus::Open,
-                    b'E' => TransactionStatus::Failed,
-                    _ => TransactionStatus::Idle,
-                };
-                self.steps.clear();
-                self.status = Some(status);
-                session.skipping = false;
-                session
-                    .transaction
-                    .ready(status, self.error.is_some(), &mut self.durable);
-                if status == TransactionStatus::Idle {
-                    session.names.transaction_ended();
-                }
-                return Ok(Progress::Whole);
-            }
-            _ => {}
-        }
-        let whole = self.end == End::Flush && self.steps.is_empty();
-        Ok(if whole {
-            Progress::Whole
-        } else {
-            Progress::More
-        })
-    }
-
-    /// Reads what rows consist of, and their values.
-    fn read_rows(&mut self, tag: u8, body: &[u8], session: &mut Session) -> Result<(), Malformed> {
-        match (tag, self.steps.front()) {
-            (b'T', Some(Step::DescribeStatement(name))) => {
-                session.names.described_rows(name, Columns::read(body)?);
-            }
-            (b'T', _) => self.columns = Some(Columns::read(body)?),
-            (b'D', step) => {
-                let described = match step {
-                    Some(Step::Execute(executed)) => executed.columns.as_ref(),
-                    _ => None,
-                };
-                if let Some(columns) = self.columns.as_ref().or(described) {
-                    let row = columns.values(body)?;
-                    if session.rows == Rows::Kept {
-                        self.kept.push(row.clone());
-                    }
-                    for (column, value) in row {
-                        self.returned.push(column, value);
-                    }
-                }
-            }
-            (b'C' | b'n', _) => self.columns = None,
-            _ => {}
-        }
-        Ok(())
-    }
-
     /// What a watch over tables is told of its end.
     pub(super) fn seen(&mut self) -> Seen {
         let status = self.status.unwrap_or(TransactionStatus::Open);
@@ -425,46 +294,6 @@ impl RoundTrip {
             ended: status != TransactionStatus::Open || !self.durable.is_empty(),
             open: status == TransactionStatus::Open,
             returned: std::mem::take(&mut self.returned),
-        }
-    }
-
-    fn take_kept(&mut self) -> Option<Arc<[ReturnedRow]>> {
-        (!self.kept.is_empty()).then(|| std::mem::take(&mut self.kept).into())
-    }
-
-    fn advance(&mut self) -> Option<Step> {
-        self.answered += 1;
-        self.steps.pop_front()
-    }
-
-    fn completed(&mut self, executed: Executed, tag: &str, session: &mut Session) {
-        session.names.completed(&executed);
-        match &executed.kind {
-            // A transaction that had failed is rolled back, as the tag says.
-            Kind::PrepareTransaction(name) if tag != "ROLLBACK" => {
-                session.prepared.put(name, session.transaction.prepared());
-            }
-            Kind::CommitPrepared(name) => self.durable.extend(session.prepared.take(name)),
-            Kind::RollbackPrepared(name) => drop(session.prepared.take(name)),
-            _ => {}
-        }
-        session
-            .transaction
-            .completed(executed, tag, &mut self.durable);
-    }
-
-    fn failed(&mut self, error: PgError, session: &mut Session) -> Progress {
-        session.names.undo_from(self.answered);
-        self.error.get_or_insert(error);
-        // After an error the extended protocol skips up to the next Sync, whatever comes.
-        let simple = matches!(self.steps.front(), Some(Step::Query(_) | Step::Function(_)));
-        let has_sync = self.end == End::Sync;
-        self.steps.clear();
-        if simple || has_sync {
-            Progress::More
-        } else {
-            session.skipping = true;
-            Progress::Whole
         }
     }
 
@@ -491,110 +320,5 @@ impl RoundTrip {
     }
 }
 
-fn copy_format(kind: &Kind) -> Option<CopyFormat> {
-    match kind {
-        Kind::CopyIn(format) => Some(*format),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::super::segment::Cutter;
-    use super::*;
-
-    fn segments(mut bytes: BytesMut) -> Vec<Segment> {
-        let mut cutter = Cutter::default();
-        std::iter::from_fn(|| cutter.cut(&mut bytes).unwrap()).collect()
-    }
-
-    fn query(sql: &str) -> Segment {
-        let mut bytes = BytesMut::new();
-        frame::put(&mut bytes, b'Q', |body| frame::put_text(body, sql));
-        segments(bytes).remove(0)
-    }
-
-    /// Plays a server's frames.
-    fn play(round_trip: &mut RoundTrip, session: &mut Session, frames: &[(u8, &[u8])]) -> Progress {
-        frames.iter().fold(Progress::More, |_, (tag, body)| {
-            round_trip.frame(*tag, body, session).unwrap()
-        })
-    }
-
-    #[test]
-    fn an_answer_is_whole_at_ready_for_query_and_not_at_an_error() {
-        let mut session = Session::default();
-        let mut round_trip = RoundTrip::begin(&query("insert"), &mut session).unwrap();
-        let error = b"SERROR\0C23505\0Mtaken\0\0";
-        assert_eq!(
-            play(&mut round_trip, &mut session, &[(b'E', error)]),
-            Progress::More
-        );
-        assert!(!round_trip.is_whole());
-        assert_eq!(
-            play(&mut round_trip, &mut session, &[(b'Z', b"I")]),
-            Progress::Whole
-        );
-        let reply = round_trip.reply();
-        assert_eq!(reply.error.unwrap().code, "23505");
-        assert!(reply.durable.is_empty());
-    }
-
-    #[test]
-    fn a_tag_alone_makes_nothing_durable() {
-        let mut session = Session::default();
-        let mut round_trip = RoundTrip::begin(&query("insert"), &mut session).unwrap();
-        play(&mut round_trip, &mut session, &[(b'C', b"INSERT 0 1\0")]);
-        assert!(round_trip.reply().durable.is_empty());
-        play(&mut round_trip, &mut session, &[(b'Z', b"I")]);
-        assert_eq!(round_trip.reply().durable[0].sql, "insert".into());
-    }
-
-    #[test]
-    fn strings_are_split_as_the_session_reads_them() {
-        let mut session = Session::default();
-        session.parameter(b"standard_conforming_strings\0off\0");
-        let round_trip = RoundTrip::begin(&query(r"select '\';'"), &mut session).unwrap();
-        assert_eq!(round_trip.executed().count(), 1);
-    }
-
-    proptest! {
-        #[test]
-        fn no_answer_makes_reading_panic(
-            frames in prop::collection::vec(
-                (
-                    prop::sample::select(b"123ACDEGHIKNSTVZcdnst".to_vec()),
-                    prop::collection::vec(any::<u8>(), 0..12),
-                ),
-                0..20,
-            ),
-            simple: bool,
-        ) {
-            let mut bytes = BytesMut::new();
-            if simple {
-                frame::put(&mut bytes, b'Q', |body| frame::put_text(body, "begin; a; commit; b"));
-            } else {
-                for (tag, body) in [
-                    (b'P', &b"s\0commit\0\0\0"[..]),
-                    (b'D', b"Ss\0"),
-                    (b'B', b"\0s\0\0\0\0\0\0\0"),
-                    (b'E', b"\0\0\0\0\0"),
-                    (b'S', b""),
-                ] {
-                    frame::put(&mut bytes, tag, |into| into.put_slice(body));
-                }
-            }
-            let mut session = Session::default();
-            let segment = segments(bytes).remove(0);
-            let mut round_trip = RoundTrip::begin(&segment, &mut session).unwrap();
-            for (tag, body) in &frames {
-                if matches!(round_trip.frame(*tag, body, &mut session), Ok(Progress::Whole)) {
-                    break;
-                }
-            }
-            let _ = (round_trip.reply(), round_trip.success(&round_trip.reply()));
-        }
-    }
-}
+mod tests;

@@ -12,7 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::{digest, hmac, pbkdf2};
 
-use super::connection::{Connection, Ending};
+use super::connection::Connection;
+use super::ending::Ending;
 use super::frame::{self, HEADER, lossy};
 use crate::tap::wire::ended;
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
 
-use super::connection::{Connection, Ending};
-use super::ending::refuse;
+use super::connection::Connection;
+use super::ending::{Ending, refuse};
 use super::frame::{self, Body, Malformed, lossy};
 use super::round_trip::Rows;
 use super::scram::offers_binding;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::call::ReturnedRow;
+use super::queued::{affected_ids, became};
 use super::settled;
 use super::spelled::{self, Row};
 use super::{PgRequest, Statement};
-use crate::call::{Concerns, Effect, Item, QueueEffect, Subject, Wire, is_telling};
+use crate::call::{Concerns, Effect, Item, Subject, Wire, is_telling};
 use crate::ids::DependencyName;
-use crate::manifest::{CapturePlace, Manifest, Pattern, Protocol, Recognise, RowChange, Stage};
+use crate::manifest::{CapturePlace, Manifest, Pattern, Protocol, Recognise, Stage};
 use crate::protocol::postgres::PgReply;
 use crate::protocol::table;
 use crate::shape::Asked;
@@ -32,69 +33,6 @@ fn row_copies(
     named
         .flat_map(|(name, _)| row.all().map(|value| table::copy_id(name, value)))
         .collect()
-}
-
-/// The element that an effect on a queue is about, where it says so.
-fn item(effect: &QueueEffect) -> Option<&Item> {
-    match effect {
-        QueueEffect::Sent(item)
-        | QueueEffect::Delivered(item, _)
-        | QueueEffect::Deleted(item, _) => Some(item),
-        QueueEffect::Released(_) | QueueEffect::Unseen { .. } => None,
-    }
-}
-
-/// The ids of the rows that a call did something to.
-fn affected_ids(reply: &Reply) -> Vec<String> {
-    let Some(reply) = reply.get::<PgReply>() else {
-        return Vec::new();
-    };
-    let items = reply.effects.iter().filter_map(item);
-    items.flat_map(item_ids).collect()
-}
-
-fn item_ids(item: &Item) -> Vec<String> {
-    let mut ids = table::ids_in_item(item);
-    ids.push(item.copy.clone());
-    ids
-}
-
-/// The rows that became what a pattern says, if any did.
-fn became(stage: &Stage, pattern: &Pattern, effects: &[QueueEffect]) -> Option<Vec<Subject>> {
-    let Pattern::Row {
-        change,
-        queue,
-        becomes,
-    } = pattern
-    else {
-        return None;
-    };
-    let is_so = |item: &Item| {
-        item.queue == *queue
-            && becomes.as_ref().is_none_or(|(column, value)| {
-                let seen = table::column(item, column);
-                seen.as_ref() == Some(value)
-            })
-    };
-    let subjects = effects.iter().filter_map(|effect| match (change, effect) {
-        (RowChange::Added, QueueEffect::Sent(item))
-        | (RowChange::Claimed, QueueEffect::Delivered(item, _))
-        | (RowChange::Finished, QueueEffect::Deleted(item, _)) => is_so(item).then(|| Subject {
-            ids: item_ids(item),
-            captured: columns(stage, |column| table::column(item, column)),
-            ..Subject::default()
-        }),
-        (RowChange::Released, QueueEffect::Released(receipt)) => {
-            let of_queue = receipt.starts_with(&table::copy_id(queue, ""));
-            of_queue.then(|| Subject {
-                ids: vec![receipt.clone()],
-                ..Subject::default()
-            })
-        }
-        _ => None,
-    });
-    let subjects: Vec<Subject> = subjects.collect();
-    (!subjects.is_empty()).then_some(subjects)
 }
 
 impl PgRequest {
@@ -412,7 +350,10 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement
 }
 
 /// The columns that a stage captures, as far as they have a value.
-fn columns(stage: &Stage, value: impl Fn(&str) -> Option<String>) -> BTreeMap<String, String> {
+pub(super) fn columns(
+    stage: &Stage,
+    value: impl Fn(&str) -> Option<String>,
+) -> BTreeMap<String, String> {
     let named = |(name, column): (&String, &String)| Some((name.clone(), value(column)?));
     stage.columns().filter_map(named).collect()
 }

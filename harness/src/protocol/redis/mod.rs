@@ -25,6 +25,7 @@
 //! is read from the server (`script`).
 
 mod call;
+mod catalogue;
 mod client;
 mod command;
 mod connection;
@@ -47,10 +48,10 @@ use std::io;
 use std::sync::Arc;
 
 pub use self::call::{RedisReply, RedisRequest};
+pub(crate) use self::catalogue::{is_known, is_receive, known};
 pub(crate) use self::client::Access;
 pub use self::client::ClientError;
 pub use self::command::Command;
-pub(crate) use self::command::{is_known, is_receive, known};
 pub use self::key::KeyPattern;
 pub use self::queue::{Kind, RedisQueue};
 pub(crate) use self::service::RedisService;

@@ -199,6 +199,16 @@ impl Dialect for Sqs {
             None => Plain.answer(reply),
         }
     }
+
+    fn with_body(&self, request: &Request, body: &Bytes) -> Request {
+        match request.get::<SqsRequest>() {
+            Some(request) => Request::new(SqsRequest {
+                body: serde_json::from_slice(body).unwrap_or_default(),
+                ..request.clone()
+            }),
+            None => Plain.with_body(request, body),
+        }
+    }
 }
 
 impl Sqs {

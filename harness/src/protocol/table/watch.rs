@@ -1,11 +1,14 @@
 //! Looks at the tables after each call, and says what became of their rows.
 
+mod look;
+mod own;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use indexmap::IndexMap;
-use sqlx::{PgExecutor, PgPool};
+use sqlx::PgPool;
 
 use super::TableQueue;
 use super::change::{self, By};
@@ -15,7 +18,6 @@ use super::state::{At, Copy, Row, Rows};
 use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
 use crate::protocol::postgres::PgRequest;
-use crate::protocol::redis::Expiry;
 use crate::tap::{Call, Director};
 
 /// How long the tables may take to answer.
@@ -260,17 +262,7 @@ impl Watch {
                 if able.is_empty() {
                     continue;
                 }
-                let owner = rows.copies.get(&id).and_then(|copy| copy.owner.as_ref());
-                let leaves = row.is_none_or(|row| !row.in_hand);
-                let told_by_wire = able
-                    .iter()
-                    .position(|(_, evidence)| {
-                        evidence.brought(queue, &id) || evidence.names(queue, &id)
-                    })
-                    .or_else(|| {
-                        let owns = |one: &&(Arc<Call>, Evidence)| Some(&one.0.author) == owner;
-                        able.iter().position(owns).filter(|_| leaves)
-                    });
+                let told_by_wire = told_by_wire(&able, queue, &id, rows.copies.get(&id), row);
                 let mut others: Vec<Author> = Vec::new();
                 let doer = if let Some(at) = told_by_wire {
                     able.swap_remove(at)
@@ -397,173 +389,28 @@ impl Watch {
             }
         }
     }
+}
 
-    async fn look(&self) -> Result<Looks, String> {
-        let mut looks = Looks::new();
-        for (name, queue) in &self.queues {
-            looks.insert(name.clone(), self.look_at(name, queue).await?);
-        }
-        Ok(looks)
-    }
-
-    async fn look_at(
-        &self,
-        name: &str,
-        queue: &TableQueue,
-    ) -> Result<BTreeMap<String, Row>, String> {
-        let pool = self.pool.as_ref().ok_or("no connection")?;
-        self.look_on(pool, name, queue).await
-    }
-
-    async fn look_on(
-        &self,
-        connection: impl PgExecutor<'_>,
-        name: &str,
-        queue: &TableQueue,
-    ) -> Result<BTreeMap<String, Row>, String> {
-        type Columns = (
-            String,
-            bool,
-            Option<String>,
-            String,
-            String,
-            Option<i32>,
-            bool,
-        );
-        let sql = queue.rows_sql(self.queues.values());
-        let asked = sqlx::query_as::<_, Columns>(sqlx::AssertSqlSafe(sql)).fetch_all(connection);
-        let rows = tokio::time::timeout(PATIENCE, asked)
-            .await
-            .map_err(|_| "no answer".to_owned())?
-            .map_err(|error| error.to_string())?;
-        let (rows, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(.., own)| *own);
-        let others = others.iter().map(|(id, ..)| super::copy_id(name, id));
-        self.nobodys().extend(others);
-        let row = |(id, in_hand, turn, version, text, holder, _): Columns| {
-            let row = Row {
-                in_hand,
-                turn,
-                version,
-                text,
-                holder,
-            };
-            (id, row)
-        };
-        Ok(rows.into_iter().map(row).collect())
-    }
-
-    /// What a queue holds: what waits, what is in hand, what waits for a time.
-    ///
-    /// # Errors
-    /// When the table cannot be read, or could not be after some call, and something happened
-    /// to it meanwhile of which nobody knows whose doing it was.
-    pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
-        self.make_up().await?;
-        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
-            return Ok((0, 0, 0));
-        };
-        sqlx::query_as(sqlx::AssertSqlSafe(queue.counts_sql()))
-            .fetch_one(pool)
-            .await
-    }
-
-    /// Looks for what the calls did after which the tables could not be read.
-    async fn make_up(&self) -> Result<(), sqlx::Error> {
-        let mut state = self.state.lock().await;
-        if state.late.is_empty() {
-            return Ok(());
-        }
-        let looks = self.look().await.map_err(sqlx::Error::Protocol)?;
-        let late = state.late.clone();
-        let unknown = self.queues.iter().find(|(name, queue)| {
-            let (rows, now) = (state.rows.get(*name), looks.get(*name));
-            let known = |id: &String| rows.and_then(|rows| rows.copies.get(id));
-            let here = now.into_iter().flat_map(BTreeMap::keys);
-            let mut ids = rows
-                .into_iter()
-                .flat_map(|rows| rows.copies.keys())
-                .chain(here);
-            ids.any(|id| {
-                let row = now.and_then(|now| now.get(id));
-                late.iter().any(|(call, evidence)| {
-                    change::is_changed(queue, known(id), row, &by(call, evidence))
-                })
-            })
-        });
-        if let Some((name, _)) = unknown {
-            return Err(sqlx::Error::Protocol(format!(
-                "the table of the queue `{name}` could not be read after {} calls, and something \
-                 happened to it: nobody knows whose doing that was",
-                late.len()
-            )));
-        }
-        state.late.clear();
-        Ok(())
-    }
-
-    /// The harness itself puts something on a queue; what the row is called.
-    pub(crate) async fn put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
-        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
-            return Err(sqlx::Error::RowNotFound);
-        };
-        let mut state = self.state.lock().await;
-        let put = queue.put.clone().unwrap_or_default();
-        let sql = format!("with put as ({put}) select (put.*)::text from put");
-        // The row is read before a consumer can take it away.
-        let mut transaction = pool.begin().await?;
-        let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
-            .bind(body)
-            .fetch_one(&mut *transaction)
-            .await?;
-        let id = row.0.trim_matches(['(', ')']).to_owned();
-        let now = self.look_on(&mut *transaction, name, queue).await;
-        let now = now.map_err(sqlx::Error::Protocol)?;
-        transaction.commit().await?;
-        let rows = state.rows.entry(name.to_owned()).or_default();
-        if let Some(row) = now.get(&id) {
-            return Ok(rows.come(name, &id, row).id.clone());
-        }
-        Ok(super::copy_id(name, &id))
-    }
-
-    /// Who had a row is gone.
-    pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
-        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
-            return Ok(Expiry::Stays);
-        };
-        let mut state = self.state.lock().await;
-        let rows = state.rows.entry(name.to_owned()).or_default();
-        let mut copies = rows.copies.values_mut();
-        let Some(copy) = copies.find(|copy| copy.receipt() == receipt) else {
-            return Ok(Expiry::Stays);
-        };
-        copy.owner = None;
-        match copy.at {
-            At::Waiting => return Ok(Expiry::Visible),
-            At::Taken(..) => {
-                copy.at = At::Waiting;
-                return Ok(Expiry::Visible);
-            }
-            At::Hand => {}
-        }
-        let Some(expire) = &queue.expire else {
-            return Ok(Expiry::Stays);
-        };
-        sqlx::query(sqlx::AssertSqlSafe(expire.clone()))
-            .bind(copy.row.clone())
-            .execute(pool)
-            .await?;
-        let now = self
-            .look_at(name, queue)
-            .await
-            .map_err(sqlx::Error::Protocol)?;
-        let Some(row) = now.get(&copy.row).filter(|row| !row.in_hand) else {
-            return Ok(Expiry::Stays);
-        };
-        copy.at = At::Waiting;
-        copy.seen = row.clone();
-        Ok(Expiry::Visible)
-    }
+/// Which of these calls the wire shows to have changed a row: it names the row, or its author had
+/// the row in hand and has no longer.
+fn told_by_wire(
+    able: &[&(Arc<Call>, Evidence)],
+    queue: &TableQueue,
+    id: &str,
+    copy: Option<&Copy>,
+    row: Option<&Row>,
+) -> Option<usize> {
+    let owner = copy.and_then(|copy| copy.owner.as_ref());
+    let leaves = row.is_none_or(|row| !row.in_hand);
+    let named = able
+        .iter()
+        .position(|(_, evidence)| evidence.brought(queue, id) || evidence.names(queue, id));
+    named.or_else(|| {
+        let owned = able
+            .iter()
+            .position(|(call, _)| Some(&call.author) == owner);
+        owned.filter(|_| leaves)
+    })
 }
 
 fn by<'a>(call: &'a Call, evidence: &'a Evidence) -> By<'a> {

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use super::super::call::{RedisReply, RedisRequest};
 use super::super::command::Command;
 use super::super::elements::Element;
-use super::super::queue::{Kind, RedisQueue};
+use super::super::queue::Kind;
 use super::super::value::Value;
 use super::copy::{At, Copy};
+use super::places::at_key;
 use super::{QueueEffect, State, View, moves, removals};
 use crate::ids::{Author, CallId};
 
@@ -53,7 +54,7 @@ const FOLLOWED: &[&str] = &[
     "ZREMRANGEBYSCORE",
 ];
 
-type By<'b> = (&'b Author, CallId);
+pub(super) type By<'b> = (&'b Author, CallId);
 
 impl View {
     /// What was added comes before what was taken away: within a transaction nobody sees
@@ -183,91 +184,6 @@ impl View {
                 }
                 (None, _) => state.leaves(place, (&key, &text), effects),
             }
-        }
-    }
-
-    fn of_streams(
-        &self,
-        state: &mut State,
-        (author, _): By<'_>,
-        command: &Command,
-        answer: &Value,
-        effects: &mut Vec<QueueEffect>,
-    ) {
-        let key = command.keys().first().map(|key| (*key).clone());
-        let group = |queue: &&RedisQueue, wanted: Option<&Bytes>| {
-            matches!(&queue.kind, Kind::Stream { group, .. }
-                if wanted.is_none_or(|wanted| group.as_bytes() == wanted))
-        };
-        let of = |key: &Bytes, wanted: Option<&Bytes>| -> Vec<&RedisQueue> {
-            let at = self
-                .queues
-                .values()
-                .filter(|queue| queue.key().as_bytes() == key);
-            at.filter(|queue| group(queue, wanted)).collect()
-        };
-        let (at_group, consumer) = match command.name.as_str() {
-            "XREADGROUP" => (command.option("GROUP").map(|at| at + 1), 1),
-            "XCLAIM" | "XAUTOCLAIM" | "XACK" => (Some(1), 1),
-            _ => (None, 0),
-        };
-        let named = at_group.and_then(|at| command.arguments.get(at)).cloned();
-        match command.name.as_str() {
-            "XADD" => {
-                let (Some(key), Some(entry), Some((_, fields))) =
-                    (key, answer.text(), command.added())
-                else {
-                    return;
-                };
-                for queue in of(&key, None) {
-                    let copy = state.entry(queue, entry, fields.clone());
-                    let (item, id) = (copy.item(), copy.id.clone());
-                    effects.push(QueueEffect::Sent(item));
-                    if state.done.contains(&id) {
-                        state.copies.retain(|copy| copy.id != id);
-                    }
-                }
-            }
-            "XREADGROUP" | "XCLAIM" | "XAUTOCLAIM" => {
-                let consumer = at_group.and_then(|at| command.arguments.get(at + consumer));
-                let consumer = consumer.cloned().unwrap_or_default();
-                let unacknowledged = command.option("NOACK").is_none();
-                for element in command.received(answer) {
-                    let Some(entry) = &element.entry else {
-                        continue;
-                    };
-                    for queue in of(&element.key, named.as_ref()) {
-                        let copy = state.entry(queue, entry, element.fields.clone());
-                        let at = At::Read {
-                            stream: element.key.clone(),
-                            group: named.clone().unwrap_or_default(),
-                            consumer: consumer.clone(),
-                        };
-                        effects.push(copy.deliver(author, at));
-                        if !unacknowledged {
-                            let id = copy.id.clone();
-                            state.done(&id, effects);
-                        }
-                    }
-                }
-            }
-            "XACK" | "XDEL" => {
-                let Some(key) = key else { return };
-                for part in command.parts() {
-                    for queue in of(&key, named.as_ref()) {
-                        let name = queue.name();
-                        let known = state.copies.iter().find(|copy| {
-                            copy.queue == name
-                                && copy.entry == part.entry
-                                && (command.name == "XDEL" || matches!(copy.at, At::Read { .. }))
-                        });
-                        if let Some(id) = known.map(|copy| copy.id.clone()) {
-                            state.done(&id, effects);
-                        }
-                    }
-                }
-            }
-            _ => {}
         }
     }
 
@@ -440,133 +356,4 @@ impl View {
             }
         }
     }
-}
-
-impl State {
-    /// A push was answered.
-    fn arrived(
-        &mut self,
-        queue: &RedisQueue,
-        text: &Bytes,
-        (_, call): By<'_>,
-    ) -> Option<QueueEffect> {
-        let of_call = |copy: &&mut Copy| {
-            copy.text == *text && copy.pushing.as_ref().is_some_and(|(by, _)| *by == call)
-        };
-        let copy = self.copies.iter_mut().find(of_call)?;
-        let (_, before) = copy.pushing.take()?;
-        match before {
-            // From one queue to another.
-            Some(At::Waiting) => {
-                copy.queue = queue.name();
-                Some(QueueEffect::Sent(copy.item()))
-            }
-            Some(_) => {
-                let receipt = copy.receipt();
-                if copy.at == At::Waiting {
-                    copy.owner = None;
-                    copy.queue = queue.name();
-                    return Some(QueueEffect::Released(receipt));
-                }
-                // Somebody has it again, which ended the delivery before.
-                None
-            }
-            None => Some(QueueEffect::Sent(copy.item())),
-        }
-    }
-
-    /// The element of a queue that is taken first, made known if it is not.
-    fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> usize {
-        let name = queue.name();
-        let is = |copy: &Copy| copy.at == At::Waiting && copy.text == *text && copy.queue == name;
-        let settled = |copy: &Copy| is(copy) && copy.pushing.is_none();
-        let found = self.copies.iter().position(settled);
-        // One that is being pushed to this queue may stand under the queue it comes from.
-        let pushed = |copy: &Copy| {
-            let comes = copy
-                .pushing
-                .as_ref()
-                .is_some_and(|(_, before)| before.is_some() || copy.queue == name);
-            copy.at == At::Waiting && copy.text == *text && comes
-        };
-        let found = found.or_else(|| self.copies.iter().position(pushed));
-        let found = found.or_else(|| self.put_there(queue, text));
-        found.unwrap_or_else(|| {
-            let copy = self.new_copy(queue, text.clone());
-            self.copies.push(copy);
-            self.copies.len() - 1
-        })
-    }
-
-    fn popped(
-        &mut self,
-        queue: &RedisQueue,
-        text: &Bytes,
-        (author, call): By<'_>,
-        kept: Option<Bytes>,
-    ) -> Vec<QueueEffect> {
-        let place = self.waiting(queue, text);
-        let copy = &mut self.copies[place];
-        copy.queue = queue.name();
-        let at = match kept {
-            Some(key) => at_key(&key, text),
-            None => At::Hand(call),
-        };
-        let done = matches!(at, At::Hand(_)) && queue.processing.is_empty();
-        let mut effects = vec![copy.deliver(author, at)];
-        if done {
-            let id = copy.id.clone();
-            self.done(&id, &mut effects);
-        }
-        effects
-    }
-
-    fn moved(&mut self, from: &RedisQueue, to: &RedisQueue, text: &Bytes) -> Vec<QueueEffect> {
-        let place = self.waiting(from, text);
-        let copy = &mut self.copies[place];
-        copy.queue = to.name();
-        vec![QueueEffect::Sent(copy.item())]
-    }
-
-    /// The element that is worked on at this key, by this name.
-    pub(super) fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<usize> {
-        let at = (key.clone(), handle.clone());
-        self.copies.iter().position(|copy| match &copy.at {
-            At::Processing(places) => places.contains(&at),
-            _ => false,
-        })
-    }
-
-    /// An element leaves one of the places where it is worked on.
-    fn leaves(
-        &mut self,
-        place: usize,
-        (key, handle): (&Bytes, &Bytes),
-        effects: &mut Vec<QueueEffect>,
-    ) {
-        let copy = &mut self.copies[place];
-        let At::Processing(places) = &mut copy.at else {
-            return;
-        };
-        places.remove(&(key.clone(), handle.clone()));
-        if places.is_empty() {
-            let id = copy.id.clone();
-            self.done(&id, effects);
-        }
-    }
-
-    /// An element is nowhere any more.
-    pub(super) fn done(&mut self, id: &str, effects: &mut Vec<QueueEffect>) {
-        if let Some(place) = self.copies.iter().position(|copy| copy.id == id) {
-            let copy = self.copies.remove(place);
-            if copy.entry.is_some() {
-                self.done.insert(copy.id.clone());
-            }
-            effects.push(QueueEffect::Deleted(copy.item(), copy.receipt()));
-        }
-    }
-}
-
-fn at_key(key: &Bytes, handle: &Bytes) -> At {
-    At::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
 }

@@ -15,8 +15,10 @@
 mod apply;
 mod copy;
 mod moves;
+mod places;
 mod scores;
 mod scripts;
+mod streams;
 #[cfg(test)]
 mod tests;
 

@@ -1,0 +1,333 @@
+//! What is known of commands by their names: which keys they name, and what they do.
+
+/// Which arguments are keys.
+pub(super) enum Keys {
+    None,
+    First,
+    /// The one behind the subcommand.
+    Second,
+    FirstTwo,
+    All,
+    /// All but the last, which is a time.
+    AllButLast,
+    /// Every second one.
+    Pairs,
+    /// As many as the argument at this place says, right behind it.
+    Counted(usize),
+    /// The first, and as many as the second says.
+    Stored,
+    /// Half of what follows `STREAMS`.
+    Streams,
+}
+
+pub(super) fn keys_of(name: &str) -> Keys {
+    match name {
+        "PING" | "ECHO" | "HELLO" | "AUTH" | "SELECT" | "CLIENT" | "CONFIG" | "INFO" | "MULTI"
+        | "EXEC" | "DISCARD" | "UNWATCH" | "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE"
+        | "PUNSUBSCRIBE" | "SSUBSCRIBE" | "SUNSUBSCRIBE" | "PUBLISH" | "SPUBLISH" | "PUBSUB"
+        | "SCRIPT" | "FUNCTION" | "TIME" | "DBSIZE" | "FLUSHDB" | "FLUSHALL" | "KEYS" | "SCAN"
+        | "RANDOMKEY" | "WAIT" | "WAITAOF" | "ROLE" | "LATENCY" | "COMMAND" | "SLOWLOG"
+        | "QUIT" | "RESET" | "ACL" | "MODULE" | "CLUSTER" | "READONLY" | "READWRITE"
+        | "LASTSAVE" | "SAVE" | "BGSAVE" | "BGREWRITEAOF" | "SHUTDOWN" | "SWAPDB" | "DEBUG" => {
+            Keys::None
+        }
+        "DEL" | "UNLINK" | "EXISTS" | "TOUCH" | "MGET" | "WATCH" | "SDIFF" | "SINTER"
+        | "SUNION" | "SDIFFSTORE" | "SINTERSTORE" | "SUNIONSTORE" | "PFCOUNT" | "PFMERGE" => {
+            Keys::All
+        }
+        "RENAME" | "RENAMENX" | "RPOPLPUSH" | "BRPOPLPUSH" | "LMOVE" | "BLMOVE" | "SMOVE"
+        | "COPY" | "ZRANGESTORE" | "LCS" | "GEOSEARCHSTORE" => Keys::FirstTwo,
+        "BLPOP" | "BRPOP" | "BZPOPMIN" | "BZPOPMAX" => Keys::AllButLast,
+        "MSET" | "MSETNX" => Keys::Pairs,
+        "EVAL" | "EVALSHA" | "EVAL_RO" | "EVALSHA_RO" | "FCALL" | "FCALL_RO" | "BLMPOP"
+        | "BZMPOP" => Keys::Counted(1),
+        "ZUNION" | "ZINTER" | "ZDIFF" | "SINTERCARD" | "ZINTERCARD" | "LMPOP" | "ZMPOP" => {
+            Keys::Counted(0)
+        }
+        "ZUNIONSTORE" | "ZINTERSTORE" | "ZDIFFSTORE" => Keys::Stored,
+        "XREAD" | "XREADGROUP" => Keys::Streams,
+        "XGROUP" | "XINFO" | "OBJECT" | "MEMORY" | "BITOP" => Keys::Second,
+        _ => Keys::First,
+    }
+}
+
+/// Commands that change nothing, whatever they answer.
+pub(super) const READS: &[&str] = &[
+    "PING",
+    "ECHO",
+    "HELLO",
+    "AUTH",
+    "SELECT",
+    "CLIENT",
+    "INFO",
+    "MULTI",
+    "EXEC",
+    "DISCARD",
+    "WATCH",
+    "UNWATCH",
+    "SUBSCRIBE",
+    "UNSUBSCRIBE",
+    "PSUBSCRIBE",
+    "PUNSUBSCRIBE",
+    "SSUBSCRIBE",
+    "SUNSUBSCRIBE",
+    "PUBLISH",
+    "SPUBLISH",
+    "PUBSUB",
+    "SCRIPT",
+    "TIME",
+    "DBSIZE",
+    "KEYS",
+    "SCAN",
+    "RANDOMKEY",
+    "WAIT",
+    "WAITAOF",
+    "ROLE",
+    "LATENCY",
+    "COMMAND",
+    "SLOWLOG",
+    "QUIT",
+    "RESET",
+    "CLUSTER",
+    "READONLY",
+    "READWRITE",
+    "LASTSAVE",
+    "EXISTS",
+    "TOUCH",
+    "GET",
+    "MGET",
+    "STRLEN",
+    "GETRANGE",
+    "SUBSTR",
+    "GETBIT",
+    "BITCOUNT",
+    "BITPOS",
+    "TTL",
+    "PTTL",
+    "EXPIRETIME",
+    "PEXPIRETIME",
+    "TYPE",
+    "LLEN",
+    "LRANGE",
+    "LINDEX",
+    "LPOS",
+    "HGET",
+    "HMGET",
+    "HGETALL",
+    "HKEYS",
+    "HVALS",
+    "HLEN",
+    "HEXISTS",
+    "HSTRLEN",
+    "HSCAN",
+    "HRANDFIELD",
+    "SMEMBERS",
+    "SISMEMBER",
+    "SMISMEMBER",
+    "SCARD",
+    "SRANDMEMBER",
+    "SSCAN",
+    "SDIFF",
+    "SINTER",
+    "SUNION",
+    "SINTERCARD",
+    "ZRANGE",
+    "ZRANGEBYSCORE",
+    "ZRANGEBYLEX",
+    "ZREVRANGE",
+    "ZREVRANGEBYSCORE",
+    "ZREVRANGEBYLEX",
+    "ZCARD",
+    "ZCOUNT",
+    "ZLEXCOUNT",
+    "ZSCORE",
+    "ZMSCORE",
+    "ZRANK",
+    "ZREVRANK",
+    "ZSCAN",
+    "ZRANDMEMBER",
+    "ZUNION",
+    "ZINTER",
+    "ZDIFF",
+    "ZINTERCARD",
+    "XRANGE",
+    "XREVRANGE",
+    "XLEN",
+    "XINFO",
+    "XPENDING",
+    "XREAD",
+    "PFCOUNT",
+    "DUMP",
+    "OBJECT",
+    "MEMORY",
+    "EVAL_RO",
+    "EVALSHA_RO",
+    "FCALL_RO",
+    "GEODIST",
+    "GEOHASH",
+    "GEOPOS",
+    "GEOSEARCH",
+    "LCS",
+    "SORT_RO",
+];
+
+/// Commands that say what a key is to hold, whatever it held.
+pub(super) const SETTLING: &[&str] = &[
+    "SET", "SETEX", "PSETEX", "MSET", "HSET", "HMSET", "GETSET", "ZADD",
+];
+
+/// Commands whose nought says that they did nothing. Others answer a count of something
+/// else: HSET and ZADD say nought of a member that they changed.
+pub(super) const NOUGHT_IS_NOTHING: &[&str] = &[
+    "DEL",
+    "UNLINK",
+    "SETNX",
+    "MSETNX",
+    "HSETNX",
+    "HDEL",
+    "SADD",
+    "SREM",
+    "ZREM",
+    "LREM",
+    "LPUSHX",
+    "RPUSHX",
+    "EXPIRE",
+    "PEXPIRE",
+    "EXPIREAT",
+    "PEXPIREAT",
+    "PERSIST",
+    "RENAMENX",
+    "SMOVE",
+    "MOVE",
+    "COPY",
+    "XACK",
+    "XDEL",
+    "XTRIM",
+    "ZREMRANGEBYSCORE",
+    "ZREMRANGEBYRANK",
+    "ZREMRANGEBYLEX",
+    "SDIFFSTORE",
+    "SINTERSTORE",
+    "SUNIONSTORE",
+];
+
+/// Commands that take elements of a list, a sorted set or a stream group: which they took
+/// stands in their answer.
+pub(super) const RECEIVES: &[&str] = &[
+    "LPOP",
+    "RPOP",
+    "BLPOP",
+    "BRPOP",
+    "LMPOP",
+    "BLMPOP",
+    "RPOPLPUSH",
+    "BRPOPLPUSH",
+    "LMOVE",
+    "BLMOVE",
+    "ZPOPMIN",
+    "ZPOPMAX",
+    "BZPOPMIN",
+    "BZPOPMAX",
+    "ZMPOP",
+    "BZMPOP",
+    "SPOP",
+    "XREADGROUP",
+    "XCLAIM",
+    "XAUTOCLAIM",
+];
+
+/// Words that are commands of Redis and could be nothing else in a step of a feature.
+const NAMES: &[&str] = &[
+    "APPEND",
+    "BITFIELD",
+    "BITOP",
+    "DECR",
+    "DECRBY",
+    "DEL",
+    "UNLINK",
+    "EVAL",
+    "EVALSHA",
+    "EXPIRE",
+    "PEXPIRE",
+    "EXPIREAT",
+    "PEXPIREAT",
+    "FCALL",
+    "FLUSHALL",
+    "FLUSHDB",
+    "GETDEL",
+    "GETEX",
+    "GETSET",
+    "HDEL",
+    "HINCRBY",
+    "HINCRBYFLOAT",
+    "HMSET",
+    "HSET",
+    "HSETNX",
+    "INCR",
+    "INCRBY",
+    "INCRBYFLOAT",
+    "LINSERT",
+    "LPUSH",
+    "LPUSHX",
+    "LREM",
+    "LSET",
+    "LTRIM",
+    "MSET",
+    "MSETNX",
+    "PERSIST",
+    "PFADD",
+    "PSETEX",
+    "PUBLISH",
+    "RENAME",
+    "RENAMENX",
+    "RESTORE",
+    "RPUSH",
+    "RPUSHX",
+    "SADD",
+    "SDIFFSTORE",
+    "SET",
+    "SETEX",
+    "SETNX",
+    "SETRANGE",
+    "SINTERSTORE",
+    "SMOVE",
+    "SPUBLISH",
+    "SREM",
+    "SUNIONSTORE",
+    "XACK",
+    "XADD",
+    "XDEL",
+    "XGROUP",
+    "XTRIM",
+    "ZADD",
+    "ZINCRBY",
+    "ZREM",
+    "ZREMRANGEBYLEX",
+    "ZREMRANGEBYRANK",
+    "ZREMRANGEBYSCORE",
+    "ZRANGESTORE",
+    "ZUNIONSTORE",
+    "ZINTERSTORE",
+    "CONFIG",
+    "BRPOPLPUSH",
+];
+
+/// Whether a word is the name of a command that a person can mean.
+pub(crate) fn is_known(name: &str) -> bool {
+    [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING]
+        .iter()
+        .any(|names| names.contains(&name))
+}
+
+/// The names of all commands that are known.
+pub(crate) fn known() -> Vec<&'static str> {
+    let mut names: Vec<&str> = [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING].concat();
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+/// Whether a command takes elements from where they wait.
+pub(crate) fn is_receive(name: &str) -> bool {
+    RECEIVES.contains(&name)
+}

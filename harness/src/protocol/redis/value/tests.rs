@@ -1,0 +1,157 @@
+use proptest::prelude::*;
+
+use super::*;
+
+fn written(value: &Value, into: &mut Vec<u8>) {
+    let line = |into: &mut Vec<u8>, kind: char, text: &[u8]| {
+        into.push(kind as u8);
+        into.extend_from_slice(text);
+        into.extend_from_slice(b"\r\n");
+    };
+    let count = |into: &mut Vec<u8>, kind: char, count: usize| {
+        line(into, kind, count.to_string().as_bytes());
+    };
+    match value {
+        Value::Status(text) => line(into, '+', text),
+        Value::Error(text) => line(into, '-', text),
+        Value::Integer(number) => line(into, ':', number.to_string().as_bytes()),
+        Value::Scalar(text) => line(into, ',', text),
+        Value::Null => line(into, '_', b""),
+        Value::Text(text) => {
+            count(into, '$', text.len());
+            into.extend_from_slice(text);
+            into.extend_from_slice(b"\r\n");
+        }
+        Value::List(items) | Value::Push(items) => {
+            let kind = if matches!(value, Value::Push(_)) {
+                '>'
+            } else {
+                '*'
+            };
+            count(into, kind, items.len());
+            for item in items {
+                written(item, into);
+            }
+        }
+        Value::Map(pairs) => {
+            count(into, '%', pairs.len());
+            for (key, value) in pairs {
+                written(key, into);
+                written(value, into);
+            }
+        }
+    }
+}
+
+fn values() -> impl Strategy<Value = Value> {
+    let text = || prop::collection::vec(any::<u8>(), 0..12).prop_map(Bytes::from);
+    let plain = || "[ -~]{0,12}".prop_map(|text: String| Bytes::from(text));
+    let leaf = prop_oneof![
+        plain().prop_map(Value::Status),
+        plain().prop_map(Value::Error),
+        any::<i64>().prop_map(Value::Integer),
+        text().prop_map(Value::Text),
+        Just(Value::Null),
+        Just(Value::Scalar(Bytes::from_static(b"1.5"))),
+    ];
+    leaf.prop_recursive(4, 24, 4, |inner| {
+        prop_oneof![
+            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::List),
+            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::Push),
+            prop::collection::vec((inner.clone(), inner), 0..3).prop_map(Value::Map),
+        ]
+    })
+}
+
+proptest! {
+    // 100,000 inputs: values are dear to make, so each is split in ten ways.
+    #![proptest_config(ProptestConfig::with_cases(10_000))]
+
+    #[test]
+    fn frames_are_found_and_read_however_they_are_split(
+        all in prop::collection::vec(values(), 1..4),
+        ways in prop::collection::vec(prop::collection::vec(any::<prop::sample::Index>(), 0..6), 10),
+    ) {
+        let mut bytes = Vec::new();
+        for value in &all {
+            written(value, &mut bytes);
+        }
+        for cuts in ways {
+            let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len())).collect();
+            cuts.sort_unstable();
+            cuts.push(bytes.len());
+            let (mut buffer, mut scanner, mut found) = (Vec::new(), Scanner::default(), Vec::new());
+            let mut from = 0;
+            for cut in cuts {
+                buffer.extend_from_slice(&bytes[from..cut]);
+                from = cut;
+                while !buffer.is_empty() {
+                    let Some(length) = scanner.frame(&buffer).unwrap() else { break };
+                    let frame: Vec<u8> = buffer.drain(..length).collect();
+                    found.push(Value::read(&Bytes::from(frame)).unwrap());
+                }
+            }
+            prop_assert_eq!(&found, &all);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100_000))]
+
+    #[test]
+    fn no_bytes_make_reading_panic(
+        bytes in prop_oneof![
+            prop::collection::vec(any::<u8>(), 0..40),
+            "[-+:$*%>~|_#,(!= 0-9a-c\r\n]{0,40}".prop_map(String::into_bytes),
+        ],
+    ) {
+        let mut scanner = Scanner::default();
+        if let Ok(Some(length)) = scanner.frame(&bytes) {
+            let _ = Value::read(&Bytes::copy_from_slice(&bytes[..length]));
+        }
+    }
+}
+
+fn read(text: &str) -> Value {
+    let mut scanner = Scanner::default();
+    assert_eq!(
+        scanner.frame(text.as_bytes()),
+        Ok(Some(text.len())),
+        "{text}"
+    );
+    Value::read(&Bytes::copy_from_slice(text.as_bytes())).unwrap()
+}
+
+#[test]
+fn both_protocols_say_the_same() {
+    let pair = Value::List(vec![
+        Value::Text(Bytes::from_static(b"a")),
+        Value::Integer(1),
+    ]);
+    assert_eq!(read("*2\r\n$1\r\na\r\n:1\r\n"), pair);
+    assert_eq!(read("%1\r\n$1\r\na\r\n:1\r\n").pairs().len(), 1);
+    assert_eq!(pair.pairs().len(), 1);
+    assert_eq!(read("$-1\r\n"), Value::Null);
+    assert_eq!(read("*-1\r\n"), Value::Null);
+    assert_eq!(read("_\r\n"), Value::Null);
+    assert_eq!(
+        read("=5\r\ntxt:a\r\n"),
+        Value::Text(Bytes::from_static(b"a"))
+    );
+    assert_eq!(read("|1\r\n+ttl\r\n:3\r\n:7\r\n"), Value::Integer(7));
+    assert_eq!(read("!5\r\nERR x\r\n").error().as_deref(), Some("ERR x"));
+    assert!(read("*0\r\n").is_nothing());
+}
+
+#[test]
+fn what_is_no_frame_is_refused() {
+    let scan = |text: &str| Scanner::default().frame(text.as_bytes());
+    assert_eq!(scan("x\r\n"), Err(Malformed::Kind(b'x')));
+    assert_eq!(scan("$x\r\n"), Err(Malformed::Length));
+    assert_eq!(scan("$-2\r\n"), Err(Malformed::Length));
+    assert_eq!(scan("$1\r\nabc"), Err(Malformed::End));
+    assert_eq!(scan("\r\n"), Err(Malformed::Line));
+    assert_eq!(scan(&"*1\r\n".repeat(100)), Err(Malformed::Depth));
+    assert_eq!(scan("*99999999999\r\n"), Err(Malformed::Length));
+}

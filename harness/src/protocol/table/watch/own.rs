@@ -1,0 +1,123 @@
+//! What the harness itself does to the tables: it counts rows, puts them there, and ends claims.
+
+use std::collections::BTreeMap;
+
+use super::{Watch, by};
+use crate::protocol::redis::Expiry;
+use crate::protocol::table::state::At;
+use crate::protocol::table::{change, copy_id};
+
+impl Watch {
+    /// What a queue holds: what waits, what is in hand, what waits for a time.
+    ///
+    /// # Errors
+    /// When the table cannot be read, or could not be after some call, and something happened
+    /// to it meanwhile of which nobody knows whose doing it was.
+    pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
+        self.make_up().await?;
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
+            return Ok((0, 0, 0));
+        };
+        sqlx::query_as(sqlx::AssertSqlSafe(queue.counts_sql()))
+            .fetch_one(pool)
+            .await
+    }
+
+    /// Looks for what the calls did after which the tables could not be read.
+    async fn make_up(&self) -> Result<(), sqlx::Error> {
+        let mut state = self.state.lock().await;
+        if state.late.is_empty() {
+            return Ok(());
+        }
+        let looks = self.look().await.map_err(sqlx::Error::Protocol)?;
+        let late = state.late.clone();
+        let unknown = self.queues.iter().find(|(name, queue)| {
+            let (rows, now) = (state.rows.get(*name), looks.get(*name));
+            let known = |id: &String| rows.and_then(|rows| rows.copies.get(id));
+            let here = now.into_iter().flat_map(BTreeMap::keys);
+            let mut ids = rows
+                .into_iter()
+                .flat_map(|rows| rows.copies.keys())
+                .chain(here);
+            ids.any(|id| {
+                let row = now.and_then(|now| now.get(id));
+                late.iter().any(|(call, evidence)| {
+                    change::is_changed(queue, known(id), row, &by(call, evidence))
+                })
+            })
+        });
+        if let Some((name, _)) = unknown {
+            return Err(sqlx::Error::Protocol(format!(
+                "the table of the queue `{name}` could not be read after {} calls, and something \
+                 happened to it: nobody knows whose doing that was",
+                late.len()
+            )));
+        }
+        state.late.clear();
+        Ok(())
+    }
+
+    /// The harness itself puts something on a queue; what the row is called.
+    pub(crate) async fn put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
+            return Err(sqlx::Error::RowNotFound);
+        };
+        let mut state = self.state.lock().await;
+        let put = queue.put.clone().unwrap_or_default();
+        let sql = format!("with put as ({put}) select (put.*)::text from put");
+        // The row is read before a consumer can take it away.
+        let mut transaction = pool.begin().await?;
+        let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
+            .bind(body)
+            .fetch_one(&mut *transaction)
+            .await?;
+        let id = row.0.trim_matches(['(', ')']).to_owned();
+        let now = self.look_on(&mut *transaction, name, queue).await;
+        let now = now.map_err(sqlx::Error::Protocol)?;
+        transaction.commit().await?;
+        let rows = state.rows.entry(name.to_owned()).or_default();
+        if let Some(row) = now.get(&id) {
+            return Ok(rows.come(name, &id, row).id.clone());
+        }
+        Ok(copy_id(name, &id))
+    }
+
+    /// Who had a row is gone.
+    pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
+            return Ok(Expiry::Stays);
+        };
+        let mut state = self.state.lock().await;
+        let rows = state.rows.entry(name.to_owned()).or_default();
+        let mut copies = rows.copies.values_mut();
+        let Some(copy) = copies.find(|copy| copy.receipt() == receipt) else {
+            return Ok(Expiry::Stays);
+        };
+        copy.owner = None;
+        match copy.at {
+            At::Waiting => return Ok(Expiry::Visible),
+            At::Taken(..) => {
+                copy.at = At::Waiting;
+                return Ok(Expiry::Visible);
+            }
+            At::Hand => {}
+        }
+        let Some(expire) = &queue.expire else {
+            return Ok(Expiry::Stays);
+        };
+        sqlx::query(sqlx::AssertSqlSafe(expire.clone()))
+            .bind(copy.row.clone())
+            .execute(pool)
+            .await?;
+        let now = self
+            .look_at(name, queue)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
+        let Some(row) = now.get(&copy.row).filter(|row| !row.in_hand) else {
+            return Ok(Expiry::Stays);
+        };
+        copy.at = At::Waiting;
+        copy.seen = row.clone();
+        Ok(Expiry::Visible)
+    }
+}

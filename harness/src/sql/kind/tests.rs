@@ -1,0 +1,133 @@
+use super::*;
+
+#[test]
+fn the_kind_is_known_behind_comments_and_in_any_case() {
+    for (sql, kind) in [
+        ("/* x */ begin isolation level serializable", Kind::Begin),
+        ("start transaction", Kind::Begin),
+        ("COMMIT", Kind::Commit { chain: false }),
+        ("end work and chain", Kind::Commit { chain: true }),
+        ("commit and no chain", Kind::Commit { chain: false }),
+        (
+            "commit prepared 'it''s'",
+            Kind::CommitPrepared("it's".into()),
+        ),
+        ("rollback prepared 'x'", Kind::RollbackPrepared("x".into())),
+        ("abort", Kind::Rollback { chain: false }),
+        (
+            "rollback transaction to savepoint \"A\"\"b\"",
+            Kind::RollbackTo("A\"b".into()),
+        ),
+        ("rollback to S1", Kind::RollbackTo("s1".into())),
+        (
+            "savepoint _sqlx_savepoint_1",
+            Kind::Savepoint("_sqlx_savepoint_1".into()),
+        ),
+        ("release savepoint s", Kind::Release("s".into())),
+        (
+            "prepare transaction 'x'",
+            Kind::PrepareTransaction("x".into()),
+        ),
+        (
+            "prepare q (int) as select $1",
+            Kind::Prepare { name: "q".into() },
+        ),
+        ("deallocate prepare q", Kind::Deallocate("q".into())),
+        ("deallocate all", Kind::DeallocateAll),
+        ("discard all", Kind::DiscardAll),
+        ("beginning", Kind::Plain),
+        ("", Kind::Plain),
+    ] {
+        assert_eq!(Kind::of(sql), kind, "{sql}");
+    }
+}
+
+#[test]
+fn execute_says_its_arguments() {
+    let arguments = vec![Cell::Literal("7".into()), Cell::Parameter(2), Cell::Other];
+    let name = "Q".to_owned();
+    let sql = "execute \"Q\" (7, $2::text, now())";
+    assert_eq!(Kind::of(sql), Kind::Execute { name, arguments });
+    let (name, arguments) = ("q".to_owned(), Vec::new());
+    assert_eq!(Kind::of("EXECUTE q"), Kind::Execute { name, arguments });
+}
+
+#[test]
+fn tables_that_come_and_go_are_named_as_the_server_resolves_them() {
+    let temporary = |name: &str, until_commit| Kind::CreateTemporary {
+        name: name.into(),
+        until_commit,
+    };
+    for (sql, kind) in [
+        (
+            "create temp table if not exists Invoices (a int)",
+            temporary("invoices", false),
+        ),
+        (
+            "create temporary table x (a int) on commit drop",
+            temporary("x", true),
+        ),
+        ("create table pg_temp.x (a int)", temporary("x", false)),
+        ("create table x (a int)", Kind::Plain),
+        ("create temp view x as select 1", Kind::Plain),
+        (
+            "insert into public.\"invoices\" values (1)",
+            Kind::Insert("invoices".into()),
+        ),
+        (
+            "delete from only a.b where c = 1",
+            Kind::Delete(vec!["a.b".into()]),
+        ),
+        (
+            "truncate table a, only b cascade",
+            Kind::Truncate(vec!["a".into(), "b".into()]),
+        ),
+        ("drop table if exists a", Kind::Drop(vec!["a".into()])),
+        (
+            "with x as (delete from a returning b) insert into c select b from x",
+            Kind::Insert("c".into()),
+        ),
+        (
+            "with x as (delete from a returning b) select b from x",
+            Kind::Delete(vec!["a".into()]),
+        ),
+    ] {
+        assert_eq!(Kind::of(sql), kind, "{sql}");
+    }
+}
+
+#[test]
+fn copy_says_how_its_rows_are_written() {
+    let csv = |delimiter, header| CopyFormat::Csv {
+        delimiter,
+        quote: '"',
+        escape: '"',
+        header,
+    };
+    for (sql, format) in [
+        ("copy t from stdin", CopyFormat::Text { delimiter: '\t' }),
+        (
+            "COPY public.t (a, b) FROM STDIN WITH (FORMAT csv, HEADER true)",
+            csv(',', true),
+        ),
+        (
+            "copy t from stdin (format csv, header off, delimiter ';')",
+            csv(';', false),
+        ),
+        (
+            "copy t from stdin with csv header delimiter as '|'",
+            csv('|', true),
+        ),
+        ("copy t from stdin with (format binary)", CopyFormat::Binary),
+        ("copy binary t from stdin", CopyFormat::Binary),
+    ] {
+        assert_eq!(Kind::of(sql), Kind::CopyIn(format), "{sql}");
+    }
+    for sql in [
+        "copy t to stdout",
+        "copy (select 1) to stdout",
+        "copy t from '/x'",
+    ] {
+        assert_eq!(Kind::of(sql), Kind::Plain, "{sql}");
+    }
+}
