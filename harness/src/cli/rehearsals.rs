@@ -1,10 +1,9 @@
 //! Suites for the command line and for test targets: manifests are loaded, leftovers
 //! are swept.
 
-use std::env;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::{env, io};
 
 use miette::Report;
 use nix::unistd::Uid;
@@ -13,7 +12,7 @@ use super::{Application, Examination};
 use crate::dependency::postgres::{self, Search};
 use crate::deployment::{self, RunError, RunGuard, RunOptions, guard};
 use crate::gherkin::{Interrupt, StepError, new_run_id};
-use crate::manifest::{Manifest, Protocol, Provide};
+use crate::manifest::{Manifest, Provide};
 use crate::rehearsal::EnvironmentError;
 use crate::suite::{Suite, Surroundings, WATCHDOG};
 
@@ -99,8 +98,7 @@ impl Application for Rehearsals {
             return Ok(Examination::NothingToAsk);
         }
         let elsewhere = manifest.dependencies.iter().find(|(_, dependency)| {
-            matches!(dependency.protocol, Protocol::Postgres { .. })
-                && !matches!(dependency.provide, Provide::Embedded)
+            dependency.protocol.is_database() && !matches!(dependency.provide, Provide::Embedded)
                 || matches!(dependency.provide, Provide::Container { .. })
         });
         if let Some((name, _)) = elsewhere {

@@ -12,9 +12,10 @@ use super::error::ProvideError;
 use super::external::address_of;
 use crate::deployment::{Registry, Variables};
 use crate::ids::{Author, DependencyName};
-use crate::manifest::{Dependency, Manifest, Protocol, Provide};
+use crate::manifest::{Dependency, Manifest, Provide};
 use crate::protocol;
-use crate::protocol::sqs::{Names, Signer};
+use crate::protocol::amqp::AmqpConfig;
+use crate::protocol::sqs::{Names, SQS, Signer};
 use crate::tap::{Tap, TapContext, Unwatched};
 use crate::tls::{Authority, Remote, Tls, Verification};
 
@@ -191,22 +192,18 @@ impl Secured {
             remote: Some(Arc::clone(&remote)),
         };
         let context = unwatched(name, address, tls);
-        let relay = match dependency.protocol {
-            Protocol::Postgres { .. } => protocol::postgres::open(context).await,
-            Protocol::Http { .. } => protocol::http::open(context).await,
-            Protocol::Redis { .. } => protocol::redis::open(context).await,
-            Protocol::Amqp { .. } => protocol::amqp::open(context).await,
-            Protocol::Sqs { .. } => {
-                // Like a tap of the system, it leads to the queues of this run only.
-                let names = Arc::new(Names::beginning_with(registry.run().as_str()));
-                protocol::sqs::open_signing(context, names, signer.clone()).await
-            }
+        let relay = if dependency.protocol == SQS {
+            // Like a tap of the system, it leads to the queues of this run only.
+            let names = Arc::new(Names::beginning_with(registry.run().as_str()));
+            protocol::sqs::open_signing(context, names, signer.clone()).await
+        } else {
+            dependency.protocol.open(context).await
         };
         let relay = relay.map_err(ProvideError::Encryption)?;
         let mut management = None;
-        if let Protocol::Amqp {
+        if let Some(AmqpConfig {
             management_port, ..
-        } = dependency.protocol
+        }) = dependency.config.get()
         {
             let port = management_port.unwrap_or(protocol::amqp::TLS_MANAGEMENT_PORT);
             let address = SocketAddr::new(address.ip(), port);

@@ -3,13 +3,16 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::io;
 use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 
 use super::server::{Server, VisitorLog};
 use crate::ids::DependencyName;
+use crate::protocol::Protocol;
 use crate::protocol::redis::Expiry;
+use crate::tap::{Tap, TapContext};
 
 /// The ports from which others than the harness came; none if no record of them can be read.
 pub type Visitors = Result<Option<BTreeSet<u16>>, String>;
@@ -37,6 +40,15 @@ pub trait Lease: Any + Send + Sync {
     /// Removes what was made for it, and nothing else; tells what could not be removed.
     fn release<'a>(&'a self, _dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async { Vec::new() })
+    }
+
+    /// Opens a tap before it. A lease overrides this where all its taps share something.
+    fn open_tap<'a>(
+        &'a self,
+        protocol: &dyn Protocol,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        protocol.open(context)
     }
 }
 

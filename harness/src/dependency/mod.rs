@@ -32,21 +32,3 @@ pub use self::lease::{Lease, QueueCounts, QueueFailure, Queues, Unlisted, Visito
 pub use self::provider::{AddressOnly, Means, Provider, Site, Tenancy};
 pub use self::server::{Login, ManagedServer, Server, VisitorLog};
 pub(crate) use self::supply::{Provided, Supply, Tenant};
-use crate::manifest::{Dependency, Protocol};
-
-/// The provider of a dependency, by its protocol.
-fn provider_of(dependency: &Dependency) -> Box<dyn Provider> {
-    match dependency.protocol.clone() {
-        Protocol::Postgres { queues } => Box::new(postgres::Databases { queues }),
-        Protocol::Sqs { queues } => Box::new(queue::QueueServices { queues }),
-        Protocol::Http { .. } => Box::new(AddressOnly { scheme: "http" }),
-        Protocol::Redis { queues } => Box::new(redis::RedisServices { queues }),
-        Protocol::Amqp {
-            queues,
-            management_port,
-        } => Box::new(amqp::Brokers {
-            queues,
-            management_port,
-        }),
-    }
-}

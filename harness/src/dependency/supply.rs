@@ -2,10 +2,10 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::container;
 use super::error::ProvideError;
 use super::external::External;
 use super::lease::{Lease, Visitors};
@@ -13,7 +13,6 @@ use super::postgres::{Tell, TemplateDatabase};
 use super::provider::{AddressOnly, Means, Provider, Site, Tenancy};
 use super::server::{ManagedServer, Server};
 use super::stub::Stub;
-use super::{container, provider_of};
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
 
@@ -52,7 +51,8 @@ pub(crate) struct Provided {
 impl Supply {
     pub(crate) fn new(means: Means) -> Self {
         let dependencies = means.manifest.dependencies.iter();
-        let providers = dependencies.map(|(name, it)| (name.clone(), provider_of(it)));
+        let providers =
+            dependencies.map(|(name, it)| (name.clone(), it.protocol.provider(&*it.config)));
         Self {
             providers: providers.collect(),
             means,
@@ -94,7 +94,7 @@ impl Supply {
     fn embedded_like(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
         let kind = |name: &DependencyName| {
             let dependency = &self.means.manifest.dependencies[name];
-            (dependency.provide == Provide::Embedded).then(|| discriminant(&dependency.protocol))
+            (dependency.provide == Provide::Embedded).then_some(dependency.protocol)
         };
         let wanted = kind(name)?;
         let mut shared = self.shared.iter();

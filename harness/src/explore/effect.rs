@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::Effect;
-use crate::manifest::DependencyProtocol;
+use crate::protocol::Protocol;
 use crate::tap::Side;
 
 /// What is done at a point.
@@ -89,8 +89,8 @@ impl Strike {
     }
 
     /// Whether it can be done to a call of this protocol.
-    pub fn suits(self, protocol: DependencyProtocol) -> bool {
-        self != Self::Twice || protocol != DependencyProtocol::Postgres
+    pub fn suits(self, protocol: &'static dyn Protocol) -> bool {
+        self != Self::Twice || protocol.check_repetition(None).is_ok()
     }
 
     /// Whether it strikes somebody who has a message of a queue in hand, and gives that to
@@ -99,13 +99,13 @@ impl Strike {
         matches!(self, Self::DeliveredTwice | Self::Delayed | Self::Paused)
     }
 
-    pub(super) fn effects(self, protocol: DependencyProtocol) -> Vec<Effect> {
+    pub(super) fn effects(self, protocol: &'static dyn Protocol) -> Vec<Effect> {
         vec![match self {
             Self::Kill => Effect::Signal(Signal::SIGKILL),
             Self::Terminate => Effect::Signal(Signal::SIGTERM),
             Self::LostRequest => Effect::LoseRequest,
             Self::LostReply => Effect::LoseReply,
-            Self::Refused => Effect::Answer(refusal(protocol).to_owned()),
+            Self::Refused => Effect::Answer(protocol.wording().passing_error.to_owned()),
             Self::Twice => Effect::Duplicate,
             Self::DeliveredTwice => Effect::Reappear,
             Self::Delayed => return vec![Effect::Reappear, Effect::Delay(OUTLASTING)],
@@ -114,7 +114,7 @@ impl Strike {
     }
 
     /// What a feature says of a process, for each of its effects: `is killed before`.
-    pub(super) fn phrases(self, side: Side, protocol: DependencyProtocol) -> Vec<String> {
+    pub(super) fn phrases(self, side: Side, protocol: &'static dyn Protocol) -> Vec<String> {
         let at = match side {
             Side::Before => "before",
             Side::After => "after",
@@ -126,23 +126,12 @@ impl Strike {
             Self::Terminate => format!("gets SIGTERM {at}"),
             Self::LostRequest => "loses its request at".to_owned(),
             Self::LostReply => "loses the reply at".to_owned(),
-            Self::Refused => format!("is refused with {} at", refusal(protocol)),
+            Self::Refused => format!("is refused with {} at", protocol.wording().passing_error),
             Self::Twice => "is heard twice at".to_owned(),
             Self::DeliveredTwice => outlasts(),
             Self::Delayed => return vec![outlasts(), format!("is delayed by {time} at")],
             Self::Paused => return vec![outlasts(), format!("is paused for {time} before")],
         }]
-    }
-}
-
-/// A passing failure, as the dependency itself would tell it.
-fn refusal(protocol: DependencyProtocol) -> &'static str {
-    match protocol {
-        DependencyProtocol::Postgres => "40001",
-        DependencyProtocol::Sqs => "ServiceUnavailable",
-        DependencyProtocol::Http => "503",
-        DependencyProtocol::Redis => "LOADING",
-        DependencyProtocol::Amqp => "CONNECTION_FORCED",
     }
 }
 
@@ -175,7 +164,7 @@ mod tests {
 
     #[test]
     fn what_outlasts_a_visibility_gives_the_message_away_first() {
-        let sqs = DependencyProtocol::Sqs;
+        let sqs = crate::protocol::sqs::SQS;
         for strike in [Strike::Delayed, Strike::Paused] {
             assert!(strike.gives_away() && !strike.ends_its_process());
             let effects = strike.effects(sqs);

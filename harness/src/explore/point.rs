@@ -19,8 +19,8 @@ use super::trial::Trial;
 use crate::fault::{Fault, Point as FaultPoint, Times, Whose};
 use crate::gherkin::Shard;
 use crate::ids::{MessageName, RoleName};
-use crate::manifest::{DependencyProtocol, Manifest};
-use crate::shape::Wanted;
+use crate::manifest::Manifest;
+use crate::protocol::{Protocol, Wanted};
 use crate::tap::Side;
 
 /// One boundary of a call, as it can be found again in another rehearsal.
@@ -172,7 +172,7 @@ impl Point {
     }
 
     /// Which protocol the call speaks.
-    pub fn protocol(&self) -> DependencyProtocol {
+    pub fn protocol(&self) -> &'static dyn Protocol {
         Wanted::parse(&self.class.boundary.call)
             .expect("a shape is named by its own text")
             .protocol()
@@ -214,7 +214,7 @@ impl Plan {
             let calls = calls_of(role, &trial.survey, wish.of);
             let can_lose = process.consumes.iter().all(|(dependency, queue)| {
                 manifest.dependencies[dependency]
-                    .protocol
+                    .config
                     .has_visibility(queue)
             });
             plan.order
@@ -230,7 +230,9 @@ impl Plan {
                 let suitable = classes.into_iter().filter(|class| {
                     let side = class.boundary.side;
                     let wanted = Wanted::parse(&class.boundary.call);
-                    if *strike == Strike::Twice && wanted.is_ok_and(|it| it.is_unrepeatable()) {
+                    if *strike == Strike::Twice
+                        && wanted.is_ok_and(|it| it.check_repetition().is_err())
+                    {
                         return false;
                     }
                     // What strikes every passage of nobody in particular lets nothing begin.

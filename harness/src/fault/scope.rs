@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{Times, Whose};
 use crate::ids::{DependencyName, Incarnation, RoleName, StageName};
-use crate::shape::Wanted;
+use crate::protocol::Wanted;
 use crate::tap::Side;
 
 /// What a fault hits while it is on.

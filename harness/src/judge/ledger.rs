@@ -128,7 +128,7 @@ impl Ledger {
             } if manifest
                 .dependencies
                 .get(dependency)
-                .is_none_or(|known| !known.protocol.queues().is_empty()) =>
+                .is_none_or(|known| !known.config.queues().is_empty()) =>
             {
                 self.began.insert(*call, seq);
             }

@@ -8,8 +8,9 @@ use super::{Evidence, Finding, Ledger};
 use crate::history::{Attribution, Event};
 use crate::ids::{Author, CallId, DependencyName, MessageName, RoleName, StageName};
 use crate::manifest::{Binding, Pattern};
+use crate::protocol::instead;
 use crate::protocol::redis::KeyPattern;
-use crate::shape::{Shape, instead};
+use crate::shape::Shape;
 
 /// Doubts that a history shows as a whole, beside those that were noted as it was made.
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {

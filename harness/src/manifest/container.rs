@@ -7,10 +7,10 @@ use super::Provide;
 use super::context::Context;
 use super::keys;
 use super::node::{Node, Value};
-use super::problem::ProtocolName;
 use super::table::Table;
 use super::value::{choice, named, number, scalar, text, wrong_type};
 use crate::deployment::Room;
+use crate::protocol::Protocol;
 
 /// What a process gets where it runs in a container.
 #[derive(Clone, Debug, Default)]
@@ -30,11 +30,6 @@ pub enum Address {
     /// Another.
     Fresh,
 }
-
-/// Where PostgreSQL and `ElasticMQ` listen; our own images do the same.
-const POSTGRES_PORT: u16 = 5432;
-const SQS_PORT: u16 = 9324;
-const REDIS_PORT: u16 = 6379;
 
 /// `container` of a process.
 pub(super) fn read_container<'n>(
@@ -72,27 +67,15 @@ pub(super) fn read_container<'n>(
 pub(super) fn read_provided<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
-    protocol: ProtocolName,
+    protocol: &'static dyn Protocol,
 ) -> Option<Provide> {
     let image = match table.get("image") {
         // There is none of ours for a service that we do not know.
-        None if matches!(
-            protocol,
-            ProtocolName::Http | ProtocolName::Redis | ProtocolName::Amqp
-        ) =>
-        {
-            table.need(cx, "image").map(|_| None)
-        }
+        None if !protocol.grammar().has_image => table.need(cx, "image").map(|_| None),
         None => Some(None),
         Some(node) => text(cx, node, &table.what("image")).map(|image| Some(image.to_owned())),
     };
-    let usual = match protocol {
-        ProtocolName::Postgres => Some(POSTGRES_PORT),
-        ProtocolName::Sqs => Some(SQS_PORT),
-        ProtocolName::Redis => Some(REDIS_PORT),
-        ProtocolName::Amqp => Some(crate::protocol::amqp::PORT),
-        ProtocolName::Http => None,
-    };
+    let usual = protocol.grammar().port;
     let port = match (table.get("port"), usual) {
         (None, Some(usual)) => Some(usual),
         (None, None) => table.need(cx, "port").and(None),

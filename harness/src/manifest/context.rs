@@ -9,25 +9,26 @@ use indexmap::IndexMap;
 use super::keys::{self, Keys};
 use super::node::{Node, Value};
 use super::noun::Noun;
-use super::problem::{Defect, Problem, ProtocolName};
+use super::placeholders::Placeholders;
+use super::problem::{Defect, Problem};
 use super::source::{Source, Span};
 use super::suggestion::nearest;
 use super::template::TemplateFault;
-use super::{Query, Template, placeholders::Placeholders};
-use crate::protocol::http;
+use super::{Query, Template};
+use crate::protocol::{self, Protocol, http};
 
 /// See the module.
-pub(super) struct Context<'n> {
+pub(crate) struct Context<'n> {
     pub(super) source: &'n Source<'n>,
-    pub(super) root: PathBuf,
-    pub(super) names: Names<'n>,
+    pub(crate) root: PathBuf,
+    pub(crate) names: Names<'n>,
     pub(super) problems: Vec<Problem>,
     /// The queries read so far.
     pub(super) queries: Vec<Query>,
     /// The placeholders read so far.
     pub(super) used: BTreeSet<String>,
     /// Tables that are queues, and that the harness cannot put anything on.
-    pub(super) without_put: BTreeSet<String>,
+    pub(crate) without_put: BTreeSet<String>,
     /// Whether something builds programs, so that they may be missing now.
     pub(super) builds: bool,
 }
@@ -35,7 +36,7 @@ pub(super) struct Context<'n> {
 /// The names that a manifest defines, gathered before anything is checked, so that the
 /// order of sections does not matter and one mistake does not cause others.
 #[derive(Default)]
-pub(super) struct Names<'n> {
+pub(crate) struct Names<'n> {
     pub(super) dependencies: IndexMap<&'n str, DependencyNames<'n>>,
     pub(super) processes: IndexMap<&'n str, ProcessNames>,
     pub(super) settings: Vec<&'n str>,
@@ -55,7 +56,7 @@ pub(super) struct Names<'n> {
 #[derive(Clone, Default)]
 pub(super) struct DependencyNames<'n> {
     /// None when it is missing or unknown, which is reported elsewhere.
-    pub(super) protocol: Option<ProtocolName>,
+    pub(super) protocol: Option<&'static dyn Protocol>,
     pub(super) queues: Vec<&'n str>,
     /// The routes as written.
     pub(super) routes: Vec<&'n str>,
@@ -89,7 +90,7 @@ impl<'n> Context<'n> {
         }
     }
 
-    pub(super) fn report(&mut self, span: Span, defect: Defect) {
+    pub(crate) fn report(&mut self, span: Span, defect: Defect) {
         let spot = self.source.spot(span);
         self.problems.push(Problem {
             spot,
@@ -136,7 +137,7 @@ impl<'n> Context<'n> {
         &mut self,
         span: Span,
         name: &str,
-        needed: ProtocolName,
+        needed: &'static dyn Protocol,
         what: &str,
     ) -> Option<()> {
         match self.dependency(span, name)?.protocol {
@@ -188,7 +189,7 @@ impl<'n> Context<'n> {
     }
 
     /// Reports the name unless one of `known` is it.
-    pub(super) fn one_of(
+    pub(crate) fn one_of(
         &mut self,
         span: Span,
         noun: Noun,
@@ -203,7 +204,7 @@ impl<'n> Context<'n> {
     }
 
     /// A template whose placeholders all have a value, or reports.
-    pub(super) fn template(
+    pub(crate) fn template(
         &mut self,
         span: Span,
         text: &str,
@@ -303,14 +304,7 @@ impl<'n> DependencyNames<'n> {
     fn gather(node: &'n Node) -> Self {
         let protocol =
             match child(node, keys::DEPENDENCY, "protocol").map(|protocol| &protocol.value) {
-                Some(Value::Text(text)) => match text.as_str() {
-                    "postgres" => Some(ProtocolName::Postgres),
-                    "sqs" => Some(ProtocolName::Sqs),
-                    "http" => Some(ProtocolName::Http),
-                    "redis" => Some(ProtocolName::Redis),
-                    "amqp" => Some(ProtocolName::Amqp),
-                    _ => None,
-                },
+                Some(Value::Text(text)) => protocol::named(text),
                 _ => None,
             };
         let value = |key| child(node, keys::DEPENDENCY, key).map(|node| &node.value);

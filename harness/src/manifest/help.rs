@@ -3,9 +3,10 @@
 use super::command_line::CommandLineFault;
 use super::noun::Noun;
 use super::pipeline::{DECODERS, PipelineFault};
-use super::problem::{ProtocolName, TOO_LARGE, yaml_message};
+use super::problem::{TOO_LARGE, yaml_message};
 use super::route::RouteFault;
 use super::template::TemplateFault;
+use crate::protocol::Protocol;
 
 pub(super) fn meant<S: AsRef<str>>(
     nearest: Option<&str>,
@@ -99,7 +100,7 @@ pub(super) fn of_attribute(name: &str, nearest: Option<&str>) -> String {
             "write it as `dead_letter: { queue: …, max_receives: … }` beside `attributes`"
                 .to_owned()
         }
-        (_, nearest) => meant(nearest, super::queues::QUEUE_ATTRIBUTES, "SQS has"),
+        (_, nearest) => meant(nearest, crate::protocol::sqs::QUEUE_ATTRIBUTES, "SQS has"),
     }
 }
 
@@ -154,13 +155,8 @@ pub(super) fn of_command_line(fault: &CommandLineFault) -> &'static str {
     }
 }
 
-pub(super) fn of_url(protocol: ProtocolName) -> &'static str {
-    match protocol {
-        ProtocolName::Postgres => "write it like `postgres://user:password@127.0.0.1:5432/name`",
-        ProtocolName::Sqs | ProtocolName::Http => "write it like `http://127.0.0.1:8080`",
-        ProtocolName::Redis => "write it like `redis://127.0.0.1:6379`",
-        ProtocolName::Amqp => "write it like `amqp://user:password@127.0.0.1:5672`",
-    }
+pub(super) fn of_url(protocol: &dyn Protocol) -> String {
+    format!("write it like `{}`", protocol.grammar().example_url)
 }
 
 pub(super) fn of_capture(stage: &str, name: &str, captured: &[String]) -> String {

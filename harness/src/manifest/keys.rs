@@ -9,7 +9,7 @@ use super::suggestion::nearest;
 
 /// The keys of one kind of table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Keys {
+pub(crate) struct Keys {
     /// What the table is, as messages and the reference call it.
     pub(super) table: &'static str,
     /// All it may hold.
@@ -29,7 +29,7 @@ impl Keys {
 
 macro_rules! tables {
     ($($name:ident $table:literal { $($key:ident: $shape:literal),* $(,)? })*) => {
-        $(pub(super) const $name: Keys = Keys {
+        $(pub(crate) const $name: Keys = Keys {
             table: $table,
             keys: &[$(stringify!($key)),*],
             shapes: &[$($shape),*],
@@ -53,7 +53,7 @@ tables! {
     }
     COMMAND "command" { command: "text|[scalar]", environment: "{scalar}" }
     DEPENDENCY "dependency" {
-        protocol: "=postgres|=sqs|=http|=redis|=amqp",
+        protocol: "protocol",
         provide: "=embedded|=container|=stub|=process|=external", process: "text", url: "text",
         image: "text", port: "number", management_port: "number", environment: "{scalar}",
         allow_external: "flag", tls: "flag", ca: "text", region: "text",

@@ -11,7 +11,7 @@ use super::node::{Node, Value};
 use super::noun::Noun;
 use super::place::{Holder, check_header, read_bind, read_list, read_place, read_single_place};
 use super::placeholders::Placeholders;
-use super::problem::{Defect, ProtocolName};
+use super::problem::Defect;
 use super::processes::read_queue;
 use super::route::split_request;
 use super::table::Table;
@@ -19,6 +19,7 @@ use super::totals::read_stage_name;
 use super::value::{choice, named, named_things, template, text, wrong_type};
 use super::{Place, Recognise, Submit, SubmitPut, SubmitRequest, Template};
 use crate::ids::{DependencyName, RoleName};
+use crate::protocol::Receiving;
 
 /// How a message is submitted and recognised.
 #[derive(Clone, Debug)]
@@ -94,7 +95,8 @@ fn read_put<'n>(
 ) -> Option<SubmitPut> {
     let (dependency, queue) = read_queue(cx, node, what)?;
     let is_table = cx.names.dependencies.get(dependency.as_str());
-    let is_table = is_table.and_then(|names| names.protocol) == Some(ProtocolName::Postgres);
+    let is_table =
+        is_table.and_then(|names| names.protocol?.receiving()) == Some(Receiving::Claimed);
     if is_table && cx.without_put.contains(&queue) {
         cx.report(node.span, Defect::NoPut { queue });
         return None;
@@ -224,17 +226,15 @@ fn read_recognise<'n>(
             continue;
         };
         let title = format!("`recognise` for `{name}`");
-        let read = match names.protocol {
-            // Its protocol is reported where the dependency stands.
-            None => None,
-            Some(ProtocolName::Postgres) => read_binds(cx, node, &title),
-            Some(ProtocolName::Sqs | ProtocolName::Amqp) => {
-                read_values(cx, node, &title, Holder::QueueMessage)
-            }
-            Some(ProtocolName::Redis) => read_values(cx, node, &title, Holder::Command),
-            Some(ProtocolName::Http) => read_places(cx, node, &title, Holder::Request)
-                .and_then(|places| check_segments(cx, node, name, &names.routes, places)),
-        };
+        // An unknown protocol is reported where the dependency stands.
+        let read = names
+            .protocol
+            .and_then(|protocol| match protocol.grammar().holder {
+                None => read_binds(cx, node, &title),
+                Some(Holder::Request) => read_places(cx, node, &title, Holder::Request)
+                    .and_then(|places| check_segments(cx, node, name, &names.routes, places)),
+                Some(holder) => read_values(cx, node, &title, holder),
+            });
         match read {
             Some(read) => _ = recognise.insert(name.into(), read),
             None => whole = false,

@@ -9,14 +9,13 @@
 //! Every value keeps its place until it is read, and all problems of a file are reported
 //! at once. A section has one file, with its types and its reader; only checked values leave it.
 
-mod amqp;
 mod attempts;
 mod background;
 mod command;
 mod command_line;
 mod consumption;
 mod container;
-mod context;
+pub(crate) mod context;
 mod defects;
 mod dependencies;
 mod dependency;
@@ -28,24 +27,22 @@ mod figures;
 mod findings;
 mod help;
 mod json_path;
-mod keys;
+pub(crate) mod keys;
 mod limits;
 mod load;
 mod messages;
-mod node;
+pub(crate) mod node;
 mod noun;
 mod operator;
-mod pattern;
+pub(crate) mod pattern;
 mod pipeline;
-mod place;
-mod placeholders;
+pub(crate) mod place;
+pub(crate) mod placeholders;
 mod problem;
 mod processes;
 mod profiles;
 mod query;
-mod queues;
 mod recognising;
-mod redis;
 mod reference;
 mod remarks;
 mod route;
@@ -55,12 +52,11 @@ mod source;
 mod stages;
 mod submit;
 mod suggestion;
-mod table;
-mod table_queue;
+pub(crate) mod table;
 mod template;
 mod tls;
 mod totals;
-mod value;
+pub(crate) mod value;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -70,8 +66,9 @@ use indexmap::IndexMap;
 use crate::deployment::DriverKind;
 use crate::ids::{DependencyName, RoleName, StageName};
 use crate::place::match_path;
+use crate::protocol::Protocol;
+use crate::protocol::http::HTTP;
 
-pub(crate) use self::pattern::ACTIONS;
 pub use background::{Background, Backlog, Tick};
 pub use command::Command;
 pub use command_line::CommandLineFault;
@@ -79,10 +76,8 @@ pub(crate) use command_line::split_command_line as split_command;
 pub use consumption::Consumption;
 pub use container::{Address, Container};
 pub use defects::{Defects, OwnDefect};
-pub use dependency::{
-    DeadLetter, Dependency, FIFO_NAME, FIFO_QUEUE, Protocol, Provide, Queue, ReplyBody, Route,
-    RouteReply,
-};
+pub use dependencies::Section;
+pub use dependency::{Dependency, Provide};
 pub use duration::DurationFault;
 pub(crate) use duration::parse_duration;
 pub use edit::{Editor, Entry, NotEditable, Put};
@@ -100,8 +95,8 @@ pub use noun::Noun;
 pub use operator::{OPERATOR, Observation, OperatorCommand};
 pub use pattern::{Pattern, RowChange};
 pub use pipeline::{DECODERS, Pipeline, PipelineFault, Reading};
-pub use place::Place;
-pub use problem::{Defect, Problem, ProtocolName};
+pub use place::{Holder, Place};
+pub use problem::{Defect, Problem};
 pub use processes::MOST_INSTANCES;
 pub use processes::{Process, Ready, Restart};
 pub use profiles::Profile;
@@ -191,21 +186,6 @@ pub struct Manifest {
     text: String,
 }
 
-/// Which protocol is spoken with a dependency, or with a process that listens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DependencyProtocol {
-    /// PostgreSQL v3.
-    Postgres,
-    /// SQS.
-    Sqs,
-    /// HTTP; processes speak it too.
-    Http,
-    /// Redis.
-    Redis,
-    /// AMQP 0-9-1.
-    Amqp,
-}
-
 impl Manifest {
     /// Whether passing this stage ends a message.
     pub fn is_end(&self, stage: &StageName) -> bool {
@@ -290,20 +270,15 @@ impl Manifest {
     }
 
     /// Which protocol is spoken with a dependency, or with a process that listens.
-    pub fn protocol_of(&self, dependency: &DependencyName) -> DependencyProtocol {
-        match self.dependencies.get(dependency).map(|one| &one.protocol) {
-            Some(Protocol::Postgres { .. }) => DependencyProtocol::Postgres,
-            Some(Protocol::Sqs { .. }) => DependencyProtocol::Sqs,
-            Some(Protocol::Redis { .. }) => DependencyProtocol::Redis,
-            Some(Protocol::Amqp { .. }) => DependencyProtocol::Amqp,
-            Some(Protocol::Http { .. }) | None => DependencyProtocol::Http,
-        }
+    pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
+        let known = self.dependencies.get(dependency);
+        known.map_or(HTTP, |known| known.protocol)
     }
 
     /// The queues that take what was given up, as `dependency/queue`.
     pub fn dead_letter_queues(&self) -> Vec<String> {
         self.queues()
-            .filter(|(name, queue)| self.dependencies[*name].protocol.is_dead_letter(queue))
+            .filter(|(name, queue)| self.dependencies[*name].config.is_dead_letter(queue))
             .map(|(name, queue)| format!("{name}/{queue}"))
             .collect()
     }
@@ -311,7 +286,7 @@ impl Manifest {
     /// All queues, each with its dependency.
     pub fn queues(&self) -> impl Iterator<Item = (&DependencyName, &String)> {
         self.dependencies.iter().flat_map(|(name, dependency)| {
-            let queues = dependency.protocol.queues().into_iter();
+            let queues = dependency.config.queues().into_iter();
             queues.map(move |queue| (name, queue))
         })
     }

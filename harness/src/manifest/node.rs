@@ -18,17 +18,17 @@ const MOST: usize = 50_000;
 
 /// A value and where it stands.
 #[derive(Debug)]
-pub(super) struct Node {
-    pub(super) value: Value,
+pub(crate) struct Node {
+    pub(crate) value: Value,
     /// Where the value is written (where it is used, for an alias).
-    pub(super) span: Span,
+    pub(crate) span: Span,
     /// Where its key is written, if it stands under one.
     pub(super) key: Option<Span>,
 }
 
 /// A value of the file. Numbers and truth values keep their spelling.
 #[derive(Debug)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Null,
     Flag(bool, String),
     Number(String),
@@ -39,7 +39,7 @@ pub(super) enum Value {
 
 impl Node {
     /// Where something that is missing from this value is best shown.
-    pub(super) fn anchor(&self) -> Span {
+    pub(crate) fn anchor(&self) -> Span {
         self.key.unwrap_or(self.span)
     }
 

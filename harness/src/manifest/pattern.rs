@@ -4,14 +4,14 @@
 use super::context::Context;
 use super::node::Node;
 use super::noun::Noun;
-use super::problem::{Defect, ProtocolName};
-use super::redis::read_key;
+use super::problem::Defect;
+
 use super::route::{check_path_pattern, split_request};
 use super::table::Table;
 use super::value::{choice, text};
 use crate::ids::DependencyName;
-use crate::protocol::redis::KeyPattern;
-use crate::protocol::{amqp, redis};
+use crate::protocol::redis::{KeyPattern, read_key};
+use crate::protocol::{self, Movement, Protocol, redis};
 use crate::sql::Sql;
 
 /// Which calls are meant.
@@ -99,37 +99,10 @@ const PATTERNS: &[&str] = &[
     "command",
 ];
 
-/// The actions of SQS.
-pub(crate) const ACTIONS: &[&str] = &[
-    "SendMessage",
-    "SendMessageBatch",
-    "ReceiveMessage",
-    "DeleteMessage",
-    "DeleteMessageBatch",
-    "ChangeMessageVisibility",
-    "ChangeMessageVisibilityBatch",
-    "GetQueueUrl",
-    "GetQueueAttributes",
-    "SetQueueAttributes",
-    "CreateQueue",
-    "DeleteQueue",
-    "PurgeQueue",
-    "ListQueues",
-    "ListDeadLetterSourceQueues",
-    "StartMessageMoveTask",
-    "CancelMessageMoveTask",
-    "ListMessageMoveTasks",
-    "TagQueue",
-    "UntagQueue",
-    "ListQueueTags",
-    "AddPermission",
-    "RemovePermission",
-];
-
 /// Calls on one wire.
 pub(super) struct Calls {
     pub(super) dependency: DependencyName,
-    pub(super) protocol: ProtocolName,
+    pub(super) protocol: &'static dyn Protocol,
     pub(super) pattern: Pattern,
 }
 
@@ -141,7 +114,7 @@ pub(super) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         Some((name, names))
     });
     let protocol = dependency.as_ref().and_then(|(_, names)| names.protocol);
-    let sought = protocol.map_or(PATTERNS, ProtocolName::patterns);
+    let sought = protocol.map_or(PATTERNS, |protocol| protocol.grammar().patterns);
     let there = PATTERNS.iter().any(|&key| table.get(key).is_some());
     if let ([only], false) = (sought, there) {
         table.need(cx, only)?;
@@ -149,7 +122,7 @@ pub(super) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     let (key, node) = table.exactly_one(cx, if there { PATTERNS } else { sought })?;
     let (name, names) = dependency?;
     let protocol = protocol?;
-    if !protocol.patterns().contains(&key) {
+    if !protocol.grammar().patterns.contains(&key) {
         let dependency = name.to_owned();
         cx.report(
             node.anchor(),
@@ -187,12 +160,12 @@ pub(super) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         "action" => {
             let what = table.what(key);
             let action = text(cx, node, &what).and_then(|action| {
-                match protocol {
-                    ProtocolName::Amqp => {
-                        cx.one_of(node.span, Noun::Method, action, &amqp::known())
-                    }
-                    _ => cx.one_of(node.span, Noun::Action, action, ACTIONS),
-                }?;
+                cx.one_of(
+                    node.span,
+                    protocol.grammar().action,
+                    action,
+                    &protocol.actions(),
+                )?;
                 Some(action.to_owned())
             });
             let queue = match table.text(cx, "queue")? {
@@ -265,7 +238,7 @@ pub(super) fn read_sql<'n>(cx: &mut Context<'n>, node: &'n Node, table: &Table<'
 }
 
 /// `METHOD /path/pattern`.
-pub(super) fn read_request_pattern(
+pub(crate) fn read_request_pattern(
     cx: &mut Context<'_>,
     node: &Node,
     written: &str,
@@ -288,7 +261,7 @@ impl Pattern {
     /// Whether its calls take messages from a queue.
     pub fn is_receive(&self) -> bool {
         match self {
-            Self::Action { action, .. } => action == "ReceiveMessage" || amqp::is_receive(action),
+            Self::Action { action, .. } => protocol::movement(action) == Some(Movement::Receive),
             Self::Command { command, .. } => redis::is_receive(command),
             _ => false,
         }

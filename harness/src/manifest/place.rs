@@ -8,12 +8,12 @@ use super::node::Node;
 use super::pattern::read_sql;
 use super::pipeline::{Pipeline, PipelineFault, split_pipeline};
 use super::problem::Defect;
-use super::redis::read_key;
+
 use super::source::Span;
 use super::table::Table;
 use super::value::{number, text, wrong_type};
 use super::{BindPlace, CapturePlace};
-use crate::protocol::redis::KeyPattern;
+use crate::protocol::redis::{KeyPattern, read_key};
 
 /// Where a job's id (or a message's name) stands in a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +50,8 @@ impl fmt::Display for Place {
 const PLACES: &[&str] = &["body", "header", "attribute", "path", "key"];
 
 /// What is searched for a place.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Holder {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holder {
     /// A request: body, header and path.
     Request,
     /// An answer: body and header.
@@ -83,7 +83,7 @@ impl Holder {
 }
 
 /// `{ body: $.id }`, `{ header: X-Id }`, `{ attribute: id }` or `{ path: message }`.
-pub(super) fn read_place<'n>(
+pub(crate) fn read_place<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
@@ -191,7 +191,7 @@ fn refuse_pipeline<T>(
 }
 
 /// Reports a header's name that HTTP does not allow.
-pub(super) fn check_header(cx: &mut Context<'_>, span: Span, name: &str) -> Option<()> {
+pub(crate) fn check_header(cx: &mut Context<'_>, span: Span, name: &str) -> Option<()> {
     let token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     if !name.is_empty() && name.chars().all(token) {
         return Some(());

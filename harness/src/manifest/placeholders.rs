@@ -1,8 +1,9 @@
 //! Which placeholders have a value where.
 
 use super::context::Names;
-use super::problem::{Defect, ProtocolName};
+use super::problem::Defect;
 use super::suggestion::nearest;
+use crate::protocol::Protocol;
 
 /// The first parts of placeholders, which no dependency may be named.
 pub(super) const RESERVED: &[&str] = &[
@@ -18,7 +19,7 @@ pub(super) const RESERVED: &[&str] = &[
 
 /// The placeholders that have a value in one place of the manifest.
 #[derive(Default)]
-pub(super) struct Placeholders {
+pub(crate) struct Placeholders {
     known: Vec<String>,
     /// Beginnings under which anything goes, because what defines them is in doubt.
     open: Vec<String>,
@@ -36,9 +37,7 @@ impl Placeholders {
     pub(super) fn of_prepare(names: &Names<'_>) -> Self {
         Self::default()
             .and(&["root"])
-            .dependencies(names, |protocol| {
-                protocol.is_none_or(|protocol| protocol == ProtocolName::Postgres)
-            })
+            .dependencies(names, |protocol| protocol.is_none_or(Protocol::is_database))
     }
 
     /// In a process.
@@ -64,7 +63,7 @@ impl Placeholders {
     }
 
     /// Where nothing but settings is known.
-    pub(super) fn of_settings(names: &Names<'_>) -> Self {
+    pub(crate) fn of_settings(names: &Names<'_>) -> Self {
         Self::default().settings(names)
     }
 
@@ -129,7 +128,7 @@ impl Placeholders {
     fn dependencies(
         mut self,
         names: &Names<'_>,
-        included: impl Fn(Option<ProtocolName>) -> bool,
+        included: impl Fn(Option<&'static dyn Protocol>) -> bool,
     ) -> Self {
         for (name, dependency) in &names.dependencies {
             if !included(dependency.protocol) {
@@ -138,23 +137,21 @@ impl Placeholders {
             if dependency.protocol.is_none() {
                 self.open.push(format!("{name}."));
             }
-            let parts: &[&str] = match dependency.protocol {
-                Some(ProtocolName::Postgres) => {
-                    &["url", "host", "port", "user", "password", "name"]
-                }
-                Some(ProtocolName::Amqp) => &["url", "host", "port", "user", "password", "vhost"],
-                _ => &["url", "host", "port"],
-            };
-            let own = parts.iter().map(|part| format!("{name}.{part}"));
+            let grammar = dependency.protocol.map(Protocol::grammar);
+            let (more, of_queues) = grammar
+                .map(|it| (it.placeholders, it.queue_placeholders))
+                .unwrap_or_default();
+            let parts = ["url", "host", "port"].iter().chain(more);
+            let own = parts.map(|part| format!("{name}.{part}"));
             self.known.extend(own);
             if dependency.tls {
                 self.known.push(format!("{name}.ca"));
             }
-            if dependency.protocol == Some(ProtocolName::Sqs) {
-                for queue in &dependency.queues {
-                    self.known.push(format!("{name}.{queue}.url"));
-                    self.known.push(format!("{name}.{queue}.name"));
-                }
+            for queue in &dependency.queues {
+                let own = of_queues
+                    .iter()
+                    .map(|part| format!("{name}.{queue}.{part}"));
+                self.known.extend(own);
             }
         }
         self

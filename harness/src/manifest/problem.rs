@@ -1,7 +1,6 @@
 //! What can be wrong with a manifest. Each kind of mistake is a variant of its own and
 //! knows how it is mended.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use super::command_line::CommandLineFault;
@@ -14,6 +13,7 @@ use super::route::RouteFault;
 use super::source::Spot;
 use super::suggestion::any_of;
 use super::template::TemplateFault;
+use crate::protocol::Protocol;
 
 /// One mistake and where it stands.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ pub enum Defect {
         what: String,
         written: String,
         nearest: Option<String>,
-        known: &'static [&'static str],
+        known: Vec<&'static str>,
     },
     #[error("there is no {noun} `{name}`")]
     #[diagnostic(help("{}", help::of_name(*noun, nearest.as_deref(), known)))]
@@ -211,25 +211,25 @@ pub enum Defect {
     ))]
     QueueProfile { uses: String, why: String },
     #[error("a dependency that speaks {protocol} cannot be `{provide}`")]
-    #[diagnostic(help("it can be {}", any_of(protocol.provisions())))]
+    #[diagnostic(help("it can be {}", any_of(protocol.grammar().provisions)))]
     ProvideDoesNotFit {
         provide: &'static str,
-        protocol: ProtocolName,
+        protocol: &'static dyn Protocol,
     },
     #[error("`{key}` does not fit `{dependency}`, which speaks {protocol}")]
-    #[diagnostic(help("use {} here", any_of(protocol.patterns())))]
+    #[diagnostic(help("use {} here", any_of(protocol.grammar().patterns)))]
     PatternDoesNotFit {
         key: &'static str,
         dependency: String,
-        protocol: ProtocolName,
+        protocol: &'static dyn Protocol,
     },
     #[error("{what} needs a dependency that speaks {needed}, and `{dependency}` speaks {protocol}")]
     #[diagnostic(help("name a dependency with `protocol: {}`", needed.key()))]
     WrongProtocol {
         what: String,
-        needed: ProtocolName,
+        needed: &'static dyn Protocol,
         dependency: String,
-        protocol: ProtocolName,
+        protocol: &'static dyn Protocol,
     },
     #[error("{what} cannot be a `{key}`: {holder} has none")]
     #[diagnostic(help("name a place that is there"))]
@@ -251,7 +251,7 @@ pub enum Defect {
     #[diagnostic(help("{}", help::of_url(*protocol)))]
     Url {
         what: String,
-        protocol: ProtocolName,
+        protocol: &'static dyn Protocol,
     },
     #[error("`{asked}` {fault}")]
     #[diagnostic(help("{}", fault.help()))]
@@ -311,71 +311,6 @@ pub enum Defect {
         "add `write: true` to the route that takes the outside write, or remove `requires_write`"
     ))]
     NoWriteRoute,
-}
-
-/// A protocol by name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProtocolName {
-    /// PostgreSQL v3.
-    Postgres,
-    /// SQS, JSON protocol.
-    Sqs,
-    /// HTTP/1.1.
-    Http,
-    /// Redis.
-    Redis,
-    /// AMQP 0-9-1.
-    Amqp,
-}
-
-impl ProtocolName {
-    /// How a manifest writes it.
-    pub fn key(self) -> &'static str {
-        match self {
-            Self::Postgres => "postgres",
-            Self::Sqs => "sqs",
-            Self::Http => "http",
-            Self::Redis => "redis",
-            Self::Amqp => "amqp",
-        }
-    }
-
-    /// The keys that describe its calls.
-    pub fn patterns(self) -> &'static [&'static str] {
-        match self {
-            Self::Postgres => &["statement", "transaction", "row"],
-            Self::Sqs | Self::Amqp => &["action"],
-            Self::Http => &["request"],
-            Self::Redis => &["command"],
-        }
-    }
-
-    /// Whether it has queues that processes consume.
-    pub fn has_queues(self) -> bool {
-        self != Self::Http
-    }
-
-    /// How it can be provided.
-    pub fn provisions(self) -> &'static [&'static str] {
-        match self {
-            Self::Postgres | Self::Sqs | Self::Redis | Self::Amqp => {
-                &["embedded", "container", "external"]
-            }
-            Self::Http => &["stub", "process", "container", "external"],
-        }
-    }
-}
-
-impl fmt::Display for ProtocolName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Postgres => "PostgreSQL",
-            Self::Sqs => "SQS",
-            Self::Http => "HTTP",
-            Self::Redis => "Redis",
-            Self::Amqp => "AMQP",
-        })
-    }
 }
 
 /// What is said of a file beyond what a manifest needs.

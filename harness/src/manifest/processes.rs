@@ -13,7 +13,7 @@ use super::node::{Node, Value};
 use super::noun::Noun;
 use super::pattern::read_calls;
 use super::placeholders::Placeholders;
-use super::problem::{Defect, ProtocolName};
+use super::problem::Defect;
 use super::table::Table;
 use super::value::{choice, named_things, text, wrong_type};
 use super::{Container, Pattern};
@@ -286,7 +286,7 @@ pub(super) fn read_queue<'n>(
     let names = cx.dependency(node.span, dependency)?;
     if let Some(protocol) = names.protocol.filter(|&protocol| !protocol.has_queues()) {
         let (what, dependency) = (what.to_owned(), dependency.to_owned());
-        let needed = ProtocolName::Sqs;
+        let needed = crate::protocol::sqs::SQS;
         cx.report(
             node.span,
             Defect::WrongProtocol {

@@ -4,19 +4,21 @@
 use super::context::Context;
 use super::source::Span;
 use super::table::Table;
-use super::{Dependency, Manifest, Process, Protocol};
+use super::{Dependency, Manifest, Process};
 use crate::ids::{DependencyName, RoleName};
+use crate::protocol::Receiving;
+use crate::protocol::sqs::SqsConfig;
 use indexmap::IndexMap;
 
 impl Manifest {
     /// Why nobody can tell when the system is done, if that is so. Who consumes an SQS queue is
     /// seen without being said.
     pub(crate) fn blind_to_quiet(&self) -> Option<&'static str> {
-        let is_sqs = |it: &Dependency| matches!(it.protocol, Protocol::Sqs { .. });
+        let is_polled = |it: &Dependency| it.protocol.receiving() == Some(Receiving::Polled);
         let sees = self.settle.is_some()
             || !self.background.is_empty()
             || self.processes.values().any(|it| !it.consumes.is_empty())
-            || self.dependencies.values().any(is_sqs);
+            || self.dependencies.values().any(is_polled);
         (!sees).then_some(
             "nothing tells when the system is done, so quiet is not believed: say which process \
              `consumes` which queue, or, for a broker without a tap, give `background` a \
@@ -82,10 +84,7 @@ fn idle_queues<'d>(
     processes: &'d IndexMap<RoleName, Process>,
 ) -> impl Iterator<Item = &'d String> {
     let found = dependencies.get(&DependencyName::new(dependency));
-    let queues = found.and_then(|found| match &found.protocol {
-        Protocol::Sqs { queues } => Some(queues),
-        _ => None,
-    });
+    let queues = found.and_then(|found| Some(&found.config.get::<SqsConfig>()?.queues));
     let consumed = move |queue: &&String| {
         let consumes = processes.values().flat_map(|process| &process.consumes);
         let mut consumes = consumes.filter(|(name, _)| name.as_str() == dependency);

@@ -5,6 +5,8 @@ use serde_json::{Map, Value, json};
 
 use super::keys::{ALL, Keys};
 use super::reference::{entries, title};
+use crate::protocol;
+use crate::protocol::Protocol;
 
 /// The schema.
 pub fn schema() -> Value {
@@ -83,6 +85,7 @@ fn value(shape: &str) -> Value {
         "flag" => json!({ "type": "boolean" }),
         "scalar" => json!({ "type": ["string", "number", "boolean"] }),
         "duration" => json!({ "type": "string", "pattern": "^\\s*[0-9]+ ?(ms|s|m|h)\\s*$" }),
+        "protocol" => json!({ "enum": protocol::all().map(Protocol::key).collect::<Vec<_>>() }),
         "any" => json!({}),
         "?" => json!({ "type": "null" }),
         word if word.starts_with('=') => json!({ "const": word[1..] }),

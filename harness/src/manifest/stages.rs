@@ -12,7 +12,7 @@ use super::node::{Node, Value};
 use super::noun::Noun;
 use super::pattern::read_calls;
 use super::place::{Holder, read_capture};
-use super::problem::{Defect, ProtocolName};
+use super::problem::Defect;
 use super::table::Table;
 use super::value::{named, named_things, scalar, text};
 use super::{OPERATOR, Pattern, RowChange};
@@ -225,12 +225,7 @@ fn read_binding<'n>(
     };
     let calls = Table::read(cx, node, keys::CALL, table.what(key))?;
     let calls = read_calls(cx, &calls)?;
-    let holder = match calls.protocol {
-        ProtocolName::Postgres => None,
-        ProtocolName::Sqs | ProtocolName::Amqp => Some(Holder::QueueMessage),
-        ProtocolName::Http => Some(Holder::Request),
-        ProtocolName::Redis => Some(Holder::Command),
-    };
+    let holder = calls.protocol.grammar().holder;
     let (dependency, pattern) = (calls.dependency, calls.pattern);
     if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
         cx.report(node.anchor(), Defect::RowBefore);

@@ -14,7 +14,7 @@ use super::source::Span;
 use super::value::{json_path, named, number, text, wrong_type};
 
 /// A table whose keys are known beforehand.
-pub(super) struct Table<'n> {
+pub(crate) struct Table<'n> {
     /// What messages call it: ``process `worker` ``.
     pub(super) title: String,
     /// Where something that is missing from it is shown.
@@ -26,7 +26,7 @@ pub(super) struct Table<'n> {
 impl<'n> Table<'n> {
     /// Reads the node as such a table. Unknown and repeated keys are reported; one that was
     /// probably meant as another is read as that, any other is passed over.
-    pub(super) fn read(
+    pub(crate) fn read(
         cx: &mut Context<'n>,
         node: &'n Node,
         keys: Keys,
@@ -63,7 +63,7 @@ impl<'n> Table<'n> {
     }
 
     /// The value under a key.
-    pub(super) fn get(&self, key: &'static str) -> Option<&'n Node> {
+    pub(crate) fn get(&self, key: &'static str) -> Option<&'n Node> {
         assert!(
             self.keys.keys.contains(&key),
             "`{key}` is not among the keys of the table"
@@ -72,7 +72,7 @@ impl<'n> Table<'n> {
     }
 
     /// The value under a key that must be there.
-    pub(super) fn need(&self, cx: &mut Context<'n>, key: &'static str) -> Option<&'n Node> {
+    pub(crate) fn need(&self, cx: &mut Context<'n>, key: &'static str) -> Option<&'n Node> {
         let found = self.get(key);
         if found.is_none() {
             cx.report(
@@ -124,12 +124,12 @@ impl<'n> Table<'n> {
     }
 
     /// What messages call the value under a key.
-    pub(super) fn what(&self, key: &str) -> String {
+    pub(crate) fn what(&self, key: &str) -> String {
         format!("`{key}` of {}", self.title)
     }
 
     /// The one key of several that is there, or a report.
-    pub(super) fn exactly_one(
+    pub(crate) fn exactly_one(
         &self,
         cx: &mut Context<'n>,
         keys: &[&'static str],
@@ -154,7 +154,7 @@ impl<'n> Table<'n> {
     }
 
     /// Reports each of the keys that is there though it means nothing.
-    pub(super) fn refuse(
+    pub(crate) fn refuse(
         &self,
         cx: &mut Context<'n>,
         keys: &[&'static str],
@@ -176,7 +176,7 @@ impl<'n> Table<'n> {
     }
 
     /// A text that must be there.
-    pub(super) fn need_text(
+    pub(crate) fn need_text(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,
@@ -190,7 +190,7 @@ impl<'n> Table<'n> {
         clippy::option_option,
         reason = "wrong and absent are different things"
     )]
-    pub(super) fn text(
+    pub(crate) fn text(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,
@@ -202,7 +202,7 @@ impl<'n> Table<'n> {
     }
 
     /// `true` or `false`, else the default.
-    pub(super) fn flag(
+    pub(crate) fn flag(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,
@@ -218,7 +218,7 @@ impl<'n> Table<'n> {
     }
 
     /// A whole number in a range, else the default.
-    pub(super) fn number(
+    pub(crate) fn number(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use reqwest::Url;
 
 use super::context::Context;
-use super::problem::{Defect, ProtocolName};
+use super::problem::Defect;
 use super::source::Span;
 use super::table::Table;
 use super::{Provide, Template};
+use crate::protocol::Protocol;
 use crate::tls::{Verification, read_certificates};
 
 /// What is encrypted on the way to a dependency.
@@ -115,7 +116,7 @@ pub(super) fn is_encrypted(url: &str) -> bool {
 pub(super) fn read<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
-    protocol: ProtocolName,
+    protocol: &'static dyn Protocol,
     provide: &Provide,
 ) -> Option<TlsOptions> {
     let url = match provide {
@@ -132,7 +133,7 @@ pub(super) fn read<'n>(
     if encrypted.is_none() {
         table.refuse(cx, &["ca"], "a dependency whose `url` asks for TLS");
     }
-    let Some(url) = encrypted.filter(|_| protocol == ProtocolName::Sqs) else {
+    let Some(url) = encrypted.filter(|_| protocol == crate::protocol::sqs::SQS) else {
         table.refuse(cx, &["region"], "an SQS whose `url` begins with `https://`");
         return Some(options);
     };
@@ -254,7 +255,7 @@ pub(super) fn check_variable(
 /// One of these databases, and whether its taps offer TLS; by preference one whose taps do.
 fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
-    all.filter(|(name, it)| it.protocol == Some(ProtocolName::Postgres) && among(name))
+    all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && among(name))
         .map(|(name, it)| (*name, it.tls))
         .min_by_key(|(_, tls)| !tls)
 }

@@ -6,7 +6,7 @@ use super::context::Context;
 use super::keys;
 use super::node::Node;
 use super::noun::Noun;
-use super::problem::{Defect, ProtocolName};
+use super::problem::Defect;
 use super::source::Span;
 use super::table::Table;
 use super::value::{list, named_things, number, text};
@@ -220,7 +220,12 @@ pub(super) fn read_claim<'n>(
     shape: (usize, usize),
 ) -> Option<Claim> {
     let dependency = table.need_text(cx, "dependency").and_then(|(name, span)| {
-        cx.dependency_speaking(span, name, ProtocolName::Postgres, &table.title)?;
+        cx.dependency_speaking(
+            span,
+            name,
+            crate::protocol::postgres::POSTGRES,
+            &table.title,
+        )?;
         Some(name.into())
     });
     let written = table.need_text(cx, "query");

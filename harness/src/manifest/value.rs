@@ -12,7 +12,7 @@ use super::suggestion::nearest;
 use super::{Template, placeholders::Placeholders};
 
 /// The entries of a table whose keys are free. Repeated keys are reported and passed over.
-pub(super) fn named<'n>(
+pub(crate) fn named<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
@@ -39,7 +39,7 @@ pub(super) fn named<'n>(
 }
 
 /// The entries of a table whose keys name things of one kind.
-pub(super) fn named_things<'n>(
+pub(crate) fn named_things<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
@@ -125,7 +125,7 @@ pub(super) fn wrong_type<T>(
 }
 
 /// A text that is not empty.
-pub(super) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<&'n str> {
+pub(crate) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.trim().is_empty() => {
             cx.report(
@@ -142,7 +142,7 @@ pub(super) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Opti
 }
 
 /// A text, number or truth value, as written. Texts may be empty.
-pub(super) fn scalar<'t>(cx: &mut Context<'_>, node: &'t Node, what: &str) -> Option<&'t str> {
+pub(crate) fn scalar<'t>(cx: &mut Context<'_>, node: &'t Node, what: &str) -> Option<&'t str> {
     match &node.value {
         Value::Text(text) | Value::Number(text) | Value::Flag(_, text) => Some(text),
         _ => wrong_type(
@@ -155,7 +155,7 @@ pub(super) fn scalar<'t>(cx: &mut Context<'_>, node: &'t Node, what: &str) -> Op
 }
 
 /// A text, number or truth value as a template.
-pub(super) fn template(
+pub(crate) fn template(
     cx: &mut Context<'_>,
     node: &Node,
     what: &str,
@@ -166,7 +166,7 @@ pub(super) fn template(
 }
 
 /// A whole number in a range.
-pub(super) fn number(
+pub(crate) fn number(
     cx: &mut Context<'_>,
     node: &Node,
     what: String,
@@ -194,7 +194,7 @@ pub(super) fn number(
 }
 
 /// The items of a list.
-pub(super) fn list<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<&'n [Node]> {
+pub(crate) fn list<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<&'n [Node]> {
     match &node.value {
         Value::List(items) => Some(items),
         _ => wrong_type(cx, node, what.to_owned(), "a list"),
@@ -227,12 +227,12 @@ pub(super) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Opti
 }
 
 /// One word of a few.
-pub(super) fn choice(
+pub(crate) fn choice(
     cx: &mut Context<'_>,
     span: Span,
     what: String,
     written: &str,
-    known: &'static [&'static str],
+    known: &[&'static str],
 ) -> Option<&'static str> {
     let found = known.iter().copied().find(|&known| known == written);
     if found.is_none() {
@@ -244,7 +244,7 @@ pub(super) fn choice(
                 what,
                 written,
                 nearest,
-                known,
+                known: known.to_vec(),
             },
         );
     }

@@ -9,10 +9,9 @@ use super::variant::{Kind, Variant};
 use crate::gherkin::{FeatureText, Scenario, read};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, RoleName, StageName};
-use crate::manifest::{Manifest, OPERATOR, Protocol};
-use crate::protocol::amqp;
-use crate::protocol::http;
-use crate::shape::{Asked, Shape};
+use crate::manifest::{Manifest, OPERATOR};
+use crate::protocol::Misdeed;
+use crate::shape::Shape;
 
 /// The feature that shows what a system does when nothing goes wrong.
 pub(super) const PLAIN: &str = "\
@@ -38,38 +37,38 @@ pub(super) fn pauses_or_stops(scenario: &Scenario) -> bool {
 
 /// How a call misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Misdeed {
+struct Phrase {
     /// What a step says of it, up to the call.
     phrase: &'static str,
     /// What it means, before the call.
     what: &'static str,
 }
 
-const AT_ONCE: Misdeed = Misdeed {
+const AT_ONCE: Phrase = Phrase {
     phrase: "is heard twice at",
     what: "repeats at once",
 };
-const LATER: Misdeed = Misdeed {
+const LATER: Phrase = Phrase {
     phrase: "is heard again 2s after",
     what: "repeats two seconds later",
 };
-const PRETENCE: Misdeed = Misdeed {
+const PRETENCE: Phrase = Phrase {
     phrase: "is told falsely that all is done at",
     what: "goes on as if done, and never makes,",
 };
-const ALTERED: Misdeed = Misdeed {
+const ALTERED: Phrase = Phrase {
     phrase: "gets one letter wrong at",
     what: "alters a byte of",
 };
-const HIDDEN: Misdeed = Misdeed {
+const HIDDEN: Phrase = Phrase {
     phrase: "hides too long at",
     what: "hides for twelve hours with",
 };
-const EARLY: Misdeed = Misdeed {
+const EARLY: Phrase = Phrase {
     phrase: "is answered 1s before",
     what: "goes on a second before it is durable, at",
 };
-const ASKS_ON: Misdeed = Misdeed {
+const ASKS_ON: Phrase = Phrase {
     phrase: "goes on to ask at",
     what: "asks in a pause and after SIGTERM with",
 };
@@ -93,7 +92,7 @@ pub(super) fn wire(
     let mut variants = Vec::new();
     for ((role, shape), site) in sites(manifest, entries) {
         for misdeed in misdeeds(manifest, &shape, site) {
-            let Misdeed { phrase, what } = misdeed;
+            let Phrase { phrase, what } = misdeed;
             let given = format!(
                 "the {role} {phrase} \"{shape}\" of any message every time, if it gets there"
             );
@@ -148,57 +147,22 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
 }
 
 /// What can be done to such a call that breaks a right system.
-fn misdeeds(manifest: &Manifest, shape: &Shape, site: Site) -> Vec<Misdeed> {
-    let mut misdeeds = match &shape.asked {
-        Asked::Request { method, .. } => {
-            let dependency = manifest.dependencies.get(&shape.dependency);
-            let outside =
-                dependency.is_some_and(|one| matches!(one.protocol, Protocol::Http { .. }));
-            if outside && !http::reads(method) {
-                vec![AT_ONCE, LATER, PRETENCE, ALTERED]
-            } else {
-                Vec::new()
-            }
-        }
-        Asked::Action { action, queue } => match action.as_str() {
-            "DeleteMessage" | "DeleteMessageBatch" => vec![PRETENCE],
-            amqp::ACK | amqp::PUBLISH if queue.is_some() => vec![PRETENCE],
-            "SendMessage" | "SendMessageBatch" => vec![PRETENCE, LATER],
-            "ChangeMessageVisibility" | "ChangeMessageVisibilityBatch" => vec![PRETENCE, HIDDEN],
-            "ReceiveMessage" => vec![HIDDEN, ASKS_ON],
-            _ => Vec::new(),
-        },
-        // A statement that only reads, or moves a lease, may fail to last in a right system.
-        Asked::Statements(statements) if inserts(statements) => vec![PRETENCE, ALTERED],
-        Asked::Commit(written) if !written.is_empty() => vec![PRETENCE],
-        Asked::Commands(commands) => match commands.as_slice() {
-            [command] if is_pretended(command) => vec![PRETENCE],
-            _ => Vec::new(),
-        },
-        Asked::Statements(_) | Asked::Commit(_) => Vec::new(),
-    };
-    if site.promises && matches!(&shape.asked, Asked::Commit(written) if !written.is_empty()) {
-        misdeeds.push(EARLY);
-    }
-    misdeeds
-}
-
-/// Whether a statement puts a row somewhere.
-fn inserts(statements: &str) -> bool {
-    statements
-        .split("; ")
-        .any(|one| one.starts_with("insert into"))
-}
-
-/// Whether Redis answers a command so that a tap can answer in its place: one that sends a
-/// job, takes one off, settles one, or moves a lease.
-fn is_pretended(command: &str) -> bool {
-    const PRETENDED: [&str; 12] = [
-        "DEL", "UNLINK", "HDEL", "ZREM", "SREM", "XDEL", "XACK", "LREM", "LPUSH", "RPUSH", "ZADD",
-        "SADD",
-    ];
-    let name = command.split(' ').next().unwrap_or_default();
-    PRETENDED.contains(&name.to_ascii_uppercase().as_str())
+fn misdeeds(manifest: &Manifest, shape: &Shape, site: Site) -> Vec<Phrase> {
+    let dependency = manifest.dependencies.get(&shape.dependency);
+    let possible = dependency.map_or(&[][..], |one| one.protocol.misdeeds(&shape.asked));
+    let told = possible.iter().filter_map(|misdeed| {
+        Some(match misdeed {
+            Misdeed::Twice => AT_ONCE,
+            Misdeed::Later => LATER,
+            Misdeed::Pretence => PRETENCE,
+            Misdeed::Altered => ALTERED,
+            Misdeed::Hidden => HIDDEN,
+            Misdeed::AsksOn => ASKS_ON,
+            Misdeed::Early if site.promises => EARLY,
+            Misdeed::Early => return None,
+        })
+    });
+    told.collect()
 }
 
 /// Whether each fault of a try took place, in the order in which they were set up: the
@@ -224,6 +188,7 @@ pub(super) fn entries(history: &Path) -> Option<Vec<Entry>> {
 mod tests {
     use super::*;
     use crate::judge::story::{MANIFEST, Story, packer};
+    use crate::shape::Asked;
 
     fn asked(asked: Asked) -> Shape {
         Shape {
@@ -251,15 +216,6 @@ mod tests {
         assert_eq!(phrases(&insert, true), [PRETENCE.phrase, ALTERED.phrase]);
         let select = asked(Asked::Statements("select from parcels".to_owned()));
         assert!(phrases(&select, true).is_empty());
-    }
-
-    #[test]
-    fn a_command_of_redis_is_pretended_where_its_answer_is_known() {
-        let of = |command: &str| asked(Asked::Commands(vec![command.to_owned()]));
-        assert_eq!(phrases(&of("XACK jobs"), false), [PRETENCE.phrase]);
-        assert!(phrases(&of("GET jobs"), false).is_empty());
-        let several = Asked::Commands(vec!["LREM jobs".to_owned(), "LPUSH dead".to_owned()]);
-        assert!(phrases(&asked(several), false).is_empty());
     }
 
     #[test]

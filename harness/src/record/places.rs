@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::names;
 use super::seen::{Seen, Spot, delivered, sent};
 use crate::ids::{DependencyName, MessageName};
-use crate::manifest::{Manifest, Protocol};
+use crate::manifest::{Holder, Manifest};
 use crate::place::match_path;
 use crate::protocol::http::HttpRequest;
 use crate::protocol::postgres::{PgRequest, Statement};
+use crate::protocol::sqs;
 use crate::rehearsal::search::{self, Find, Known};
 
 /// What is proposed for one wire.
@@ -28,11 +29,12 @@ pub(super) fn propose(
     dependency: &DependencyName,
     runs: &[Seen],
 ) -> Option<Proposal> {
-    match &manifest.dependencies.get(dependency)?.protocol {
-        Protocol::Sqs { .. } => in_messages(dependency, runs),
-        Protocol::Http { .. } => in_requests(manifest, dependency, runs),
-        Protocol::Postgres { .. } => in_binds(dependency, runs),
-        Protocol::Redis { .. } | Protocol::Amqp { .. } => {
+    let protocol = manifest.dependencies.get(dependency)?.protocol;
+    match protocol.grammar().holder {
+        None => in_binds(dependency, runs),
+        Some(Holder::Request) => in_requests(manifest, dependency, runs),
+        Some(_) if protocol == sqs::SQS => in_messages(dependency, runs),
+        Some(_) => {
             let mut sightings = runs.iter().flat_map(|run| {
                 let calls = run.at(dependency);
                 calls.flat_map(|passed| run.sightings(passed))

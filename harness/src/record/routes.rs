@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use super::names::yaml;
 use super::seen::Seen;
 use crate::ids::DependencyName;
-use crate::manifest::{Manifest, Protocol, Provide};
+use crate::manifest::{Manifest, Provide};
 use crate::place::{decode, match_path};
 use crate::protocol::http;
-use crate::protocol::http::HttpRequest;
+use crate::protocol::http::{HttpConfig, HttpRequest};
 use crate::rehearsal::search::{self, Find};
 
 /// Routes for requests that fit none, by service, each as an element of its list.
 pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<DependencyName, Vec<String>> {
     let mut missing: BTreeMap<DependencyName, Vec<String>> = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
-        let (Protocol::Http { routes }, Provide::Stub) =
-            (&dependency.protocol, &dependency.provide)
+        let (Some(HttpConfig { routes }), Provide::Stub) =
+            (dependency.config.get(), &dependency.provide)
         else {
             continue;
         };

@@ -9,7 +9,7 @@ use crate::manifest::{Entry, Manifest};
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::protocol::postgres::{PgReply, PgRequest, Statement};
 use crate::protocol::sqs::{SqsReply, SqsRequest};
-use crate::protocol::{amqp, http};
+use crate::protocol::{Movement, http};
 use crate::rehearsal::Passed;
 use crate::shape::{Asked, Shape};
 
@@ -162,11 +162,10 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
         Asked::Action { action, queue } => {
             let queue = queue.as_ref()?;
             let action = action.strip_suffix("Batch").unwrap_or(action);
-            let (name, way) = match action {
-                "ReceiveMessage" | amqp::DELIVER | amqp::GET => ("received", "from"),
-                "DeleteMessage" | amqp::ACK => ("deleted", "from"),
-                "SendMessage" | amqp::PUBLISH => ("sent", "to"),
-                _ => return None,
+            let (name, way) = match manifest.protocol_of(dependency).movement(action)? {
+                Movement::Receive => ("received", "from"),
+                Movement::Delete => ("deleted", "from"),
+                Movement::Send => ("sent", "to"),
             };
             let call = format!("{{ dependency: {dependency}, action: {action}, queue: {queue} }}");
             Some(Found {

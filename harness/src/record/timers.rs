@@ -6,10 +6,11 @@ use super::names;
 use super::places::all_statements;
 use super::seen::Seen;
 use crate::ids::{DependencyName, RoleName};
-use crate::manifest::{Manifest, Protocol};
-use crate::protocol::amqp;
+use crate::manifest::Manifest;
+use crate::protocol;
+use crate::protocol::Movement;
 use crate::protocol::postgres::{PgRequest, Statement};
-use crate::protocol::redis::RedisRequest;
+use crate::protocol::redis::{RedisConfig, RedisRequest};
 use crate::shape::Asked;
 
 /// How often a call is made at least that a timer makes.
@@ -47,7 +48,7 @@ pub(super) fn consumers(
 }
 
 fn receives(action: &str) -> bool {
-    action == "ReceiveMessage" || amqp::is_receive(action)
+    protocol::movement(action) == Some(Movement::Receive)
 }
 
 /// The same of queues in Redis: whoever takes from their key.
@@ -65,10 +66,10 @@ fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<S
             continue;
         }
         let dependency = &passed.call.dependency;
-        let Some(Protocol::Redis { queues }) = manifest
+        let Some(RedisConfig { queues }) = manifest
             .dependencies
             .get(dependency)
-            .map(|one| &one.protocol)
+            .and_then(|one| one.config.get())
         else {
             continue;
         };

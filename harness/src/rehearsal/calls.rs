@@ -4,7 +4,8 @@ use super::Rehearsal;
 use crate::history::{Made, Tally};
 use crate::ids::{RoleName, StageName};
 use crate::manifest::Binding;
-use crate::shape::{Shape, Wanted, instead};
+use crate::protocol::{Wanted, instead};
+use crate::shape::Shape;
 
 /// A role, or one instance of it.
 type Caller<'a> = (&'a RoleName, Option<u32>);

@@ -18,7 +18,7 @@ use super::messages::{key_of, uuid_of};
 use super::{ProcessError, Refusal, Rehearsal, RehearsalError};
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
-use crate::manifest::{PathStep, Protocol, Submit, SubmitPut, UnknownPlaceholder, render_json};
+use crate::manifest::{PathStep, Submit, SubmitPut, UnknownPlaceholder, render_json};
 use crate::place;
 
 /// How long the client waits for an answer that the scenario may be keeping from it.
@@ -137,10 +137,7 @@ impl Rehearsal {
     /// ask for one: to a FIFO queue, or to a fault that waits for submissions.
     pub fn submits_in_order(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
-        let has_fifo = dependencies.any(|dependency| match &dependency.protocol {
-            Protocol::Sqs { queues } => queues.iter().any(|(name, queue)| queue.is_fifo(name)),
-            _ => false,
-        });
+        let has_fifo = dependencies.any(|dependency| dependency.config.keeps_order());
         has_fifo || self.coordinator.waits_for_submissions()
     }
 

@@ -98,7 +98,7 @@ impl Rehearsal {
             }
         }
         for (name, dependency) in &self.manifest.dependencies {
-            for queue in dependency.protocol.queues() {
+            for queue in dependency.config.queues() {
                 let counts = self.dependencies.counts(name, queue).await?;
                 durable
                     .queues

@@ -3,7 +3,8 @@
 use super::dependencies::Dependencies;
 use crate::dependency::queue::QueueService;
 use crate::ids::DependencyName;
-use crate::manifest::{Manifest, Protocol};
+use crate::manifest::Manifest;
+use crate::protocol::sqs::SqsConfig;
 
 /// What SQS hides for where nothing is said.
 const DEFAULT: u64 = 30;
@@ -19,7 +20,7 @@ impl Dependencies {
     ) -> Option<u64> {
         let own = &self.lease::<QueueService>(dependency)?.queues;
         let (name, _) = own.iter().find(|(_, own)| own.name == queue)?;
-        let Protocol::Sqs { queues } = &manifest.dependencies.get(dependency)?.protocol else {
+        let Some(SqsConfig { queues }) = manifest.dependencies.get(dependency)?.config.get() else {
             return None;
         };
         let lookup = |name: &str| self.settings().get(name).cloned();

@@ -3,7 +3,8 @@
 
 use super::Plan;
 use crate::fault::{Effect, Fault, Point, Times};
-use crate::manifest::{Binding, DeadLetter, Manifest, Pattern, Protocol, Template};
+use crate::manifest::{Binding, Manifest, Pattern, Template};
+use crate::protocol::sqs::{DeadLetter, SqsConfig};
 use nix::sys::signal::Signal;
 
 const NO_ENDS: &str = "the manifest names no end of a job (`terminal`), so nothing tells here \
@@ -28,17 +29,10 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
         let rendered = template.render(&|name: &str| settings.get(name).cloned());
         rendered.ok()?.trim().parse().ok()
     };
-    let queues =
-        manifest
-            .dependencies
-            .values()
-            .filter_map(|dependency| match &dependency.protocol {
-                Protocol::Sqs { queues } => Some(queues),
-                Protocol::Postgres { .. }
-                | Protocol::Http { .. }
-                | Protocol::Redis { .. }
-                | Protocol::Amqp { .. } => None,
-            });
+    let queues = manifest
+        .dependencies
+        .values()
+        .filter_map(|dependency| Some(&dependency.config.get::<SqsConfig>()?.queues));
     let policies = queues
         .flatten()
         .filter_map(|(name, queue)| Some((name, queue.dead_letter.as_ref()?)));

@@ -17,7 +17,8 @@ use super::{Rehearsal, RehearsalError};
 use crate::history::Event;
 use crate::ids::{DependencyName, Incarnation};
 use crate::judge::{Ledger, OWNERLESS};
-use crate::manifest::{Backlog, Protocol};
+use crate::manifest::Backlog;
+use crate::protocol::Receiving;
 
 /// Between two looks at queue attributes of a service that tells of no changes.
 const TICK: Duration = Duration::from_millis(20);
@@ -194,7 +195,8 @@ impl Rehearsal {
     /// commit before the tap has its reply. What cannot be counted is for the snapshot to tell.
     async fn is_a_table_ahead(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
-            matches!(&dependency.protocol, Protocol::Postgres { queues, .. } if !queues.is_empty())
+            dependency.protocol.receiving() == Some(Receiving::Claimed)
+                && !dependency.config.queues().is_empty()
         });
         if !has_tables {
             return false;
@@ -317,7 +319,7 @@ impl Rehearsal {
             }
         }
         for (name, dependency) in &self.manifest.dependencies {
-            for queue in dependency.protocol.queues() {
+            for queue in dependency.config.queues() {
                 if !self.coordinator.has_consumer(name, queue) {
                     continue;
                 }

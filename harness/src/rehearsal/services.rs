@@ -10,7 +10,8 @@ use super::coordinator::Late;
 use super::messages::{Contents, Served};
 use crate::dependency::stub::{Performed, PlayedRoute, Stub, Witnessed};
 use crate::ids::DependencyName;
-use crate::manifest::{Manifest, Protocol, Provide, Route};
+use crate::manifest::{Manifest, Provide};
+use crate::protocol::http::{HttpConfig, Route};
 
 pub(super) async fn start_stubs(
     manifest: &Manifest,
@@ -20,8 +21,8 @@ pub(super) async fn start_stubs(
 ) -> Result<BTreeMap<DependencyName, Arc<Stub>>, RehearsalError> {
     let mut stubs = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
-        let (Protocol::Http { routes }, Provide::Stub) =
-            (&dependency.protocol, &dependency.provide)
+        let (Some(HttpConfig { routes }), Provide::Stub) =
+            (dependency.config.get(), &dependency.provide)
         else {
             continue;
         };
@@ -57,7 +58,7 @@ pub(super) fn witnessed(
 ) -> Result<BTreeMap<DependencyName, Witnessed>, (DependencyName, io::Error)> {
     let mut services = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
-        let Protocol::Http { routes } = &dependency.protocol else {
+        let Some(HttpConfig { routes }) = dependency.config.get() else {
             continue;
         };
         if dependency.provide != Provide::Stub {

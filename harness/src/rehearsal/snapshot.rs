@@ -161,9 +161,9 @@ impl Rehearsal {
     pub(super) async fn held_by_queues(&self) -> Result<(i64, i64), RehearsalError> {
         let (mut left, mut dead) = (0, 0);
         for (name, dependency) in &self.manifest.dependencies {
-            for queue in dependency.protocol.queues() {
+            for queue in dependency.config.queues() {
                 let counts = self.dependencies.counts(name, queue).await?;
-                if dependency.protocol.is_dead_letter(queue) {
+                if dependency.config.is_dead_letter(queue) {
                     dead += counts.all();
                 } else {
                     left += counts.all();

@@ -13,15 +13,10 @@ use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::processes::ProcessError;
 use crate::checkpoint::{self, Checkpoint};
-use crate::dependency::Lease;
-use crate::dependency::postgres::Database;
-use crate::dependency::queue::QueueService;
 use crate::deployment::{Logs, Placement, Start, Variables};
 use crate::ids::{Author, DependencyName, Incarnation};
-use crate::manifest::{Command, Manifest, Protocol};
-use crate::protocol::amqp::Broker;
-use crate::protocol::redis::RedisService;
-use crate::protocol::{self, redis};
+use crate::manifest::{Command, Manifest};
+use crate::protocol;
 use crate::tap::{Director, Gate, Tap, TapContext};
 use crate::tls::Tls;
 
@@ -105,29 +100,8 @@ impl Wiring {
                 gate: Arc::clone(&gate),
                 tls: encryption.of(name),
             };
-            let opened = match &dependency.protocol {
-                Protocol::Postgres { .. } => {
-                    protocol::postgres::open_before(
-                        context,
-                        leased::<Database>(dependencies, name).shared(),
-                    )
-                    .await
-                }
-                Protocol::Sqs { .. } => {
-                    let signer = encryption.signer(name);
-                    let names = Arc::clone(&leased::<QueueService>(dependencies, name).names);
-                    protocol::sqs::open_signing(context, names, signer).await
-                }
-                Protocol::Http { .. } => protocol::http::open(context).await,
-                Protocol::Amqp { .. } => {
-                    let view = Arc::clone(&leased::<Broker>(dependencies, name).view);
-                    protocol::amqp::open_before(context, view).await
-                }
-                Protocol::Redis { .. } => {
-                    let view = Arc::clone(&leased::<RedisService>(dependencies, name).view);
-                    redis::open_before(context, view).await
-                }
-            };
+            let lease = &dependencies.provided[name].lease;
+            let opened = lease.open_tap(dependency.protocol, context).await;
             let tap = opened.map_err(|source| ProcessError::Tap {
                 incarnation: incarnation.clone(),
                 dependency: name.clone(),
@@ -220,11 +194,6 @@ impl Wiring {
             front.close().await;
         }
     }
-}
-
-fn leased<'d, T: Lease>(dependencies: &'d Dependencies, name: &DependencyName) -> &'d T {
-    let lease = dependencies.lease(name);
-    lease.expect("a dependency has the lease of its protocol")
 }
 
 /// What every process gets, whatever its manifest says: where to announce stages, and

@@ -1,10 +1,6 @@
 //! Shapes of commands of Redis: `LPUSH jobs`, `HSET job:{}`.
 
 use super::path::{self, ID};
-use crate::protocol::redis::is_known;
-
-/// Between the commands of a transaction.
-const SEPARATOR: char = ';';
 
 /// A key with `{}` in place of each part that looks like an id.
 pub(crate) fn without_ids(key: &str) -> String {
@@ -23,34 +19,6 @@ pub(crate) fn names(commands: &[String]) -> Vec<String> {
         .filter_map(|command| command.split(' ').next())
         .map(str::to_owned)
         .collect()
-}
-
-/// Whether a text names commands of Redis, in capitals, with at most a few keys.
-pub(crate) fn are_commands(written: &str) -> bool {
-    written.split(SEPARATOR).all(|one| {
-        let words: Vec<&str> = one.split_whitespace().collect();
-        match words.as_slice() {
-            // `GET /parcels` is a request.
-            [_, key, ..] if key.starts_with('/') || *key == "*" => false,
-            // SQL has these words too, and goes on with more.
-            ["SET" | "COPY" | "MOVE" | "SELECT" | "EXISTS", rest @ ..] => {
-                is_known(words[0]) && rest.len() == 1 && words[0] != "SELECT"
-            }
-            ["GET"] | [] => false,
-            [name, ..] => is_known(name),
-        }
-    })
-}
-
-/// What a person wrote, ids taken out of keys.
-pub(crate) fn wanted(written: &str) -> Vec<String> {
-    let commands = written.split(SEPARATOR).map(|one| {
-        let mut words = one.split_whitespace();
-        let name = words.next().map(str::to_owned);
-        let keys = words.map(without_ids);
-        name.into_iter().chain(keys).collect::<Vec<_>>().join(" ")
-    });
-    commands.collect()
 }
 
 /// Whether all that is wanted was made.

@@ -10,14 +10,14 @@
 //! | Redis | the commands, each with its keys without ids |
 //!
 //! White space, letter case, comments, and the order of columns do not matter. A person
-//! names a shape by a part of it: see [`Wanted`].
+//! names a shape by a part of it: see [`Form`].
 
 pub(crate) mod commands;
-mod instead;
+mod form;
 pub(crate) mod path;
 mod sentence;
 pub(crate) mod statement;
-mod wanted;
+
 mod writes;
 
 use std::fmt;
@@ -27,8 +27,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::DependencyName;
 use crate::manifest::Manifest;
 
-pub use self::instead::instead;
-pub use self::wanted::{NotAShape, Wanted};
+pub use self::form::Form;
 pub(crate) use self::writes::calls_function;
 
 /// The shape of a call.

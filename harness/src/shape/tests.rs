@@ -1,3 +1,5 @@
+use crate::protocol::{NotAShape, Wanted};
+
 use proptest::prelude::*;
 
 use super::*;

@@ -7,9 +7,8 @@ use super::parameters::HowOften;
 use super::{Step, StepResult};
 use crate::fault::{Effect, Fault, Point, Whose};
 use crate::gherkin::{Phrase, ProcessRef, StepError, StepKind};
-use crate::manifest::{ACTIONS, DependencyProtocol, Manifest, nearest};
-use crate::protocol::amqp;
-use crate::shape::Wanted;
+use crate::manifest::{Manifest, nearest};
+use crate::protocol::{Ability, Wanted};
 use crate::tap::Side;
 
 /// What happens to a process before or after a call.
@@ -139,13 +138,7 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> StepResult {
         .keys()
         .any(|dependency| manifest.protocol_of(dependency) == protocol);
     if !speaks {
-        let what = match protocol {
-            DependencyProtocol::Postgres => "a statement",
-            DependencyProtocol::Sqs => "an action of SQS",
-            DependencyProtocol::Http => "a request",
-            DependencyProtocol::Redis => "a command of Redis",
-            DependencyProtocol::Amqp => "a method of AMQP",
-        };
+        let what = protocol.wording().call;
         return Err(StepError::invalid(format!(
             "\"{wanted}\" names {what}, and the manifest has no dependency that takes one"
         ))
@@ -156,11 +149,10 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> StepResult {
     let Some((action, queue)) = wanted.action() else {
         return Ok(());
     };
-    let (actions, what) = match protocol {
-        DependencyProtocol::Amqp => (amqp::known(), "method of AMQP"),
-        _ => (ACTIONS.to_vec(), "action of SQS"),
-    };
+    let actions = protocol.actions();
     if !actions.contains(&action) {
+        let call = protocol.wording().call;
+        let what = call.split_once(' ').map_or(call, |(_article, noun)| noun);
         let error = StepError::invalid(format!("`{action}` is no {what}"));
         return Err(match nearest(action, actions) {
             Some(near) => error.with_help(format!("did you mean `{near}`?")),
@@ -183,24 +175,14 @@ fn check(manifest: &Manifest, wanted: &Wanted, effect: &Effect) -> StepResult {
     let protocol = wanted.protocol();
     match effect {
         Effect::Answer(code) => check_code(protocol, code),
-        Effect::Duplicate if protocol == DependencyProtocol::Postgres => {
-            Err(StepError::invalid("a database connection repeats no call"))
-        }
-        Effect::Duplicate if wanted.is_unrepeatable() => Err(super::fault::unrepeatable()),
+        Effect::Duplicate => wanted.check_repetition().map_err(super::fault::objected),
         Effect::AnswerFirst(_) if !wanted.is_commit() => Err(StepError::invalid(
             "only a commit is answered before it is made",
         )
         .with_help("write `commit of`, and a part of what it makes durable")),
-        Effect::Spoil
-            if !matches!(
-                protocol,
-                DependencyProtocol::Postgres | DependencyProtocol::Http
-            ) =>
-        {
-            Err(StepError::invalid(
-                "only a statement and a request over HTTP can get a letter wrong",
-            ))
-        }
+        Effect::Spoil if !protocol.can(Ability::Spoil) => Err(StepError::invalid(
+            "only a statement and a request over HTTP can get a letter wrong",
+        )),
         Effect::Lengthen
             if !wanted.action().is_some_and(|(action, _)| {
                 action == "ReceiveMessage" || action.starts_with("ChangeMessageVisibility")
@@ -209,13 +191,9 @@ fn check(manifest: &Manifest, wanted: &Wanted, effect: &Effect) -> StepResult {
             Err(StepError::invalid("such a call hides nothing")
                 .with_help("what hides is `ReceiveMessage` and `ChangeMessageVisibility`"))
         }
-        Effect::Again(_)
-            if !matches!(protocol, DependencyProtocol::Http | DependencyProtocol::Sqs) =>
-        {
-            Err(StepError::invalid(
-                "only a request over HTTP and an action of SQS are made again later",
-            ))
-        }
+        Effect::Again(_) if !protocol.can(Ability::RepeatLater) => Err(StepError::invalid(
+            "only a request over HTTP and an action of SQS are made again later",
+        )),
         Effect::AskOn
             if wanted
                 .action()

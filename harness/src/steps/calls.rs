@@ -8,8 +8,9 @@ use super::parameters::CallText;
 use super::{ScenarioWorld, Step, StepResult, total};
 use crate::gherkin::{Arguments, Phrase, ProcessRef, Row, StepError, Table};
 use crate::ids::{DependencyName, StageName};
-use crate::manifest::{ACTIONS, Binding, Manifest};
-use crate::shape::Wanted;
+use crate::manifest::{Binding, Manifest};
+use crate::protocol::Wanted;
+use crate::protocol::sqs::SQS;
 use crate::tap::Side;
 
 const COUNT: &str = "the {process} made {figure} call(s) of {call}";
@@ -104,7 +105,7 @@ pub(super) fn counted_at(
 /// The calls that a step means.
 fn wanted(manifest: &Manifest, text: &str) -> Result<Wanted, StepError> {
     let text = match text.split_once(" of ") {
-        Some((action, queue)) if ACTIONS.contains(&action) => format!("{action} {queue}"),
+        Some((action, queue)) if SQS.actions().contains(&action) => format!("{action} {queue}"),
         _ => text.to_owned(),
     };
     let wanted = Wanted::parse(&text).map_err(|error| StepError::invalid(error.to_string()))?;

@@ -12,7 +12,8 @@ use crate::fault::{Effect, Fault, Point, Whose};
 use crate::gherkin::{Phrase, StepError, StepKind};
 use crate::history::{Entry, Event};
 use crate::ids::{Author, CallId, MessageName};
-use crate::manifest::{DependencyProtocol, Manifest};
+use crate::manifest::Manifest;
+use crate::protocol::http::HTTP;
 use crate::rehearsal::{ClientAnswer, Posting, Submission};
 
 /// How long a client waits before it tries again.
@@ -54,7 +55,7 @@ fn at_submission<Own>(
     move |_, own, whose, often| {
         let effect = effect(own);
         if let Effect::Answer(code) = &effect {
-            check_code(DependencyProtocol::Http, code)?;
+            check_code(HTTP, code)?;
         }
         Ok(often.fault(effect, Point::Submission, whose))
     }

@@ -11,9 +11,8 @@ use super::{ScenarioWorld, Step, StepResult};
 use crate::fault::{Effect, Fault, Point, Times, Until, Whose};
 use crate::gherkin::{Phrase, ProcessRef, StepError, StepKind};
 use crate::ids::{DependencyName, MessageName, RoleName, StageName};
-use crate::manifest::{Binding, DependencyProtocol, Manifest, nearest};
-use crate::protocol::amqp;
-use crate::shape::Wanted;
+use crate::manifest::{Binding, Manifest, Pattern, nearest};
+use crate::protocol::{Ability, Objection, Protocol};
 use crate::tap::Side;
 
 /// Whom a phrase begins with.
@@ -284,68 +283,38 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Step
             "`{stage}` is announced by the process; there is no call that could be interfered with"
         )));
     };
-    let wanted = Wanted::parse(&pattern.written());
-    if *effect == Effect::Duplicate && wanted.is_ok_and(|it| it.is_unrepeatable()) {
-        return Err(unrepeatable());
+    if *effect == Effect::Duplicate {
+        let action = match pattern {
+            Pattern::Action { action, .. } => Some(action.as_str()),
+            _ => None,
+        };
+        let protocol = manifest.protocol_of(dependency);
+        return protocol.check_repetition(action).map_err(objected);
     }
     check_call(manifest, dependency, effect)
 }
 
-pub(super) fn unrepeatable() -> StepError {
-    StepError::invalid("of the methods of AMQP only `basic.publish` can arrive twice")
-        .with_help("for a second delivery let the consumer lose its request at `basic.ack`")
+pub(super) fn objected(objection: Objection) -> StepError {
+    let error = StepError::invalid(objection.reason);
+    match objection.help {
+        Some(help) => error.with_help(help),
+        None => error,
+    }
 }
 
 fn check_call(manifest: &Manifest, dependency: &DependencyName, effect: &Effect) -> StepResult {
     let protocol = manifest.protocol_of(dependency);
-    match (effect, protocol) {
-        (Effect::Duplicate, DependencyProtocol::Postgres) => {
-            Err(StepError::invalid("a database connection repeats no call"))
+    match effect {
+        Effect::RefuseEntry(_) if !protocol.can(Ability::RefuseEntry) => {
+            Err(StepError::invalid("only calls to a queue have entries"))
         }
-        (
-            Effect::RefuseEntry(_),
-            DependencyProtocol::Postgres
-            | DependencyProtocol::Http
-            | DependencyProtocol::Redis
-            | DependencyProtocol::Amqp,
-        ) => Err(StepError::invalid("only calls to a queue have entries")),
-        (Effect::Answer(code) | Effect::RefuseEntry(code), _) => check_code(protocol, code),
+        Effect::Answer(code) | Effect::RefuseEntry(code) => check_code(protocol, code),
         _ => Ok(()),
     }
 }
 
 /// Whether a dependency of this protocol knows such an error.
-pub(super) fn check_code(protocol: DependencyProtocol, code: &str) -> StepResult {
-    let (fits, what) = match protocol {
-        DependencyProtocol::Postgres => (
-            is_sqlstate(code),
-            "no SQLSTATE; write five characters, such as 40001",
-        ),
-        DependencyProtocol::Http => (is_status(code), "no status code; write 200 to 599"),
-        DependencyProtocol::Sqs => (
-            code.starts_with(|first: char| first.is_ascii_alphabetic()),
-            "no error of SQS; write its name, such as InternalError",
-        ),
-        DependencyProtocol::Amqp => (
-            amqp::is_error(code),
-            "no error of AMQP; write its name, such as NACK, PRECONDITION_FAILED or CONNECTION_FORCED",
-        ),
-        DependencyProtocol::Redis => (
-            code.bytes().all(|byte| byte.is_ascii_uppercase()),
-            "no error of Redis; write its first word, such as LOADING, READONLY, OOM or ERR",
-        ),
-    };
-    if fits {
-        return Ok(());
-    }
-    Err(StepError::invalid(format!("`{code}` is {what}")))
-}
-
-fn is_sqlstate(code: &str) -> bool {
-    code.len() == 5 && code.bytes().all(|byte| byte.is_ascii_alphanumeric())
-}
-
-fn is_status(code: &str) -> bool {
-    code.parse::<u16>()
-        .is_ok_and(|status| (200..600).contains(&status))
+pub(super) fn check_code(protocol: &'static dyn Protocol, code: &str) -> StepResult {
+    let checked = protocol.check_error(code);
+    checked.map_err(|what| StepError::invalid(format!("`{code}` is {what}")))
 }

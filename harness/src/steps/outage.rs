@@ -11,7 +11,8 @@ use super::{ScenarioWorld, Step, StepResult};
 use crate::fault::{Calls, Effect, Fault, Point, Times, Trigger, TriggerNames, Whose};
 use crate::gherkin::{Argument, Objection, Phrase, StepError, StepKind, Table, read_messages};
 use crate::ids::{DependencyName, MessageName, RoleName};
-use crate::manifest::{Manifest, Protocol};
+use crate::manifest::Manifest;
+use crate::protocol::Ability;
 
 /// What a tap does in place of the dependency.
 pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
@@ -257,19 +258,19 @@ fn check_effect(
     effect: &Effect,
     is_status: bool,
 ) -> StepResult {
-    let protocol = &manifest.dependencies[dependency].protocol;
-    if let (Protocol::Amqp { .. }, Effect::Answer(error) | Effect::ReplaceReply(error)) =
-        (protocol, effect)
+    let protocol = manifest.protocol_of(dependency);
+    if let Effect::Answer(error) | Effect::ReplaceReply(error) = effect
+        && protocol.can(Ability::AnswerListedCode)
     {
-        return super::fault::check_code(manifest.protocol_of(dependency), error);
+        return super::fault::check_code(protocol, error);
     }
     let fits = match effect {
-        Effect::ReadOnly => matches!(protocol, Protocol::Postgres { .. }),
-        Effect::Freeze | Effect::Die => !matches!(protocol, Protocol::Http { .. }),
+        Effect::ReadOnly => protocol.can(Ability::ReadOnly),
+        Effect::Freeze | Effect::Die => protocol.can(Ability::StopServer),
         Effect::Answer(_) | Effect::ReplaceReply(_) if is_status => {
-            !matches!(protocol, Protocol::Postgres { .. } | Protocol::Redis { .. })
+            protocol.can(Ability::AnswerStatus)
         }
-        Effect::Answer(_) | Effect::ReplaceReply(_) => !matches!(protocol, Protocol::Http { .. }),
+        Effect::Answer(_) | Effect::ReplaceReply(_) => protocol.can(Ability::AnswerCode),
         _ => true,
     };
     if fits {

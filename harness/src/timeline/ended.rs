@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::history::{DeathCause, Entry, Event};
 use crate::ids::{DependencyName, Incarnation, MessageName};
 use crate::judge::{Account, Evidence, Ledger};
+use crate::manifest::Manifest;
 use crate::manifest::built_in_totals::DEAD_LETTERS;
-use crate::manifest::{Manifest, Protocol};
+use crate::protocol::sqs::SqsConfig;
 
 /// A part of the system in which messages can be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -213,7 +214,7 @@ fn performed(entries: &[Entry]) -> impl Iterator<Item = (&DependencyName, &Messa
 fn queues(manifest: &Manifest) -> Vec<(Part, String)> {
     let placed = |(dependency, name): (&DependencyName, &String)| {
         let is_dead = manifest.dependencies[dependency]
-            .protocol
+            .config
             .is_dead_letter(name);
         (
             if is_dead {
@@ -247,13 +248,15 @@ fn move_dead_letters<'e>(evidence: Evidence<'e>, copies: &mut BTreeMap<&'e str, 
     let unseen = counted.unwrap_or(0).saturating_sub(seen.count());
     let target = |copy: &Copy<'_>| {
         let (_, name) = queue_of(manifest, copy.queue);
-        manifest
-            .dependencies
-            .values()
-            .find_map(|dependency| match &dependency.protocol {
-                Protocol::Sqs { queues } => queues.get(&name)?.dead_letter.as_ref(),
-                _ => None,
-            })
+        manifest.dependencies.values().find_map(|dependency| {
+            dependency
+                .config
+                .get::<SqsConfig>()?
+                .queues
+                .get(&name)?
+                .dead_letter
+                .as_ref()
+        })
     };
     let mut movable: Vec<_> = copies
         .values_mut()
@@ -270,13 +273,8 @@ pub(super) fn queue_of(manifest: &Manifest, at_server: &str) -> (Part, String) {
     let by_key = manifest
         .dependencies
         .values()
-        .find_map(|dependency| match &dependency.protocol {
-            Protocol::Redis { queues } => {
-                queues.iter().find(|(_, queue)| queue.name() == at_server)
-            }
-            _ => None,
-        });
-    let at_server = by_key.map_or(at_server, |(name, _)| name);
+        .find_map(|dependency| dependency.config.queue_called(at_server));
+    let at_server = by_key.map_or(at_server, String::as_str);
     let mut known = queues(manifest);
     known.retain(|(_, name)| {
         let rest = at_server.strip_suffix(".fifo").unwrap_or(at_server);

@@ -10,7 +10,7 @@ use super::record::{LaneOf, Lanes};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, DependencyName, FaultId, Incarnation, MessageName};
 use crate::judge::Evidence;
-use crate::manifest::Protocol;
+use crate::protocol::Receiving;
 
 /// What lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +130,7 @@ pub(super) fn lane_of_dependency(
     dependency: &DependencyName,
 ) -> usize {
     let known = evidence.manifest.dependencies.get(dependency);
-    let is_queue = known.is_some_and(|known| matches!(known.protocol, Protocol::Sqs { .. }));
+    let is_queue = known.is_some_and(|known| known.protocol.receiving() == Some(Receiving::Polled));
     let of = if is_queue {
         LaneOf::Queue
     } else {

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use rehearsal::ids::{DependencyName, RoleName, StageName};
 use rehearsal::manifest::{
-    Binding, CapturePlace, Defect, Manifest, Observation, Pattern, Pipeline, Place, Protocol,
-    Ready, Recognise, ReplyBody, Restart, Route, Submit, Template, render_json,
+    Binding, CapturePlace, Defect, Manifest, Observation, Pattern, Pipeline, Place, Ready,
+    Recognise, Restart, Submit, Template, render_json,
 };
+use rehearsal::protocol::http::{HttpConfig, ReplyBody, Route};
+use rehearsal::protocol::sqs::SqsConfig;
 use rehearsal::tap::Side;
 use serde_json::json;
 
@@ -233,7 +235,9 @@ fn processes_keep_what_was_written() {
 fn dependencies_keep_what_was_written() {
     let manifest = load(WHOLE);
     assert_eq!(manifest.secrets(), ["other", "p%40ss", "p@ss"]);
-    let Protocol::Sqs { queues } = &manifest.dependencies[&DependencyName::new("queue")].protocol
+    let Some(SqsConfig { queues }) = manifest.dependencies[&DependencyName::new("queue")]
+        .config
+        .get()
     else {
         panic!("not a queue")
     };
@@ -245,8 +249,9 @@ fn dependencies_keep_what_was_written() {
     assert_eq!(dead_letter.queue, "dead");
     assert_eq!(dead_letter.max_receives, Template::literal("10"));
     assert!(queues["dead"].dead_letter.is_none());
-    let Protocol::Http { routes } =
-        &manifest.dependencies[&DependencyName::new("shipping")].protocol
+    let Some(HttpConfig { routes }) = manifest.dependencies[&DependencyName::new("shipping")]
+        .config
+        .get()
     else {
         panic!("not HTTP")
     };

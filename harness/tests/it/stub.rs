@@ -9,9 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use rehearsal::dependency::stub::{Content, Contents, Performed, PlayedRoute, Stub};
-use rehearsal::manifest::{
-    PathStep, Pipeline, Place, Reading, ReplyBody, Route, RouteReply, Template,
-};
+use rehearsal::manifest::{PathStep, Pipeline, Place, Reading, Template};
+use rehearsal::protocol::http::{ReplyBody, Route, RouteReply};
 
 struct Library;
 

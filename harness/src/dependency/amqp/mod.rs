@@ -4,6 +4,7 @@
 mod server;
 
 use std::any::Any;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -18,8 +19,10 @@ use super::{
 };
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
-use crate::protocol::amqp::{Access, AmqpQueue, Broker, MANAGEMENT_PORT, Management};
+use crate::protocol::Protocol;
+use crate::protocol::amqp::{Access, AmqpQueue, Broker, MANAGEMENT_PORT, Management, open_before};
 use crate::protocol::redis::Expiry;
+use crate::tap::{Tap, TapContext};
 
 pub(crate) struct Brokers {
     pub(crate) queues: IndexMap<String, AmqpQueue>,
@@ -120,6 +123,14 @@ impl Lease for Broker {
             let told = |error| format!("`{dependency}`: cannot remove its virtual host: {error}");
             self.close().await.err().map(told).into_iter().collect()
         })
+    }
+
+    fn open_tap<'a>(
+        &'a self,
+        _: &dyn Protocol,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        Box::pin(open_before(context, Arc::clone(&self.view)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The database of one rehearsal.
 
 use std::collections::{BTreeSet, HashMap};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +20,11 @@ use crate::dependency::{
 };
 use crate::deployment::Logs;
 use crate::ids::{DependencyName, RoleName};
-use crate::protocol::postgres::{Prepared, Shared};
+use crate::protocol::Protocol;
+use crate::protocol::postgres::{Prepared, Shared, open_before};
 use crate::protocol::redis::Expiry;
 use crate::protocol::table::{TableQueue, Watch};
+use crate::tap::{Tap, TapContext};
 
 /// How long an engine may take to hand on what a server wrote.
 const LAG: Duration = Duration::from_secs(10);
@@ -158,6 +161,14 @@ impl Lease for Database {
             let dropped = dropped.map_err(|error| error.to_string());
             forgotten.err().into_iter().chain(dropped.err()).collect()
         })
+    }
+
+    fn open_tap<'a>(
+        &'a self,
+        _: &dyn Protocol,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        Box::pin(open_before(context, self.shared()))
     }
 }
 

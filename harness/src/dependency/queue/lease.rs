@@ -1,6 +1,7 @@
 //! The queues of one rehearsal, on any server that speaks SQS.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +20,10 @@ use crate::dependency::{
     Visitors,
 };
 use crate::ids::DependencyName;
-use crate::manifest::{FIFO_NAME, FIFO_QUEUE, Queue};
+use crate::protocol::Protocol;
 use crate::protocol::redis::Expiry;
-use crate::protocol::sqs::{Names, Undeclared};
+use crate::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Names, Queue, Signer, Undeclared, open_signing};
+use crate::tap::{Tap, TapContext};
 
 /// How long a server may take to answer what the harness itself asks: none of it waits for
 /// messages.
@@ -35,6 +37,8 @@ pub(crate) struct QueueService {
     pub(crate) queues: IndexMap<String, OwnQueue>,
     /// What the system calls its queues.
     pub(crate) names: Arc<Names>,
+    /// Where the server wants requests signed.
+    signer: Option<Arc<Signer>>,
     /// Whether the server is the harness's own, and answers what [`admin`] describes.
     pub(crate) is_ours: bool,
     /// Whether the server outlives the rehearsal.
@@ -57,6 +61,7 @@ impl QueueService {
     ) -> Result<Self, ProvideError> {
         let address = tenancy.server.address();
         let mut service = Self {
+            signer: site.means.encryption.signer(site.name),
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
@@ -263,6 +268,18 @@ impl Lease for QueueService {
                 Vec::new()
             }
         })
+    }
+
+    fn open_tap<'a>(
+        &'a self,
+        _: &dyn Protocol,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        Box::pin(open_signing(
+            context,
+            Arc::clone(&self.names),
+            self.signer.clone(),
+        ))
     }
 }
 

@@ -16,7 +16,8 @@ use crate::dependency::{
     ContainerSpec, Lease, ManagedServer, OwnImage, ProvideError, Provider, Server, Site, Tenancy,
 };
 use crate::deployment::{Child, Logs, Registry, Start, Variables, readiness};
-use crate::manifest::{Provide, Queue};
+use crate::manifest::Provide;
+use crate::protocol::sqs::Queue;
 
 /// How long the server may take to start.
 const START: Duration = Duration::from_secs(30);

@@ -3,6 +3,7 @@
 
 mod server;
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -17,7 +18,9 @@ use super::{
 };
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
-use crate::protocol::redis::{Access, Expiry, RedisQueue, RedisService};
+use crate::protocol::Protocol;
+use crate::protocol::redis::{Access, Expiry, RedisQueue, RedisService, open_before};
+use crate::tap::{Tap, TapContext};
 
 pub(crate) struct RedisServices {
     pub(crate) queues: IndexMap<String, RedisQueue>,
@@ -100,6 +103,14 @@ impl Lease for RedisService {
             let told = |error| format!("`{dependency}`: its database cannot be emptied: {error}");
             self.release().await.err().map(told).into_iter().collect()
         })
+    }
+
+    fn open_tap<'a>(
+        &'a self,
+        _: &dyn Protocol,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        Box::pin(open_before(context, Arc::clone(&self.view)))
     }
 }
 

@@ -8,10 +8,10 @@ use reqwest::header::HeaderName;
 use super::contents::{Content, Contents};
 use super::keys::Keys;
 use super::store::{self, Store};
-use crate::manifest::{Lookup, Place, ReplyBody, Route, RouteReply, UnknownPlaceholder};
+use crate::manifest::{Lookup, Place, UnknownPlaceholder};
 use crate::place::{Captures, lookup, lookup_header, match_path};
-use crate::protocol::http::HttpRequest;
 use crate::protocol::http::message::ResponseMessage;
+use crate::protocol::http::{HttpRequest, ReplyBody, Route, RouteReply};
 
 /// A route as it is played in one rehearsal.
 #[derive(Debug)]

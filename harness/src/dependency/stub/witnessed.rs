@@ -42,7 +42,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::manifest::{ReplyBody, Route, RouteReply, Template};
+    use crate::manifest::Template;
+    use crate::protocol::http::{ReplyBody, Route, RouteReply};
 
     struct Nobody;
 

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Boundary, Class};
 use crate::explore::survey::QueueCalls;
 use crate::ids::{CallId, Incarnation, MessageName, RoleName};
+use crate::protocol::Wanted;
 use crate::rehearsal::Site;
-use crate::shape::{Shape, Wanted};
+use crate::shape::Shape;
 use crate::tap::Side;
 
 /// A call of a process, with its two boundaries.

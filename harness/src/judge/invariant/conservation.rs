@@ -52,7 +52,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 /// Why no queue has it, by what was seen.
 fn never_sent(evidence: Evidence<'_>, message: &MessageName, account: &Account) -> String {
     let mut dependencies = evidence.manifest.dependencies.values();
-    let has_queues = dependencies.any(|dependency| !dependency.protocol.queues().is_empty());
+    let has_queues = dependencies.any(|dependency| !dependency.config.queues().is_empty());
     if !has_queues {
         format!("{message} was accepted and has no end, and all is quiet")
     } else if account.sent.is_empty() {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use crate::history::Event;
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
 use crate::judge::{Evidence, Ledger, Violation};
-use crate::manifest::{Binding, Manifest, Pattern, Protocol, RowChange, Witness};
+use crate::manifest::{Binding, Manifest, Pattern, RowChange, Witness};
 use crate::protocol::http;
 use crate::tap::Side;
 
@@ -181,7 +181,7 @@ impl<'e> Work<'e> {
     fn is_at(&self, dependency: &DependencyName) -> bool {
         let outside = || {
             let known = self.manifest.dependencies.get(dependency);
-            known.is_some_and(|known| matches!(known.protocol, Protocol::Http { .. }))
+            known.is_some_and(|known| known.protocol.is_service())
         };
         self.attempts.is_none() || outside()
     }

@@ -18,7 +18,9 @@
 
 mod call;
 mod client;
+mod config;
 mod connection;
+mod definition;
 mod downward;
 mod ending;
 mod field;
@@ -39,16 +41,18 @@ mod view;
 use std::io;
 use std::sync::Arc;
 
+use crate::tap::{Tap, TapContext};
+
 pub use self::call::{AmqpReply, AmqpRequest, Operation};
 pub(crate) use self::client::Access;
 pub use self::client::BrokerError;
+pub use self::config::{AmqpConfig, AmqpQueue};
+pub use self::definition::AMQP;
 pub(crate) use self::management::Management;
-pub(crate) use self::method::{ACK, DELIVER, GET, PUBLISH, is_receive, known};
-pub(crate) use self::refusal::is_error;
+
 pub(crate) use self::service::Broker;
 
 pub(crate) use self::view::View;
-use crate::tap::{Tap, TapContext};
 
 /// The usual port of a broker.
 pub(crate) const PORT: u16 = 5672;
@@ -57,19 +61,6 @@ pub(crate) const MANAGEMENT_PORT: u16 = 15672;
 /// The same two with TLS.
 pub(crate) const TLS_PORT: u16 = 5671;
 pub(crate) const TLS_MANAGEMENT_PORT: u16 = 15671;
-
-/// A queue of the manifest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AmqpQueue {
-    /// Its name at the broker.
-    pub name: String,
-    /// The queue of the manifest that takes its dead letters.
-    pub dead_letter: Option<String>,
-    /// Whether the manifest says that no process takes messages from it.
-    pub unconsumed: bool,
-    /// Whether the harness declares it, and not the system.
-    pub declare: bool,
-}
 
 /// Opens a tap before a broker of whose queues nothing is known.
 ///

@@ -31,7 +31,9 @@ pub(crate) mod body;
 mod call;
 mod chunked;
 pub(crate) mod client;
+mod config;
 pub(crate) mod connection;
+mod definition;
 pub(crate) mod dialect;
 pub(crate) mod message;
 pub(crate) mod reader;
@@ -42,6 +44,8 @@ mod upstream;
 use std::io;
 
 pub use self::call::{HttpReply, HttpRequest};
+pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
+pub use self::definition::HTTP;
 use crate::tap::{Tap, TapContext};
 
 /// Whether a request with this method only reads, by what HTTP says of it (RFC 9110, 9.2.1).

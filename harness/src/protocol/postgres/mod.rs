@@ -46,9 +46,11 @@
 
 mod call;
 mod columns;
+mod config;
 mod connection;
 mod copied;
 mod copy;
+mod definition;
 mod ending;
 mod frame;
 mod injection;
@@ -73,6 +75,8 @@ mod value;
 use std::io;
 
 pub use self::call::{Bind, Copied, PgError, PgReply, PgRequest, Statement, TransactionStatus};
+pub use self::config::PgConfig;
+pub use self::definition::POSTGRES;
 pub use self::shared::{Prepared, Shared};
 
 use crate::tap::{Tap, TapContext};

@@ -9,8 +9,8 @@ use super::spelled::{self, Row};
 use super::{PgRequest, Statement};
 use crate::call::{Concerns, Effect, Item, Subject, Wire, is_telling};
 use crate::ids::DependencyName;
-use crate::manifest::{CapturePlace, Manifest, Pattern, Protocol, Recognise, Stage};
-use crate::protocol::postgres::PgReply;
+use crate::manifest::{CapturePlace, Manifest, Pattern, Recognise, Stage};
+use crate::protocol::postgres::{PgConfig, PgReply};
 use crate::protocol::table;
 use crate::shape::Asked;
 use crate::sql::{Found, Sql};
@@ -24,7 +24,7 @@ fn row_copies(
     row: &Row,
 ) -> Vec<String> {
     let known = manifest.dependencies.get(dependency);
-    let Some(Protocol::Postgres { queues }) = known.map(|known| &known.protocol) else {
+    let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
         return Vec::new();
     };
     let named = queues
@@ -44,7 +44,7 @@ impl PgRequest {
     /// Whether it works on a table that is this queue, or on any.
     pub(crate) fn works_on(&self, wire: Wire<'_>, queue: Option<&str>) -> bool {
         let known = wire.manifest.dependencies.get(wire.dependency);
-        let Some(Protocol::Postgres { queues }) = known.map(|known| &known.protocol) else {
+        let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
             return false;
         };
         let mut meant = queues
@@ -372,7 +372,7 @@ fn returned_ids(
         .cloned()
         .collect();
     let known = wire.manifest.dependencies.get(wire.dependency);
-    if let Some(Protocol::Postgres { queues }) = known.map(|known| &known.protocol) {
+    if let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) {
         for (name, queue) in queues.iter().filter(|(_, it)| it.is_named_in(statement)) {
             let id = row.iter().find(|(column, _)| column == queue.id_column());
             ids.extend(id.map(|(_, id)| table::copy_id(name, id)));

@@ -12,8 +12,9 @@ use super::value::Value;
 use super::view::Item;
 use crate::call::{Concerns, Subject, WITHIN, Wire, text_with_ids};
 use crate::ids::DependencyName;
-use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Protocol, Recognise, Stage};
+use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
 use crate::place;
+use crate::protocol::redis::RedisConfig;
 use crate::shape::Asked;
 use crate::tap::Reply;
 
@@ -338,7 +339,7 @@ fn asks(
     request: &RedisRequest,
 ) -> Vec<(String, u32)> {
     let known = manifest.dependencies.get(dependency);
-    let Some(Protocol::Redis { queues }) = known.map(|known| &known.protocol) else {
+    let Some(RedisConfig { queues }) = known.and_then(|known| known.config.get()) else {
         return Vec::new();
     };
     let commands = request.commands.iter();

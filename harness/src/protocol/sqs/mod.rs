@@ -14,6 +14,8 @@
 
 mod bodies;
 mod call;
+mod config;
+mod definition;
 mod error;
 mod names;
 mod pretence;
@@ -29,6 +31,9 @@ use serde_json::Value;
 use self::bodies::{Origin, Reader, Rewriting};
 pub(crate) use self::call::is_the_queues_fault;
 pub use self::call::{Deletion, SqsReply, SqsRequest};
+pub(crate) use self::config::QUEUE_ATTRIBUTES;
+pub use self::config::{DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SqsConfig};
+pub use self::definition::SQS;
 pub use self::names::{Names, Undeclared};
 pub(crate) use self::signer::Signer;
 use super::http::connection::serve;

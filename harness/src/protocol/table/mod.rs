@@ -19,6 +19,7 @@
 //! the transaction ends.
 
 mod change;
+mod config;
 mod evidence;
 mod fleeting;
 mod state;
@@ -28,6 +29,7 @@ mod watch;
 
 use serde_json::Value;
 
+pub(crate) use self::config::read_queues;
 pub(crate) use self::evidence::Returned;
 pub(crate) use self::watch::{Seen, Watch};
 use crate::call::Item;

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::Coordinator;
 use super::state::State;
 use crate::ids::{DependencyName, RoleName};
-use crate::manifest::{Binding, Pattern, Protocol};
+use crate::manifest::{Binding, Pattern};
+use crate::protocol::Receiving;
 
 /// A queue of the manifest.
 pub(super) type QueueOf = (DependencyName, String);
@@ -73,8 +74,8 @@ impl Coordinator {
         manifest
             .queues()
             .filter(|(name, queue)| {
-                let protocol = &manifest.dependencies[*name].protocol;
-                !protocol.is_unconsumed(queue) && !protocol.is_dead_letter(queue)
+                let config = &manifest.dependencies[*name].config;
+                !config.is_unconsumed(queue) && !config.is_dead_letter(queue)
             })
             .map(|(name, queue)| (name.clone(), queue.clone()))
             .filter(|queue| !consumed.contains(queue))
@@ -99,12 +100,15 @@ impl Coordinator {
                 if seen.is_empty() {
                     continue;
                 }
-                // Only of queues that speak SQS or AMQP it is noted here who asks them.
+                // Only of queues that are polled or push it is noted here who asks them.
                 let asks = |(dependency, queue): &QueueOf| {
                     let taker = (role.clone(), dependency.clone(), queue.clone());
                     let of = self.0.manifest.dependencies.get(dependency);
                     let is_noted = of.is_some_and(|of| {
-                        matches!(of.protocol, Protocol::Sqs { .. } | Protocol::Amqp { .. })
+                        matches!(
+                            of.protocol.receiving(),
+                            Some(Receiving::Polled | Receiving::Pushed)
+                        )
                     });
                     !is_noted || state.takers.contains(&taker)
                 };
@@ -141,7 +145,7 @@ impl Coordinator {
         let state = self.state();
         let takers = state.takers.iter().filter(|(role, dependency, queue)| {
             let of = self.0.manifest.dependencies.get(dependency);
-            of.is_some_and(|of| of.protocol.is_unconsumed(queue))
+            of.is_some_and(|of| of.config.is_unconsumed(queue))
                 && !self.is_asked_by_a_timer(role, dependency)
         });
         takers

@@ -27,7 +27,7 @@ impl Coordinator {
         } in &deliveries
         {
             if !self.0.manifest.dependencies[dependency]
-                .protocol
+                .config
                 .has_visibility(queue)
             {
                 return Err(Unended::NoVisibility(format!("{dependency}/{queue}")));

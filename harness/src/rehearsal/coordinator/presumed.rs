@@ -8,9 +8,8 @@ use super::state::State;
 use crate::call::{Effect, Subject};
 use crate::history::Event;
 use crate::ids::{Author, MessageName};
-use crate::manifest::{ReplyBody, Route};
 use crate::place;
-use crate::protocol::http::HttpRequest;
+use crate::protocol::http::{HttpRequest, ReplyBody, Route};
 use crate::tap::Call;
 
 impl State {

@@ -11,7 +11,7 @@ use super::{Coordinator, Lifecycle};
 use crate::fault::Times;
 
 use crate::ids::{Author, DependencyName, Incarnation, RoleName};
-use crate::manifest::{DependencyProtocol, Protocol};
+use crate::protocol::Receiving;
 
 impl Coordinator {
     /// What still goes on, by what the coordinator knows itself: the queues' own counts are
@@ -107,7 +107,8 @@ impl Coordinator {
                     continue;
                 }
                 // A broker pushes to whoever has subscribed once.
-                let is_pushed = self.0.manifest.protocol_of(dependency) == DependencyProtocol::Amqp;
+                let is_pushed =
+                    self.0.manifest.protocol_of(dependency).receiving() == Some(Receiving::Pushed);
                 if is_pushed && latest.is_some() {
                     continue;
                 }
@@ -130,7 +131,7 @@ impl Coordinator {
     /// Whether the queues of a dependency are tables.
     fn is_table(&self, dependency: &DependencyName) -> bool {
         let known = self.0.manifest.dependencies.get(dependency);
-        known.is_some_and(|known| matches!(known.protocol, Protocol::Postgres { .. }))
+        known.is_some_and(|known| known.protocol.receiving() == Some(Receiving::Claimed))
     }
 
     /// Queues on which a receive waits that began before the last effect of its consumer,

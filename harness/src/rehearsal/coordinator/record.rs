@@ -12,7 +12,7 @@ use crate::checkpoint::{self, Announcement};
 use crate::history::{Attribution, Event, Shared};
 use crate::ids::{FaultId, MessageName};
 use crate::manifest::Ready;
-use crate::protocol::amqp::AmqpRequest;
+use crate::protocol::Receiving;
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::protocol::postgres::PgRequest;
 use crate::protocol::sqs::SqsRequest;
@@ -84,7 +84,8 @@ impl Coordinator {
                 });
             }
             for (queue, _) in asked {
-                if call.request.get::<AmqpRequest>().is_some() {
+                let protocol = self.0.manifest.protocol_of(&call.dependency);
+                if protocol.receiving() == Some(Receiving::Pushed) {
                     self.note_taker(&mut state, &incarnation.role, &call.dependency, &queue);
                 }
                 let at = (incarnation.clone(), call.dependency.clone(), queue);

@@ -8,8 +8,7 @@ use std::time::Instant;
 use super::Coordinator;
 use super::state::{Receive, State};
 use crate::ids::Author;
-use crate::manifest::Protocol;
-use crate::protocol::postgres::PgRequest;
+use crate::protocol::postgres::{PgConfig, PgRequest};
 use crate::sql::Kind;
 use crate::tap::Call;
 
@@ -26,9 +25,10 @@ impl Coordinator {
         };
         let dependency = self.0.manifest.dependencies.get(&call.dependency);
         let process = self.0.manifest.processes.get(&incarnation.role);
-        let (Some(Protocol::Postgres { queues }), Some(process)) =
-            (dependency.map(|dependency| &dependency.protocol), process)
-        else {
+        let (Some(PgConfig { queues }), Some(process)) = (
+            dependency.and_then(|dependency| dependency.config.get()),
+            process,
+        ) else {
             return;
         };
         let consumed: Vec<&String> = process

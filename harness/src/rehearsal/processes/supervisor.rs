@@ -16,7 +16,8 @@ use crate::deployment::readiness::{self, Cause, Condition};
 use crate::deployment::{Child, ExitOutcome, Logs, Start, sockets};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, Incarnation};
-use crate::manifest::{Address, Process, Protocol, Ready, Restart};
+use crate::manifest::{Address, Process, Ready, Restart};
+use crate::protocol::Receiving;
 use crate::protocol::redis::Expiry;
 use crate::tap::Tap;
 
@@ -299,15 +300,13 @@ impl Processes {
                 let coordinator = self.0.coordinator.clone();
                 let incarnation = running.current.incarnation.clone();
                 let known = coordinator.manifest().dependencies.get(dependency);
-                let protocol = known.map(|known| &known.protocol);
-                let expected = match protocol {
-                    Some(Protocol::Postgres { .. }) if process.ready.is_first_receive(dependency) => {
+                let receiving = known.and_then(|known| known.protocol.receiving());
+                let expected = match receiving { Some(Receiving::Claimed) if process.ready.is_first_receive(dependency) => {
                         "that it asks its queue for work: a statement that names the table or one of \
                          its `calls`, LISTEN, or the same statement twice"
                             .to_owned()
                     }
-                    Some(Protocol::Redis { .. } | Protocol::Amqp { .. })
-                        if process.ready.is_first_receive(dependency) =>
+                    Some(Receiving::Popped | Receiving::Pushed) if process.ready.is_first_receive(dependency) =>
                     {
                         "that it asks its queue for work".to_owned()
                     }

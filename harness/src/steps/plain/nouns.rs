@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use crate::gherkin::word_stem;
-use crate::manifest::{Dependency, Manifest, Protocol, built_in_totals};
+use crate::manifest::{Dependency, Manifest, built_in_totals};
+use crate::protocol;
+use crate::protocol::Ability;
+use crate::protocol::http::HTTP;
 
 /// What an end is called that is a success.
 const DONE: [&str; 12] = [
@@ -44,21 +47,16 @@ impl Nouns {
         let queue = queue.strip_suffix(" queue").unwrap_or(&queue);
         let owner = dependencies
             .iter()
-            .find(|(_, it)| it.protocol.queues().into_iter().any(|name| is(name, queue)));
+            .find(|(_, it)| it.config.queues().into_iter().any(|name| is(name, queue)));
         if let Some((name, _)) = owner {
             return Some(name.to_string());
         }
-        let meant: fn(&Dependency) -> bool = match words.last()?.as_str() {
-            "queue" | "broker" | "sqs" | "queues" => |it| !it.protocol.queues().is_empty(),
-            "rabbitmq" | "rabbit" | "amqp" => |it| matches!(it.protocol, Protocol::Amqp { .. }),
-            "redis" | "cache" => |it| matches!(it.protocol, Protocol::Redis { .. }),
-            "database" | "db" | "postgres" | "postgresql" => {
-                |it| matches!(it.protocol, Protocol::Postgres { .. })
-            }
-            "outside" | "partner" | "service" | "party" | "endpoint" | "webhook" | "upstream" => {
-                |it| matches!(it.protocol, Protocol::Http { .. })
-            }
-            "network" | "dependency" | "dependencies" => |_| true,
+        let word = words.last()?.as_str();
+        let nicknamed = protocol::all().find(|it| it.wording().nicknames.contains(&word));
+        let meant: &dyn Fn(&Dependency) -> bool = match word {
+            "queue" | "broker" | "sqs" | "queues" => &|it| !it.config.queues().is_empty(),
+            "network" | "dependency" | "dependencies" => &|_| true,
+            _ if nicknamed.is_some() => &|it| Some(it.protocol) == nicknamed,
             _ => return None,
         };
         let mut fitting = dependencies.iter().filter(|(_, it)| meant(it));
@@ -221,12 +219,12 @@ impl Nouns {
             .dependencies
             .iter()
             .find(|(it, _)| it.as_str() == name);
-        Some(match dependency.map(|(_, it)| &it.protocol) {
-            Some(Protocol::Postgres { .. }) => "\"53300\"".to_owned(),
-            Some(Protocol::Sqs { .. }) => "\"InternalFailure\"".to_owned(),
-            Some(Protocol::Redis { .. }) => "\"LOADING\"".to_owned(),
-            Some(Protocol::Amqp { .. }) => "\"CONNECTION_FORCED\"".to_owned(),
-            Some(Protocol::Http { .. }) | None => "503".to_owned(),
+        let protocol = dependency.map_or(HTTP, |(_, it)| it.protocol);
+        let error = protocol.wording().outage_error;
+        Some(if protocol.can(Ability::AnswerCode) {
+            format!("{error:?}")
+        } else {
+            error.to_owned()
         })
     }
 
@@ -236,13 +234,9 @@ impl Nouns {
         let processes = &self.manifest.processes;
         let process = processes.iter().find(|(it, _)| it.as_str() == name);
         let queue = process.and_then(|(_, it)| it.consumes.first());
-        let protocol =
-            queue.map(|(dependency, _)| &self.manifest.dependencies[dependency].protocol);
-        Some(match protocol {
-            Some(Protocol::Redis { .. }) => "\"XACK\"".to_owned(),
-            Some(Protocol::Amqp { .. }) => "\"basic.ack\"".to_owned(),
-            _ => "\"DeleteMessage\"".to_owned(),
-        })
+        let protocol = queue.map(|(dependency, _)| self.manifest.protocol_of(dependency));
+        let deletion = protocol.and_then(|protocol| protocol.wording().deletion);
+        Some(format!("{:?}", deletion.unwrap_or("DeleteMessage")))
     }
 
     /// What has to be chosen in these lines, and from what.

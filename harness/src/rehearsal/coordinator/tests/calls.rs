@@ -1,7 +1,7 @@
 //! Faults that name a call by its shape.
 
 use super::*;
-use crate::shape::Wanted;
+use crate::protocol::Wanted;
 use crate::tap::{Discard, Side};
 
 fn named(side: Side, wanted: &str, message: &str) -> Fault {

@@ -6,21 +6,19 @@ use std::fs;
 use indexmap::IndexMap;
 use serde::Deserialize;
 
-use super::context::Context;
-use super::keys;
-use super::node::{Node, Value};
-use super::noun::Noun;
-use super::problem::Defect;
-use super::table::Table;
-use super::value::{named_things, text};
-use crate::protocol::table::TableQueue;
+use super::TableQueue;
+use crate::manifest::context::Context;
+use crate::manifest::node::{Node, Value};
+use crate::manifest::table::Table;
+use crate::manifest::value::{named_things, text};
+use crate::manifest::{Defect, Noun, keys};
 
 /// What is known of libraries, by the name of the file.
 const BUILT_IN: [&str; 4] = [
-    include_str!("queue_profiles/graphile_worker.yaml"),
-    include_str!("queue_profiles/pgmq.yaml"),
-    include_str!("queue_profiles/pgqueuer.yaml"),
-    include_str!("queue_profiles/procrastinate.yaml"),
+    include_str!("profiles/graphile_worker.yaml"),
+    include_str!("profiles/pgmq.yaml"),
+    include_str!("profiles/pgqueuer.yaml"),
+    include_str!("profiles/procrastinate.yaml"),
 ];
 
 /// What a profile says of a queue; the manifest's own words go before it.
@@ -49,7 +47,7 @@ enum Words {
 
 type Profiles = BTreeMap<String, Profile>;
 
-pub(super) fn read_queues<'n>(
+pub(crate) fn read_queues<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,

@@ -1,23 +1,99 @@
-//! Reading the queues of a dependency.
+//! The queues of SQS, as a manifest describes them.
 
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 
-use super::context::Context;
-use super::dependency::FIFO_QUEUE;
-use super::keys;
-use super::node::{Node, Value};
-use super::noun::Noun;
-use super::placeholders::Placeholders;
-use super::problem::Defect;
-use super::suggestion::nearest;
-use super::table::Table;
-use super::value::{named, named_things, template};
-use super::{DeadLetter, Queue, Template};
+use crate::manifest::context::Context;
+use crate::manifest::node::{Node, Value};
+use crate::manifest::placeholders::Placeholders;
+use crate::manifest::table::Table;
+use crate::manifest::value::{named, named_things, template};
+use crate::manifest::{Defect, Noun, Section, Template, keys, nearest};
+use crate::protocol::Config;
+
+/// What a manifest says of a queue service.
+#[derive(Clone, Debug)]
+pub struct SqsConfig {
+    /// The queues that each rehearsal gets.
+    pub queues: IndexMap<String, Queue>,
+}
+
+impl Config for SqsConfig {
+    fn queues(&self) -> Vec<&String> {
+        self.queues.keys().collect()
+    }
+
+    fn is_dead_letter(&self, queue: &str) -> bool {
+        let mut others = self.queues.values();
+        others.any(|other| {
+            other
+                .dead_letter
+                .as_ref()
+                .is_some_and(|policy| policy.queue == queue)
+        })
+    }
+
+    fn is_unconsumed(&self, queue: &str) -> bool {
+        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+    }
+
+    fn has_visibility(&self, _: &str) -> bool {
+        true
+    }
+
+    fn keeps_order(&self) -> bool {
+        self.queues.iter().any(|(name, queue)| queue.is_fifo(name))
+    }
+}
+
+/// A queue that each rehearsal gets afresh.
+#[derive(Clone, Debug, Default)]
+pub struct Queue {
+    /// SQS attributes by their AWS names, except the redrive policy. Values may hold
+    /// placeholders of settings.
+    pub attributes: BTreeMap<String, Template>,
+    /// The queue that takes what was received too often, and how often is allowed.
+    pub dead_letter: Option<DeadLetter>,
+    /// Whether nobody takes messages from it: what is sent there stays.
+    pub unconsumed: bool,
+}
+
+/// The attribute that makes a queue a FIFO queue.
+pub const FIFO_QUEUE: &str = "FifoQueue";
+
+/// How the name of a FIFO queue ends.
+pub const FIFO_NAME: &str = ".fifo";
+
+impl Queue {
+    /// Whether the queue of this name in the manifest is a FIFO queue.
+    pub fn is_fifo(&self, name: &str) -> bool {
+        let attribute = self.attributes.get(FIFO_QUEUE);
+        name.ends_with(FIFO_NAME) || attribute == Some(&Template::literal("true"))
+    }
+
+    /// What the queue of this name in the manifest is called at its service.
+    pub fn name(&self, name: &str) -> String {
+        let lacks_end = self.is_fifo(name) && !name.ends_with(FIFO_NAME);
+        format!("{name}{}", if lacks_end { FIFO_NAME } else { "" })
+    }
+}
+
+/// A redrive policy.
+#[derive(Clone, Debug)]
+pub struct DeadLetter {
+    /// The dead-letter queue's name in the manifest.
+    pub queue: String,
+    /// `maxReceiveCount`.
+    pub max_receives: Template,
+    /// How many failed attempts the system allows before it gives a message up itself.
+    pub attempts: Option<Template>,
+    /// How many receives beyond those are to be expected.
+    pub setbacks: Option<Template>,
+}
 
 /// The attributes of a queue that a client may set.
-pub(super) const QUEUE_ATTRIBUTES: &[&str] = &[
+pub(crate) const QUEUE_ATTRIBUTES: &[&str] = &[
     "ContentBasedDeduplication",
     "DeduplicationScope",
     "DelaySeconds",
@@ -50,7 +126,14 @@ const FIFO_ATTRIBUTES: &[&str] = &[
     "FifoThroughputLimit",
 ];
 
-pub(super) fn read_queues<'n>(
+pub(super) fn read(section: &mut Section<'_, '_>) -> Option<SqsConfig> {
+    let Section { cx, table, .. } = section;
+    let node = table.need(cx, "queues")?;
+    let queues = read_queues(cx, node, &table.what("queues"))?;
+    Some(SqsConfig { queues })
+}
+
+fn read_queues<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,

@@ -2,16 +2,62 @@
 
 use indexmap::IndexMap;
 
-use super::context::Context;
-use super::node::{Node, Value};
-use super::noun::Noun;
-use super::problem::Defect;
-use super::table::Table;
-use super::value::{named_things, number};
-use super::{Protocol, keys};
-use crate::protocol::amqp::AmqpQueue;
+use crate::manifest::context::Context;
+use crate::manifest::node::{Node, Value};
+use crate::manifest::table::Table;
+use crate::manifest::value::{named_things, number};
+use crate::manifest::{Defect, Noun, Section, keys};
+use crate::protocol::Config;
 
-pub(super) fn read<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Protocol> {
+pub(super) const MANAGEMENT_PORT: (&str, &str) = ("management_port", "an external AMQP broker");
+
+/// What a manifest says of a broker.
+#[derive(Clone, Debug)]
+pub struct AmqpConfig {
+    /// The queues that are judged.
+    pub queues: IndexMap<String, AmqpQueue>,
+    /// Where an external broker has its management API, if not at the usual port.
+    pub management_port: Option<u16>,
+}
+
+impl Config for AmqpConfig {
+    fn queues(&self) -> Vec<&String> {
+        self.queues.keys().collect()
+    }
+
+    fn is_dead_letter(&self, queue: &str) -> bool {
+        let mut others = self.queues.values();
+        others.any(|other| other.dead_letter.as_deref() == Some(queue))
+    }
+
+    fn is_unconsumed(&self, queue: &str) -> bool {
+        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+    }
+
+    fn has_visibility(&self, _: &str) -> bool {
+        true
+    }
+}
+
+/// A queue of the manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AmqpQueue {
+    /// Its name at the broker.
+    pub name: String,
+    /// The queue of the manifest that takes its dead letters.
+    pub dead_letter: Option<String>,
+    /// Whether the manifest says that no process takes messages from it.
+    pub unconsumed: bool,
+    /// Whether the harness declares it, and not the system.
+    pub declare: bool,
+}
+
+pub(super) fn read(section: &mut Section<'_, '_>) -> Option<AmqpConfig> {
+    let Section { cx, table, provide } = section;
+    if provide.is_some_and(|provide| provide != "external") {
+        let (key, owner) = MANAGEMENT_PORT;
+        table.refuse(cx, &[key], owner);
+    }
     let queues = match table.get("queues") {
         None => Some(IndexMap::new()),
         Some(node) => read_queues(cx, node, &table.what("queues")),
@@ -23,7 +69,7 @@ pub(super) fn read<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Protoc
             u16::try_from(port).ok()
         }
     };
-    Some(Protocol::Amqp {
+    Some(AmqpConfig {
         queues: queues?,
         management_port,
     })

@@ -2,19 +2,59 @@
 
 use indexmap::IndexMap;
 
-use super::context::Context;
-use super::keys;
-use super::node::{Node, Value};
-use super::noun::Noun;
-use super::problem::Defect;
-use super::table::Table;
-use super::value::{named_things, text};
-use crate::protocol::redis::{KeyPattern, Kind, RedisQueue};
+use super::{KeyPattern, Kind, RedisQueue};
+use crate::manifest::context::Context;
+use crate::manifest::node::{Node, Value};
+use crate::manifest::table::Table;
+use crate::manifest::value::{named_things, text};
+use crate::manifest::{Defect, Noun, Section, keys};
+use crate::protocol::Config;
+
+/// What a manifest says of a Redis, or of what speaks like it.
+#[derive(Clone, Debug)]
+pub struct RedisConfig {
+    /// What serves as a queue there.
+    pub queues: IndexMap<String, RedisQueue>,
+}
+
+impl Config for RedisConfig {
+    fn queues(&self) -> Vec<&String> {
+        self.queues.keys().collect()
+    }
+
+    fn is_dead_letter(&self, queue: &str) -> bool {
+        let mut others = self.queues.values();
+        others.any(|other| other.dead_letter.as_deref() == Some(queue))
+    }
+
+    fn is_unconsumed(&self, queue: &str) -> bool {
+        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+    }
+
+    fn has_visibility(&self, queue: &str) -> bool {
+        let mut queues = self.queues.iter();
+        queues.any(|(name, own)| (name == queue || own.name() == queue) && own.has_visibility())
+    }
+
+    fn queue_called(&self, at_server: &str) -> Option<&String> {
+        let mut queues = self.queues.iter();
+        queues.find_map(|(name, own)| (own.name() == at_server).then_some(name))
+    }
+}
+
+pub(super) fn read(section: &mut Section<'_, '_>) -> Option<RedisConfig> {
+    let Section { cx, table, .. } = section;
+    let queues = match table.get("queues") {
+        None => IndexMap::new(),
+        Some(node) => read_queues(cx, node, &table.what("queues"))?,
+    };
+    Some(RedisConfig { queues })
+}
 
 /// The keys that say what kind of queue it is.
 const KINDS: &[&str] = &["list", "stream", "sorted_set"];
 
-pub(super) fn read_queues<'n>(
+fn read_queues<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
@@ -94,7 +134,7 @@ fn read_keys<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Vec
 }
 
 /// `jobs`, `rq:job:{job}`, `result:*`.
-pub(super) fn read_key<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<KeyPattern> {
+pub(crate) fn read_key<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<KeyPattern> {
     let written = text(cx, node, what)?;
     match KeyPattern::parse(written) {
         Ok(pattern) => Some(pattern),

@@ -1,0 +1,104 @@
+//! What the rest of the crate is told of HTTP.
+
+use std::io;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::config;
+use crate::manifest::{Holder, Section};
+use crate::protocol::{Ability, Config, Grammar, Misdeed, NotAShape, Protocol, Wording};
+use crate::shape::{Asked, Form, path};
+use crate::tap::{Tap, TapContext};
+
+pub const HTTP: &dyn Protocol = &Http;
+
+struct Http;
+
+impl Protocol for Http {
+    fn key(&self) -> &'static str {
+        "http"
+    }
+
+    fn wording(&self) -> Wording {
+        Wording {
+            title: "HTTP",
+            call: "a request",
+            nicknames: &[
+                "outside", "partner", "service", "party", "endpoint", "webhook", "upstream",
+            ],
+            passing_error: "503",
+            outage_error: "503",
+            deletion: None,
+        }
+    }
+
+    fn grammar(&self) -> Grammar {
+        Grammar {
+            provisions: &["stub", "process", "container", "external"],
+            keys: &[("routes", "a dependency with `protocol: http`")],
+            patterns: &["request"],
+            holder: Some(Holder::Request),
+            ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
+        }
+    }
+
+    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
+        Some(Arc::new(config::read(section)?))
+    }
+
+    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+        Box::pin(super::open(context))
+    }
+
+    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
+        match *written.split_whitespace().collect::<Vec<_>>() {
+            [method] if METHODS.contains(&method) => {
+                Some(Err(NotAShape::NoPath(method.to_owned())))
+            }
+            [method, path] if is_method(method) && (path.starts_with('/') || path == "*") => {
+                let path = if path == "*" {
+                    path.to_owned()
+                } else {
+                    path::without_ids(path, [])
+                };
+                Some(Ok(Form::Request(method.to_ascii_uppercase(), path)))
+            }
+            _ => None,
+        }
+    }
+
+    fn check_error(&self, code: &str) -> Result<(), &'static str> {
+        match code.parse::<u16>() {
+            Ok(200..600) => Ok(()),
+            _ => Err("no status code; write 200 to 599"),
+        }
+    }
+
+    fn abilities(&self) -> &'static [Ability] {
+        &[Ability::AnswerStatus, Ability::RepeatLater, Ability::Spoil]
+    }
+
+    fn is_service(&self) -> bool {
+        true
+    }
+
+    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
+        match asked {
+            Asked::Request { method, .. } if !super::reads(method) => &[
+                Misdeed::Twice,
+                Misdeed::Later,
+                Misdeed::Pretence,
+                Misdeed::Altered,
+            ],
+            _ => &[],
+        }
+    }
+}
+
+const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
+
+/// `*` means any method.
+fn is_method(word: &str) -> bool {
+    word == "*" || METHODS.contains(&word.to_ascii_uppercase().as_str())
+}

@@ -1,0 +1,110 @@
+//! What the rest of the crate is told of Redis.
+
+use std::io;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::{RedisConfig, config, shape};
+use crate::dependency::Provider;
+use crate::dependency::redis::RedisServices;
+use crate::manifest::{Holder, Section};
+use crate::protocol::config::STARTED;
+use crate::protocol::{Config, Grammar, Misdeed, NotAShape, Protocol, Receiving, Wording};
+use crate::shape::{Asked, Form};
+use crate::tap::{Tap, TapContext};
+
+pub const REDIS: &dyn Protocol = &Redis;
+
+struct Redis;
+
+impl Protocol for Redis {
+    fn key(&self) -> &'static str {
+        "redis"
+    }
+
+    fn wording(&self) -> Wording {
+        Wording {
+            title: "Redis",
+            call: "a command of Redis",
+            nicknames: &["redis", "cache"],
+            passing_error: "LOADING",
+            outage_error: "LOADING",
+            deletion: Some("XACK"),
+        }
+    }
+
+    fn grammar(&self) -> Grammar {
+        Grammar {
+            provisions: STARTED,
+            port: Some(6379),
+            patterns: &["command"],
+            holder: Some(Holder::Command),
+            ..Grammar::new(&["redis", "rediss"], "redis://127.0.0.1:6379")
+        }
+    }
+
+    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
+        Some(Arc::new(config::read(section)?))
+    }
+
+    fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
+        let RedisConfig { queues } = config.own::<RedisConfig>().clone();
+        Box::new(RedisServices { queues })
+    }
+
+    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+        Box::pin(super::open(context))
+    }
+
+    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
+        shape::are_commands(written).then(|| Ok(Form::Commands(shape::wanted(written))))
+    }
+
+    fn check_error(&self, code: &str) -> Result<(), &'static str> {
+        let is_word = code.bytes().all(|byte| byte.is_ascii_uppercase());
+        is_word
+            .then_some(())
+            .ok_or("no error of Redis; write its first word, such as LOADING, READONLY, OOM or ERR")
+    }
+
+    fn receiving(&self) -> Option<Receiving> {
+        Some(Receiving::Popped)
+    }
+
+    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
+        match asked {
+            Asked::Commands(commands) if matches!(commands.as_slice(), [one] if is_pretended(one)) => {
+                &[Misdeed::Pretence]
+            }
+            _ => &[],
+        }
+    }
+}
+
+/// Whether Redis answers a command so that a tap can answer in its place: one that sends a
+/// job, takes one off, settles one, or moves a lease.
+fn is_pretended(command: &str) -> bool {
+    const PRETENDED: [&str; 12] = [
+        "DEL", "UNLINK", "HDEL", "ZREM", "SREM", "XDEL", "XACK", "LREM", "LPUSH", "RPUSH", "ZADD",
+        "SADD",
+    ];
+    let name = command.split(' ').next().unwrap_or_default();
+    PRETENDED.contains(&name.to_ascii_uppercase().as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_of_redis_is_pretended_where_its_answer_is_known() {
+        let of = |commands: &[&str]| {
+            let commands = commands.iter().map(ToString::to_string);
+            REDIS.misdeeds(&Asked::Commands(commands.collect()))
+        };
+        assert_eq!(of(&["XACK jobs"]), [Misdeed::Pretence]);
+        assert!(of(&["GET jobs"]).is_empty());
+        assert!(of(&["LREM jobs", "LPUSH dead"]).is_empty());
+    }
+}
