@@ -22,7 +22,7 @@ use serde_json::Value;
 
 use crate::ids::{Author, DependencyName};
 use crate::manifest::PathStep;
-use crate::place::{decode, lookup_body};
+use crate::place::lookup_body;
 use crate::protocol::http::client::{Client, Incoming};
 use crate::protocol::http::connection::Ending;
 use crate::protocol::http::message::{RequestMessage, ResponseMessage};
@@ -32,6 +32,7 @@ use crate::tap::{
     TapContext,
 };
 use crate::tls::{Stream, Tls};
+use crate::url::decode;
 
 /// The name under which announcements appear as calls.
 pub const DEPENDENCY: &str = "checkpoint";

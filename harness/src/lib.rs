@@ -34,3 +34,4 @@ mod text;
 mod timeless;
 pub mod timeline;
 pub mod tls;
+pub mod url;

@@ -1,61 +1,13 @@
-//! Where a job's id or a message's name stands in a call, looked up: in bodies, headers
-//! and attributes, as they are or encoded, and in segments of a path.
+//! Where a job's id or a message's name stands in a call, looked up: in bodies and
+//! attributes, as they are or encoded.
 
-mod decoding;
+pub(crate) mod decoding;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 
 pub(crate) use self::decoding::{form, unbase64, unpack};
 
 use crate::manifest::{PathStep, Place};
-use crate::protocol::http::HttpRequest;
-
-/// The segments of a path that a pattern named, decoded, in the order of the pattern.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Captures(Vec<(String, String)>);
-
-impl Captures {
-    /// The segment that the pattern named `{name}`.
-    pub fn get(&self, name: &str) -> Option<&str> {
-        self.0
-            .iter()
-            .find(|(known, _)| known == name)
-            .map(|(_, segment)| segment.as_str())
-    }
-
-    /// Whether the pattern named no segment.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-/// Holds a path (without its query) against a pattern.
-///
-/// A segment `{job}` or `{message}` of the pattern takes one segment of the path that
-/// is not empty, `*` takes any one segment, any other stands for itself. The pattern
-/// `*` alone takes every path.
-pub fn match_path(pattern: &str, path: &str) -> Option<Captures> {
-    if pattern == "*" {
-        return Some(Captures::default());
-    }
-    let mut captures = Vec::new();
-    let mut segments = path.split('/');
-    for expected in pattern.split('/') {
-        let segment = segments.next()?;
-        let name = expected
-            .strip_prefix('{')
-            .and_then(|rest| rest.strip_suffix('}'));
-        match name {
-            Some(_) if segment.is_empty() => return None,
-            Some(name) => captures.push((name.to_owned(), decode(segment))),
-            None if expected == "*" || expected == segment => {}
-            None if decode(expected) == decode(segment) => {}
-            None => return None,
-        }
-    }
-    segments.next().is_none().then_some(Captures(captures))
-}
 
 /// What a JSON value holds at `path`: a string as it is, a number or a truth value as
 /// JSON writes it. Nothing for null, for objects and arrays, and where the path leads
@@ -63,46 +15,6 @@ pub fn match_path(pattern: &str, path: &str) -> Option<Captures> {
 pub fn lookup_body(body: &Value, path: &[PathStep]) -> Option<String> {
     let found = decoding::lookup_all(body, path).into_iter().next();
     found.and_then(decoding::scalar)
-}
-
-/// The first header with this name (in lower case, as calls record them).
-pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    headers
-        .iter()
-        .find(|(known, _)| known == name)
-        .map(|(_, value)| value.as_str())
-}
-
-/// What an HTTP request holds at a place; a list holds several values.
-///
-/// A [`Place::Path`] is either a pattern of its own (`/files/{job}`), which then names
-/// one segment, or the name of a segment (`message`) in the first of `patterns` that
-/// takes the request's path and names it: the routes of the dependency, say.
-pub fn lookup<'a>(
-    place: &Place,
-    request: &HttpRequest,
-    patterns: impl IntoIterator<Item = &'a str>,
-) -> Vec<String> {
-    match place {
-        Place::Body(pipeline) => decoding::read(&request.body, pipeline),
-        Place::Header(name, pipeline) => lookup_header(&request.headers, name)
-            .map(|value| decoding::read_text(value, pipeline))
-            .unwrap_or_default(),
-        Place::Attribute(..) | Place::Key(_) => Vec::new(),
-        Place::Path(pattern) if pattern.starts_with('/') => {
-            let captures = match_path(pattern, &request.path);
-            let named = captures
-                .as_ref()
-                .and_then(|captures| captures.get("job").or_else(|| captures.get("message")));
-            named.map(str::to_owned).into_iter().collect()
-        }
-        Place::Path(name) => patterns
-            .into_iter()
-            .filter_map(|pattern| match_path(pattern, &request.path))
-            .find_map(|captures| captures.get(name).map(str::to_owned))
-            .into_iter()
-            .collect(),
-    }
 }
 
 /// What a queue message holds at a place: in its body (`Body` of a received one,
@@ -179,24 +91,9 @@ fn attribute<'m>(message: &'m Value, name: &str) -> Option<(&'m str, bool)> {
     Some((text, false))
 }
 
-/// Percent-encodes all but the unreserved characters of a URL.
-pub(crate) fn encode(text: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'~');
-    utf8_percent_encode(text, RESERVED).to_string()
-}
-
-/// Undoes percent-encoding. What is no encoding stays as it stands.
-pub(crate) fn decode(segment: &str) -> String {
-    percent_decode_str(segment).decode_utf8_lossy().into_owned()
-}
-
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
+
     use serde_json::json;
 
     use super::*;
@@ -204,42 +101,6 @@ mod tests {
 
     fn member(name: &str) -> PathStep {
         PathStep::Member(name.to_owned())
-    }
-
-    fn request(path: &str) -> HttpRequest {
-        HttpRequest {
-            method: "GET".to_owned(),
-            path: path.to_owned(),
-            query: None,
-            headers: vec![("x-job".to_owned(), "7".to_owned())],
-            body: Bytes::from_static(br#"{"job":{"ids":["a",12]}}"#),
-            is_cut: false,
-        }
-    }
-
-    #[test]
-    fn a_pattern_takes_whole_segments_only() {
-        let captures = match_path("/files/{message}/*", "/files/M3/raw").unwrap();
-        assert_eq!(captures.get("message"), Some("M3"));
-        assert_eq!(captures.get("job"), None);
-        for path in [
-            "/files/M3",
-            "/files/M3/raw/more",
-            "/files//raw",
-            "/other/M3/raw",
-            "files/M3/raw",
-        ] {
-            assert_eq!(match_path("/files/{message}/*", path), None, "{path}");
-        }
-        assert!(match_path("*", "/any/path").unwrap().is_empty());
-        assert!(match_path("/", "/").is_some());
-    }
-
-    #[test]
-    fn a_captured_segment_is_decoded() {
-        let captures = match_path("/files/{message}", "/files/M%203%2f%zz%C3%A4%").unwrap();
-        assert_eq!(captures.get("message"), Some("M 3/%zzä%"));
-        assert!(match_path("/a b", "/a%20b").is_some());
     }
 
     #[test]
@@ -253,21 +114,6 @@ mod tests {
         assert_eq!(lookup_body(&body, &at(4)), None);
         assert_eq!(lookup_body(&body, &[member("job")]), None);
         assert_eq!(lookup_body(&json!("whole"), &[]).as_deref(), Some("whole"));
-    }
-
-    #[test]
-    fn every_kind_of_place_is_found_in_a_request() {
-        let request = request("/files/M3");
-        let find = |place| lookup(&place, &request, ["/other/{message}", "/files/{message}"]);
-        let path = vec![member("job"), member("ids"), PathStep::Element(0)];
-        let body = Pipeline(vec![Reading::Select(path)]);
-        let header = |name: &str| Place::Header(name.to_owned(), Pipeline::default());
-        assert_eq!(find(Place::Body(body)), ["a"]);
-        assert_eq!(find(header("x-job")), ["7"]);
-        assert!(find(header("x-other")).is_empty());
-        assert_eq!(find(Place::Path("/files/{job}".to_owned())), ["M3"]);
-        assert_eq!(find(Place::Path("message".to_owned())), ["M3"]);
-        assert!(find(Place::Path("job".to_owned())).is_empty());
     }
 
     #[test]

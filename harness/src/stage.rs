@@ -4,14 +4,10 @@
 //! This file answers, for one call (and its reply), which stages it passes and which
 //! ids and captured values stand in it. It knows protocols, not systems.
 
-use serde_json::Value;
-
-use crate::call::{QueueNames, Subject, text_with_ids};
+use crate::call::{QueueNames, Subject};
 use crate::ids::{DependencyName, Incarnation, RoleName, StageName};
 use crate::manifest::{Binding, CapturePlace, Manifest, Pattern, Place, Recognise, Stage, nearest};
-use crate::place;
-use crate::protocol::postgres::{PgReply, Statement};
-use crate::protocol::{postgres, sqs};
+use crate::protocol::postgres::PgReply;
 use crate::tap::{Call, Reply, Side};
 
 /// A value captured under this name is the job's id: known before any client learns it,
@@ -169,43 +165,6 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
             "{told}, which the manifest does not know; it announces {}",
             own.join(", ")
         ),
-    }
-}
-
-/// All values that a statement spells out.
-pub fn values_in(statement: &Statement) -> Vec<String> {
-    let rows = postgres::subject::together(std::slice::from_ref(statement));
-    rows.into_iter().flatten().collect()
-}
-
-/// The ids that one entry of a batch carries.
-pub fn ids_of_entry(
-    manifest: &Manifest,
-    dependency: &DependencyName,
-    entry: &Value,
-) -> Vec<String> {
-    sqs::subject::ids(manifest, dependency, entry)
-}
-
-/// The ids in a queue message, as it is sent or received.
-pub fn ids_in_message(
-    manifest: &Manifest,
-    dependency: &DependencyName,
-    message: &Value,
-) -> Vec<String> {
-    match manifest.messages.recognise.get(dependency) {
-        Some(Recognise::Places(places)) => places
-            .iter()
-            .flat_map(|place| place::lookup_message(place, message))
-            .collect(),
-        Some(Recognise::AnyValue) => {
-            let attributes = message.get("MessageAttributes").and_then(Value::as_object);
-            let attributes = attributes.into_iter().flatten();
-            let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
-            let all = place::message_body(message).into_iter().chain(texts);
-            all.map(|text| text_with_ids(text.as_bytes())).collect()
-        }
-        _ => Vec::new(),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Item, Reply, Subject};
+use super::{Call, Item, ProvenEffect, QueueEffect, Reply, Subject};
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Pattern, Stage};
 use crate::shape::{Asked, Shape};
@@ -57,6 +57,20 @@ pub trait Concerns {
     /// The ids in an element that it put on a queue, or took from one.
     fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<String> {
         Vec::new()
+    }
+
+    /// What its reply proves of queues.
+    fn proves(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Vec<ProvenEffect> {
+        let ids = |item: &Item| self.ids_in_item(manifest, dependency, item);
+        let effects = reply.effects().iter();
+        effects
+            .map(|effect| ProvenEffect::of(effect, ids))
+            .collect()
     }
 
     /// What it asks for, without what differs from message to message.
@@ -171,6 +185,21 @@ impl Call {
             dependency: self.dependency.clone(),
             asked: self.request.asks().asked(self.wire(manifest, queues)),
         }
+    }
+
+    /// What its reply proves of queues.
+    pub(crate) fn proves(&self, manifest: &Manifest, reply: &Reply) -> Vec<ProvenEffect> {
+        self.request
+            .asks()
+            .proves(manifest, &self.dependency, reply)
+    }
+
+    /// What an effect proves that its tap saw apart from its reply.
+    pub(crate) fn proven(&self, manifest: &Manifest, effect: &QueueEffect) -> ProvenEffect {
+        let request = self.request.asks();
+        ProvenEffect::of(effect, |item| {
+            request.ids_in_item(manifest, &self.dependency, item)
+        })
     }
 }
 

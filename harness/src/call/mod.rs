@@ -5,12 +5,14 @@
 //! (checkpoints are HTTP) gets the parsed value back with `get`.
 
 mod concern;
+mod proven;
 mod queue;
 mod reply;
 mod request;
 mod subject;
 
 pub use self::concern::{Concerns, QueueNames, Wire, subjects_of};
+pub use self::proven::ProvenEffect;
 pub use self::queue::{Item, QueueEffect};
 pub use self::reply::{Answers, Reply};
 pub use self::request::{Asks, Request};

@@ -36,3 +36,21 @@ pub struct Item {
     /// Its own id in its stream.
     pub entry: Option<Bytes>,
 }
+
+impl Item {
+    /// An element as a message: its content, and its fields as attributes.
+    pub(crate) fn as_message(&self) -> serde_json::Value {
+        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+        let attributes: serde_json::Map<String, serde_json::Value> = self
+            .fields
+            .iter()
+            .map(|(name, value)| {
+                (
+                    text(name),
+                    serde_json::json!({ "StringValue": text(value) }),
+                )
+            })
+            .collect();
+        serde_json::json!({ "Body": text(&self.text), "MessageAttributes": attributes })
+    }
+}

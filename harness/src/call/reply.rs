@@ -99,4 +99,14 @@ pub trait Answers: Any + Debug + Send + Sync {
     fn effects(&self) -> &[QueueEffect] {
         &[]
     }
+
+    /// Whether its call visibly asked for a change whose extent it does not tell.
+    fn may_have_written(&self) -> bool {
+        false
+    }
+
+    /// Whether its call ran code at the dependency that may have written unseen.
+    fn ran_code(&self) -> bool {
+        false
+    }
 }

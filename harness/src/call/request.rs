@@ -74,4 +74,32 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
     fn pretended(&self) -> Result<Reply, String> {
         Err(format!("{} cannot be pretended", self.describe()))
     }
+
+    /// For how many seconds it hides the messages that it wants, where it says so.
+    fn hides(&self) -> Option<u64> {
+        None
+    }
+
+    /// Whether it may change something, whatever its reply tells.
+    fn may_change(&self) -> bool {
+        false
+    }
+
+    /// Whether its tap can pass it on twice.
+    ///
+    /// # Errors
+    /// Why not.
+    fn check_repetition(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    /// Its body with one letter changed, or why it has none such. None: its protocol has no such thing.
+    fn spoilt(&self) -> Option<Result<Bytes, String>> {
+        None
+    }
+
+    /// The same of a body that hides its messages for too long.
+    fn lengthened(&self) -> Option<Result<Bytes, String>> {
+        None
+    }
 }

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use super::error::ProvideError;
 use super::server::{Login, Server};
 use crate::ids::DependencyName;
-use crate::place::decode;
+use crate::url::decode;
 
 pub(super) struct External {
     address: SocketAddr,

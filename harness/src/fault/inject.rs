@@ -1,18 +1,11 @@
 //! Injectors: what an effect makes of one call, in the words of its tap.
 
-use bytes::Bytes;
-use serde_json::{Value, json};
-
 use super::Effect;
-use crate::protocol::http::HttpRequest;
 use crate::protocol::http::connection::AGAIN;
 use crate::protocol::postgres::PgRequest;
-use crate::protocol::spoilt;
 use crate::protocol::sqs::SqsRequest;
 use crate::tap::{After, Before, Call, Discard};
 
-/// So long stays hidden what is hidden too long, in seconds: the most that SQS grants.
-const TOO_LONG: u64 = 43_200;
 /// The SQLSTATE of a write to a server that only reads.
 const READ_ONLY: &str = "25006";
 
@@ -63,7 +56,13 @@ pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, Strin
         }
         Effect::Answer(code) | Effect::ReplaceReply(code) => refused(code)?,
         Effect::ReadOnly => refused(READ_ONLY)?,
-        Effect::Duplicate => duplicated(call)?,
+        Effect::Duplicate => {
+            asks.check_repetition()?;
+            Injection {
+                verdict: Before::ForwardTwice,
+                landing: Landing::BothCopies,
+            }
+        }
         Effect::Pretend if is_round_trip => Injection::by_tap(Before::TakeBack),
         Effect::Pretend => {
             Injection::now(Before::Answer(asks.pretended()?), "was answered as if done")
@@ -71,7 +70,11 @@ pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, Strin
         Effect::AnswerFirst(later) => Injection::by_tap(Before::AnswerFirst(*later)),
         Effect::Spoil if is_round_trip => Injection::by_tap(Before::Spoil),
         Effect::Spoil | Effect::Lengthen => {
-            let body = altered(call, effect)?;
+            let body = match effect {
+                Effect::Spoil => asks.spoilt(),
+                _ => asks.lengthened(),
+            };
+            let body = body.ok_or_else(|| format!("no {effect} of such a call"))??;
             Injection::now(Before::ForwardInstead(body), "got there altered")
         }
         Effect::Again(_) if asks.invocation().is_some_and(|id| id.starts_with(AGAIN)) => {
@@ -109,58 +112,4 @@ pub(crate) fn describe(verdict: &Before) -> String {
         Before::Spoil => "to get there altered",
     };
     what.to_owned()
-}
-
-fn duplicated(call: &Call) -> Result<Injection, String> {
-    if call.request.get::<PgRequest>().is_some() {
-        return Err("a database connection repeats no call".to_owned());
-    }
-    if call
-        .request
-        .get::<HttpRequest>()
-        .is_some_and(|it| it.is_cut)
-    {
-        let reason =
-            "its body is passed on as it comes: of what is not held whole there is no second copy";
-        return Err(reason.to_owned());
-    }
-    Ok(Injection {
-        verdict: Before::ForwardTwice,
-        landing: Landing::BothCopies,
-    })
-}
-
-/// The body that a dependency gets instead of a call's own.
-fn altered(call: &Call, effect: &Effect) -> Result<Bytes, String> {
-    let request = match (
-        call.request.get::<HttpRequest>(),
-        call.request.get::<SqsRequest>(),
-        effect,
-    ) {
-        (Some(request), _, Effect::Spoil) if request.is_cut => {
-            return Err("its body is passed on as it comes".to_owned());
-        }
-        (Some(request), _, Effect::Spoil) => {
-            let spoilt = spoilt(&request.body).map(Bytes::from);
-            return spoilt.ok_or_else(|| "its body holds no text of any length".to_owned());
-        }
-        (_, Some(request), Effect::Lengthen) => request,
-        _ => return Err(format!("no {effect} of such a call")),
-    };
-    let mut body = request.body.clone();
-    let hides = |item: &mut Value| {
-        if item.get("VisibilityTimeout").is_some() {
-            item["VisibilityTimeout"] = json!(TOO_LONG);
-        }
-    };
-    match request.action.as_str() {
-        "ChangeMessageVisibility" => hides(&mut body),
-        "ChangeMessageVisibilityBatch" => {
-            let entries = body.get_mut("Entries").and_then(Value::as_array_mut);
-            entries.into_iter().flatten().for_each(hides);
-        }
-        "ReceiveMessage" => body["VisibilityTimeout"] = json!(TOO_LONG),
-        other => return Err(format!("{other} hides nothing")),
-    }
-    Ok(Bytes::from(body.to_string()))
 }

@@ -30,7 +30,7 @@ use super::totals::{read_order, read_resting, read_stage_name, read_terminal, re
 use super::value::{choice, text, wrong_type};
 use super::{Manifest, Provide};
 use crate::deployment::DriverKind;
-use crate::place::{decode, encode};
+use crate::url::{decode, encode};
 
 /// The version of the manifest that is read here.
 const VERSION: &str = "1";

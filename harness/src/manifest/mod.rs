@@ -65,9 +65,9 @@ use indexmap::IndexMap;
 
 use crate::deployment::DriverKind;
 use crate::ids::{DependencyName, RoleName, StageName};
-use crate::place::match_path;
 use crate::protocol::Protocol;
 use crate::protocol::http::HTTP;
+use crate::url::match_path;
 
 pub use background::{Background, Backlog, Tick};
 pub use command::Command;

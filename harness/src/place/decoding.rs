@@ -8,8 +8,8 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use serde_json::{Map, Value};
 
-use super::decode;
 use crate::manifest::{PathStep, Pipeline, Reading};
+use crate::url::decode;
 
 /// More is never unpacked: a few bytes can stand for gigabytes.
 const MOST_UNPACKED: u64 = 16 * 1024 * 1024;
@@ -23,7 +23,7 @@ enum Content {
 
 /// The values that a pipeline finds in a content: scalars as text, those of an array each
 /// for itself. Nothing where a step finds nothing.
-pub(super) fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
+pub(crate) fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
     let mut contents = vec![Content::Bytes(content.to_vec())];
     for reading in &pipeline.0 {
         contents = contents
@@ -36,7 +36,7 @@ pub(super) fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
 
 /// The same for a content that is a plain text: it is what it is, also where it looks
 /// like JSON.
-pub(super) fn read_text(text: &str, pipeline: &Pipeline) -> Vec<String> {
+pub(crate) fn read_text(text: &str, pipeline: &Pipeline) -> Vec<String> {
     if pipeline.0.is_empty() {
         return vec![text.to_owned()];
     }

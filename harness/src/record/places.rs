@@ -6,11 +6,11 @@ use super::names;
 use super::seen::{Seen, Spot, delivered, sent};
 use crate::ids::{DependencyName, MessageName};
 use crate::manifest::{Holder, Manifest};
-use crate::place::match_path;
 use crate::protocol::http::HttpRequest;
 use crate::protocol::postgres::{PgRequest, Statement};
 use crate::protocol::sqs;
 use crate::rehearsal::search::{self, Find, Known};
+use crate::url::match_path;
 
 /// What is proposed for one wire.
 pub(super) struct Proposal {

@@ -6,10 +6,10 @@ use super::names::yaml;
 use super::seen::Seen;
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Provide};
-use crate::place::{decode, match_path};
 use crate::protocol::http;
 use crate::protocol::http::{HttpConfig, HttpRequest};
 use crate::rehearsal::search::{self, Find};
+use crate::url::{decode, match_path};
 
 /// Routes for requests that fit none, by service, each as an element of its list.
 pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<DependencyName, Vec<String>> {

@@ -15,6 +15,7 @@ use crate::rehearsal::Passed;
 use crate::rehearsal::search::{self, Find, Known, Root};
 use crate::sql::{Lexer, Token};
 use crate::tap::Reply;
+use crate::url::decode;
 
 /// What one rehearsal without faults showed.
 pub struct Seen {
@@ -154,7 +155,7 @@ impl Seen {
             let finds = self.finds_in_request(request);
             sightings.extend(finds.into_iter().map(Sighting::from));
             for (index, segment) in request.path.split('/').enumerate() {
-                let segment = place::decode(segment);
+                let segment = decode(segment);
                 sightings.extend(self.sighting(Spot::Segment(index), &segment));
             }
         } else if let Some(request) = request.get::<PgRequest>() {

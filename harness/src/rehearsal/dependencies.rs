@@ -14,7 +14,6 @@ use crate::dependency::{Encryption, Lease, Provided, QueueCounts, QueueFailure, 
 use crate::ids::DependencyName;
 use crate::manifest::Manifest;
 use crate::protocol::redis::Expiry;
-use crate::protocol::sqs::FIFO_NAME;
 
 /// A dependency could not be asked.
 #[derive(Debug, thiserror::Error)]

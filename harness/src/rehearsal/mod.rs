@@ -37,7 +37,7 @@ mod preflight;
 mod processes;
 mod progress;
 mod queries;
-mod queue_effects;
+
 mod quiet;
 mod redrive;
 mod refusal;
@@ -55,6 +55,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use self::coordinator::{Coordinator, Late};
+use self::dependencies::Dependencies;
+use self::doors::Doors;
+use self::messages::Contents;
+use self::processes::Processes;
+use crate::fault::Fault;
+use crate::history::{Event, History, HistoryError, SCHEMA};
+use crate::ids::{DependencyName, FaultId, MessageName, RoleName};
+use crate::judge::{Judgement, Ledger, judge_by};
+use crate::manifest::Manifest;
+
 pub use backlog::BacklogError;
 pub use client::{ClientAnswer, Posting, Submission};
 pub use control::Unended;
@@ -70,17 +81,6 @@ pub use processes::ProcessError;
 pub use refusal::Refusal;
 pub use snapshot::Snapshot;
 pub use unrest::{Blame, NotQuiet, Pace, Reason, Told, Unrest};
-
-use self::coordinator::{Coordinator, Late};
-use self::dependencies::Dependencies;
-use self::doors::Doors;
-use self::messages::Contents;
-use self::processes::Processes;
-use crate::fault::Fault;
-use crate::history::{Event, History, HistoryError, SCHEMA};
-use crate::ids::{DependencyName, FaultId, MessageName, RoleName};
-use crate::judge::{Judgement, Ledger, judge_by};
-use crate::manifest::Manifest;
 
 /// A rehearsal could not go on, through no fault of the system.
 #[derive(Debug, thiserror::Error)]

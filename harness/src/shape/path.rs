@@ -1,6 +1,6 @@
 //! Paths without the ids in them.
 
-use crate::place;
+use crate::url::match_path;
 
 /// What stands for an id.
 pub(crate) const ID: &str = "{}";
@@ -10,7 +10,7 @@ pub(crate) const ID: &str = "{}";
 pub(crate) fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
     let route = routes
         .into_iter()
-        .find(|route| route.contains('{') && place::match_path(route, path).is_some());
+        .find(|route| route.contains('{') && match_path(route, path).is_some());
     let segments: Vec<&str> = match route {
         Some(route) => path
             .split('/')

@@ -13,7 +13,7 @@ use crate::dependency::supply::placeholders;
 use crate::dependency::{ProvideError, Server, Site};
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
-use crate::place::encode;
+use crate::url::encode;
 
 /// Between two tries to connect to it.
 const TICK: Duration = Duration::from_millis(20);

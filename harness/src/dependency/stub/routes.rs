@@ -9,9 +9,9 @@ use super::contents::{Content, Contents};
 use super::keys::Keys;
 use super::store::{self, Store};
 use crate::manifest::{Lookup, Place, UnknownPlaceholder};
-use crate::place::{Captures, lookup, lookup_header, match_path};
 use crate::protocol::http::message::ResponseMessage;
-use crate::protocol::http::{HttpRequest, ReplyBody, Route, RouteReply};
+use crate::protocol::http::{HttpRequest, ReplyBody, Route, RouteReply, lookup, lookup_header};
+use crate::url::{Captures, match_path};
 
 /// A route as it is played in one rehearsal.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use super::contents::Content;
-use crate::place::match_path;
+use crate::url::match_path;
 
 /// The content of one stub, by key. What is gone was deleted.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::client::{Access, BrokerError};
-use crate::place::encode;
+use crate::url::encode;
 
 const PATIENCE: Duration = Duration::from_mins(1);
 

@@ -15,7 +15,7 @@ use super::management::Management;
 use super::message::Message;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
 use super::view::View;
-use crate::place::encode;
+use crate::url::encode;
 
 /// A broker counts no message that is on its way between queues or to a consumer. One that
 /// stays away for so long while nothing else happens is gone.

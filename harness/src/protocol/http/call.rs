@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use crate::call::{Answers, Asks};
 use crate::history::Said;
-use crate::place;
 use crate::protocol::ORDERED;
 use crate::tap::{Reply, Request};
+use crate::url::match_path;
 
 /// An HTTP request, whole or as far as it is held.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl Asks for HttpRequest {
 
     fn is_only(&self, only: &str) -> bool {
         let (method, path) = only.split_once(' ').unwrap_or(("*", only));
-        (method == "*" || method == self.method) && place::match_path(path, &self.path).is_some()
+        (method == "*" || method == self.method) && match_path(path, &self.path).is_some()
     }
 
     fn refusal(&self, code: &str) -> Result<Reply, String> {
@@ -77,6 +77,23 @@ impl Asks for HttpRequest {
             headers: Vec::new(),
             body: Bytes::new(),
         }))
+    }
+
+    fn check_repetition(&self) -> Result<(), &'static str> {
+        if self.is_cut {
+            return Err(
+                "its body is passed on as it comes: of what is not held whole there is no second copy",
+            );
+        }
+        Ok(())
+    }
+
+    fn spoilt(&self) -> Option<Result<Bytes, String>> {
+        if self.is_cut {
+            return Some(Err("its body is passed on as it comes".to_owned()));
+        }
+        let body = crate::protocol::spoilt(&self.body).map(Bytes::from);
+        Some(body.ok_or_else(|| "its body holds no text of any length".to_owned()))
     }
 }
 

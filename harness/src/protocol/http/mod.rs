@@ -36,6 +36,7 @@ pub(crate) mod connection;
 mod definition;
 pub(crate) mod dialect;
 pub(crate) mod message;
+mod place;
 pub(crate) mod reader;
 mod streaming;
 mod subject;
@@ -46,6 +47,7 @@ use std::io;
 pub use self::call::{HttpReply, HttpRequest};
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
 pub use self::definition::HTTP;
+pub use self::place::{lookup, lookup_header};
 use crate::tap::{Tap, TapContext};
 
 /// Whether a request with this method only reads, by what HTTP says of it (RFC 9110, 9.2.1).

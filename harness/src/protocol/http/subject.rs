@@ -3,11 +3,12 @@
 use crate::call::{Concerns, Subject, Wire};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage};
-use crate::place;
 use crate::timeless::timeless;
 
 use super::HttpRequest;
+use crate::protocol::http::lookup;
 use crate::shape::Asked;
+use crate::url::match_path;
 
 impl Concerns for HttpRequest {
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
@@ -23,7 +24,7 @@ impl Concerns for HttpRequest {
             return false;
         };
         (method == "*" || method.eq_ignore_ascii_case(&self.method))
-            && place::match_path(path, &self.path).is_some()
+            && match_path(path, &self.path).is_some()
     }
 
     fn subjects(&self, wire: Wire<'_>, stage: &Stage) -> Vec<Subject> {
@@ -75,5 +76,5 @@ fn at_place(
     let known = manifest.dependencies.get(dependency);
     let routes = known.map(Dependency::routes).unwrap_or_default();
     let paths = routes.iter().map(|route| route.path.as_str());
-    place::lookup(place, request, paths)
+    lookup(place, request, paths)
 }

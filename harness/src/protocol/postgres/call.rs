@@ -204,6 +204,12 @@ impl Asks for PgRequest {
     fn pretended(&self) -> Result<Reply, String> {
         Err("what a database answers, its tap knows alone".to_owned())
     }
+
+    fn check_repetition(&self) -> Result<(), &'static str> {
+        super::POSTGRES
+            .check_repetition(None)
+            .map_err(|objection| objection.reason)
+    }
 }
 
 /// Whether a server that only reads would refuse a statement.
@@ -222,15 +228,6 @@ fn writes(sql: &Sql) -> bool {
         .map(Sql::from)
     });
     WRITING.iter().any(|word| sql.find(word).is_some())
-}
-
-impl PgReply {
-    /// Whether something that was made durable may have changed rows, although no tag tells
-    /// how many: in a `WITH` list, say.
-    pub(crate) fn may_have_written(&self) -> bool {
-        let uncounted = self.durable.iter().filter(|one| one.wrote.is_none());
-        uncounted.into_iter().any(|one| changes_rows(&one.sql))
-    }
 }
 
 /// Whether rows are changed anywhere in a statement. A lock (`for update`) changes none.
@@ -302,6 +299,17 @@ impl Answers for PgReply {
 
     fn effects(&self) -> &[QueueEffect] {
         &self.effects
+    }
+
+    /// Whether something that was made durable may have changed rows, although no tag tells
+    /// how many: in a `WITH` list, say.
+    fn may_have_written(&self) -> bool {
+        let uncounted = self.durable.iter().filter(|one| one.wrote.is_none());
+        uncounted.into_iter().any(|one| changes_rows(&one.sql))
+    }
+
+    fn ran_code(&self) -> bool {
+        self.durable.iter().any(Statement::calls_function)
     }
 }
 

@@ -401,3 +401,11 @@ fn capture(
         captured.extend(value.map(|value| (name.clone(), value.clone())));
     }
 }
+
+impl Statement {
+    /// All values that it spells out.
+    pub(crate) fn values(&self) -> Vec<String> {
+        let rows = together(std::slice::from_ref(self));
+        rows.into_iter().flatten().collect()
+    }
+}

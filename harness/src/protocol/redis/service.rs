@@ -12,7 +12,7 @@ use super::queue::{Kind, RedisQueue};
 use super::value::Value;
 use super::view::{Orphan, View};
 use crate::ids::CallId;
-use crate::place::encode;
+use crate::url::encode;
 
 /// The key by which a rehearsal holds a database of a server that is not its own.
 const CLAIM: &[u8] = b"rehearsal:claimed-by";

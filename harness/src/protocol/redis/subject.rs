@@ -315,22 +315,6 @@ pub(crate) fn ids_in_item(
     part_ids(manifest, dependency, &part)
 }
 
-/// An element as a message: its content, and its fields as attributes.
-pub(crate) fn as_message(item: &Item) -> serde_json::Value {
-    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-    let attributes: serde_json::Map<String, serde_json::Value> = item
-        .fields
-        .iter()
-        .map(|(name, value)| {
-            (
-                text(name),
-                serde_json::json!({ "StringValue": text(value) }),
-            )
-        })
-        .collect();
-    serde_json::json!({ "Body": text(&item.text), "MessageAttributes": attributes })
-}
-
 /// The queues that a request asks for elements, as they are called at their dependency, and
 /// for how many at most.
 fn asks(

@@ -112,6 +112,18 @@ impl Asks for SqsRequest {
     fn pretended(&self) -> Result<Reply, String> {
         super::pretence::pretended(self)
     }
+
+    fn hides(&self) -> Option<u64> {
+        self.body["VisibilityTimeout"].as_u64()
+    }
+
+    fn may_change(&self) -> bool {
+        !self.action.starts_with("Get") && !self.action.starts_with("List")
+    }
+
+    fn lengthened(&self) -> Option<Result<Bytes, String>> {
+        Some(super::pretence::lengthened(self))
+    }
 }
 
 impl SqsReply {

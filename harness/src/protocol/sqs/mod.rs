@@ -16,6 +16,7 @@ mod bodies;
 mod call;
 mod config;
 mod definition;
+mod effects;
 mod error;
 mod names;
 mod pretence;

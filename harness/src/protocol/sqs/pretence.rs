@@ -1,5 +1,6 @@
-//! What a queue would answer, for calls that it never gets.
+//! Actions that misbehave: answered though the queue never got them, or hiding for too long.
 
+use bytes::Bytes;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -42,4 +43,27 @@ fn taken(entry: &Value) -> Value {
         "MessageId": Uuid::new_v4().to_string(),
         "MD5OfMessageBody": md5_of(body.unwrap_or_default().as_bytes()),
     })
+}
+
+/// So long stays hidden what is hidden too long, in seconds: the most that SQS grants.
+const TOO_LONG: u64 = 43_200;
+
+/// The body of a request that hides its messages for too long.
+pub(super) fn lengthened(request: &SqsRequest) -> Result<Bytes, String> {
+    let mut body = request.body.clone();
+    let hides = |item: &mut Value| {
+        if item.get("VisibilityTimeout").is_some() {
+            item["VisibilityTimeout"] = json!(TOO_LONG);
+        }
+    };
+    match request.action.as_str() {
+        "ChangeMessageVisibility" => hides(&mut body),
+        "ChangeMessageVisibilityBatch" => {
+            let entries = body.get_mut("Entries").and_then(Value::as_array_mut);
+            entries.into_iter().flatten().for_each(hides);
+        }
+        "ReceiveMessage" => body["VisibilityTimeout"] = json!(TOO_LONG),
+        other => return Err(format!("{other} hides nothing")),
+    }
+    Ok(Bytes::from(body.to_string()))
 }

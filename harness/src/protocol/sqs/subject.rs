@@ -4,13 +4,12 @@
 use serde_json::Value;
 
 use super::SqsRequest;
-use crate::call::{Concerns, Subject, WITHIN, Wire, subjects_of};
+use crate::call::{Concerns, ProvenEffect, Subject, WITHIN, Wire, subjects_of, text_with_ids};
 use crate::ids::DependencyName;
-use crate::manifest::{CapturePlace, Manifest, Pattern, Stage};
+use crate::manifest::{CapturePlace, Manifest, Pattern, Recognise, Stage};
 use crate::place;
 use crate::protocol::sqs::SqsReply;
 use crate::shape::Asked;
-use crate::stage::ids_in_message;
 use crate::tap::Reply;
 
 impl Concerns for SqsRequest {
@@ -98,6 +97,27 @@ impl Concerns for SqsRequest {
             queue: self.queue.as_ref().map(in_manifest),
         }
     }
+
+    fn proves(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Vec<ProvenEffect> {
+        let ids = |message: &Value| ids_in_message(manifest, dependency, message);
+        reply
+            .get()
+            .map_or_else(Vec::new, |answer| super::effects::proven(self, answer, ids))
+    }
+
+    fn wants(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
+        if self.action != "ReceiveMessage" {
+            return Vec::new();
+        }
+        let at_most = self.body["MaxNumberOfMessages"].as_u64().unwrap_or(1);
+        let queue = self.queue.clone().unwrap_or_default();
+        vec![(queue, u32::try_from(at_most).unwrap_or(u32::MAX))]
+    }
 }
 
 /// The items of an SQS body: batch entries, received messages, or the body itself.
@@ -176,4 +196,26 @@ fn subjects(
         })
         .map(subject)
         .collect()
+}
+
+/// The ids in a queue message, as it is sent or received.
+fn ids_in_message(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    message: &Value,
+) -> Vec<String> {
+    match manifest.messages.recognise.get(dependency) {
+        Some(Recognise::Places(places)) => places
+            .iter()
+            .flat_map(|place| place::lookup_message(place, message))
+            .collect(),
+        Some(Recognise::AnyValue) => {
+            let attributes = message.get("MessageAttributes").and_then(Value::as_object);
+            let attributes = attributes.into_iter().flatten();
+            let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
+            let all = place::message_body(message).into_iter().chain(texts);
+            all.map(|text| text_with_ids(text.as_bytes())).collect()
+        }
+        _ => Vec::new(),
+    }
 }

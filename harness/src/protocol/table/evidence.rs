@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use super::TableQueue;
 use crate::protocol::postgres::Statement;
-use crate::stage::values_in;
 
 /// Values of rows that a reply brought, each with its column.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,7 +109,7 @@ impl Evidence {
         self.statements
             .iter()
             .filter(|statement| queue.is_named_in(statement))
-            .any(|statement| values_in(statement).iter().any(|value| value == row))
+            .any(|statement| statement.values().iter().any(|value| value == row))
     }
 }
 

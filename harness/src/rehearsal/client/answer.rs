@@ -4,8 +4,7 @@ use bytes::Bytes;
 
 use super::{ClientAnswer, innermost};
 use crate::manifest::{Manifest, Place, Submit};
-use crate::place;
-use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::protocol::http::{HttpReply, HttpRequest, lookup};
 use crate::tap::{Call, Reply};
 
 pub(super) async fn understood(
@@ -58,7 +57,7 @@ fn answered_job(
         body,
         is_cut: false,
     };
-    let found = place::lookup(job, &as_request, std::iter::empty::<&str>());
+    let found = lookup(job, &as_request, std::iter::empty::<&str>());
     found.into_iter().next()
 }
 

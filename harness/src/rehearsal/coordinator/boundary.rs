@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use super::super::queue_effects;
 use super::Coordinator;
 use super::fate::Fate;
 use super::matching::{Matched, Spot};
@@ -168,7 +167,7 @@ impl Director for Coordinator {
     fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let mut orphans = Vec::new();
         for effect in effects {
-            let fact = queue_effects::of_effect(&self.0.manifest, call, effect);
+            let fact = call.proven(&self.0.manifest, effect);
             orphans.extend(self.apply_queue_effect(call, fact, true));
         }
         self.give_back(orphans);

@@ -3,13 +3,10 @@
 use std::sync::{MutexGuard, PoisonError};
 
 use super::Coordinator;
-
-use crate::call::Subject;
+use crate::call::{Answers, Subject};
 use crate::checkpoint;
 use crate::fault::Point;
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
-use crate::protocol::postgres::{PgReply, Statement};
-use crate::protocol::sqs::SqsRequest;
 use crate::shape::Shape;
 use crate::tap::{Call, Reply};
 
@@ -128,10 +125,7 @@ impl Coordinator {
             return;
         };
         let in_hand = self.state().sole_in_hand(&call.author);
-        let durable = changes(call, reply)
-            || reply
-                .get::<PgReply>()
-                .is_some_and(|reply| reply.durable.iter().any(Statement::calls_function));
+        let durable = changes(call, reply) || reply.answers().is_some_and(Answers::ran_code);
         let mut sites = self.sites();
         let known = sites
             .as_mut()
@@ -207,8 +201,7 @@ pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
 
 /// Whether a call changed something that outlives its author.
 pub(super) fn changes(call: &Call, reply: &Reply) -> bool {
-    if let Some(request) = call.request.get::<SqsRequest>() {
-        return !request.action.starts_with("Get") && !request.action.starts_with("List");
-    }
-    reply.get().is_some_and(PgReply::may_have_written) || call.wrote(reply)
+    call.request.asks().may_change()
+        || reply.answers().is_some_and(Answers::may_have_written)
+        || call.wrote(reply)
 }

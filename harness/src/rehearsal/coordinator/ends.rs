@@ -179,7 +179,7 @@ impl Coordinator {
                 statement.wrote != Some(0) && statement.sql.find(&deletion).is_some()
             };
             for statement in reply.durable.iter().filter(deletes) {
-                let ids = stage::values_in(statement);
+                let ids = statement.values();
                 let gone = {
                     let known = self.state();
                     let messages = known.aliases.messages(&ids);

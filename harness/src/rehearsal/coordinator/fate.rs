@@ -14,7 +14,6 @@ use crate::fault::inject::{self, Injection, Landing};
 use crate::ids::{FaultId, MessageName};
 use crate::protocol::http::HttpRequest;
 use crate::protocol::sqs::{SqsReply, SqsRequest, is_the_queues_fault};
-use crate::stage;
 use crate::tap::{Before, Call, Discard, Reply};
 
 /// What a fault has made of a call.
@@ -152,7 +151,7 @@ impl Coordinator {
         let mut kept = Vec::new();
         for entry in entries {
             let id = entry.get("Id").and_then(Value::as_str).unwrap_or_default();
-            let ids = stage::ids_of_entry(&self.0.manifest, &call.dependency, entry);
+            let ids = crate::protocol::sqs::subject::ids(&self.0.manifest, &call.dependency, entry);
             let wanted = state.aliases.messages(&ids).iter().next() == message;
             let known = refused.iter().any(|(refused, _)| refused == id);
             if wanted && !known {

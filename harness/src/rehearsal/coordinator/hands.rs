@@ -2,10 +2,10 @@
 
 use super::Coordinator;
 use super::state::State;
+use crate::call::ProvenEffect;
 use crate::ids::MessageName;
 use crate::rehearsal::Unended;
 use crate::rehearsal::deliveries::Delivery;
-use crate::rehearsal::queue_effects::{self, ProvenEffect};
 use crate::tap::{Call, Reply};
 
 impl Coordinator {
@@ -67,7 +67,7 @@ impl Coordinator {
             return Vec::new();
         }
         let mut forgotten = Vec::new();
-        for fact in queue_effects::of(&self.0.manifest, call, reply) {
+        for fact in call.proves(&self.0.manifest, reply) {
             let ProvenEffect::Delivered { receipt, .. } = fact else {
                 continue;
             };

@@ -8,9 +8,9 @@ use super::state::State;
 use crate::call::{Effect, Subject};
 use crate::history::Event;
 use crate::ids::{Author, MessageName};
-use crate::place;
-use crate::protocol::http::{HttpRequest, ReplyBody, Route};
+use crate::protocol::http::{HttpRequest, ReplyBody, Route, lookup};
 use crate::tap::Call;
+use crate::url::match_path;
 
 impl State {
     /// Messages whose job's id nobody was told yet.
@@ -192,10 +192,10 @@ impl Coordinator {
         };
         let mut routes = service.routes().iter().filter(serves);
         routes.find_map(|route| {
-            let captures = place::match_path(&route.path, &request.path)?;
+            let captures = match_path(&route.path, &request.path)?;
             let paths = [route.path.as_str()];
             let found = route.job.as_ref();
-            let found = found.and_then(|job| place::lookup(job, request, paths).into_iter().next());
+            let found = found.and_then(|job| lookup(job, request, paths).into_iter().next());
             found.or_else(|| captures.get("job").map(str::to_owned))
         })
     }

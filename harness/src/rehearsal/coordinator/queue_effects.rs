@@ -1,14 +1,12 @@
 //! What a queue's answers prove: deliveries, aliases, effects.
 
 use super::super::deliveries::{Delivery, DeliveryState, Known};
-use super::super::queue_effects::ProvenEffect;
 use super::super::unattributed::Kind;
 use super::Coordinator;
 use super::deferred::About;
 use super::state::{DeliveredMessage, State};
-use crate::call::WITHIN;
+use crate::call::{ProvenEffect, WITHIN};
 use crate::history::Event;
-
 use crate::place;
 use crate::tap::Call;
 

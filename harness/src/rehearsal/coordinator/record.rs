@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use super::super::deliveries::Delivery;
-use super::super::queue_effects;
 use super::Coordinator;
 use super::state::{Receive, State, Tick};
 use crate::call::Answers;
@@ -14,8 +13,6 @@ use crate::ids::{FaultId, MessageName};
 use crate::manifest::Ready;
 use crate::protocol::Receiving;
 use crate::protocol::http::{HttpReply, HttpRequest};
-use crate::protocol::postgres::PgRequest;
-use crate::protocol::sqs::SqsRequest;
 use crate::shape::Shape;
 use crate::tap::{Call, Reply, Side};
 
@@ -48,31 +45,7 @@ impl Coordinator {
             state.last_calls.insert(call.author.clone(), Instant::now());
         }
         self.note_ticks(&mut state, call, began);
-        if let (Some(request), Some(incarnation)) =
-            (call.request.get::<SqsRequest>(), call.author.incarnation())
-            && request.action == "ReceiveMessage"
-        {
-            let receive = Receive {
-                call: call.id,
-                began,
-                empty_handed: true,
-            };
-            let at_most = request.body.get("MaxNumberOfMessages");
-            let at_most = at_most.and_then(serde_json::Value::as_u64).unwrap_or(1);
-            self.0.history.append(Event::Receiving {
-                call: call.id,
-                incarnation: incarnation.clone(),
-                at_most: u32::try_from(at_most).unwrap_or(u32::MAX),
-                hides: request
-                    .body
-                    .get("VisibilityTimeout")
-                    .and_then(serde_json::Value::as_u64),
-            });
-            let queue = request.queue.clone().unwrap_or_default();
-            self.note_taker(&mut state, &incarnation.role, &call.dependency, &queue);
-            let at = (incarnation.clone(), call.dependency.clone(), queue);
-            state.receives.insert(at, receive);
-        }
+
         if let Some(incarnation) = call.author.incarnation() {
             let asked = self.asked_for(call);
             if let Some(at_most) = asked.iter().map(|(_, at_most)| *at_most).max() {
@@ -80,12 +53,15 @@ impl Coordinator {
                     call: call.id,
                     incarnation: incarnation.clone(),
                     at_most,
-                    hides: None,
+                    hides: asks.hides(),
                 });
             }
             for (queue, _) in asked {
                 let protocol = self.0.manifest.protocol_of(&call.dependency);
-                if protocol.receiving() == Some(Receiving::Pushed) {
+                if matches!(
+                    protocol.receiving(),
+                    Some(Receiving::Polled | Receiving::Pushed)
+                ) {
                     self.note_taker(&mut state, &incarnation.role, &call.dependency, &queue);
                 }
                 let at = (incarnation.clone(), call.dependency.clone(), queue);
@@ -212,7 +188,7 @@ impl Coordinator {
             };
         }
         self.note_performed(call, reply);
-        for fact in queue_effects::of(&self.0.manifest, call, reply) {
+        for fact in call.proves(&self.0.manifest, reply) {
             orphans.extend(self.apply_queue_effect(call, fact, deliverable));
         }
         if wrote {
@@ -245,10 +221,7 @@ impl Coordinator {
 
     /// Whether a call asks for messages: whoever waits for work makes such calls for ever.
     pub(super) fn is_receive(&self, state: &State, call: &Call) -> bool {
-        if let Some(request) = call.request.get::<SqsRequest>() {
-            return request.action == "ReceiveMessage";
-        }
-        if call.request.get::<PgRequest>().is_some() {
+        if self.0.manifest.protocol_of(&call.dependency).receiving() == Some(Receiving::Claimed) {
             let mut receives = state.receives.values();
             return receives.any(|receive| receive.call == call.id);
         }

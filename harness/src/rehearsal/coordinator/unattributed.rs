@@ -7,9 +7,9 @@ use super::state::State;
 use crate::dependency::stub::Performed;
 use crate::ids::{DependencyName, MessageName};
 use crate::manifest::{Dependency, Place, Recognise};
-use crate::place;
 use crate::protocol::http::HttpRequest;
 use crate::tap::Call;
+use crate::url::match_path;
 
 impl Coordinator {
     /// A call over HTTP was recorded, by ids in it or not.
@@ -53,8 +53,7 @@ impl Coordinator {
             return;
         };
         let fits = |method: &str, path: &str| {
-            (method == "*" || method == request.method)
-                && place::match_path(path, &request.path).is_some()
+            (method == "*" || method == request.method) && match_path(path, &request.path).is_some()
         };
         let mut routes = service.routes().iter();
         let Some(route) = routes.find(|route| fits(&route.method, &route.path)) else {

@@ -1,73 +1,21 @@
-//! What a reply of a queue proves, as facts: a message was sent, delivered, deleted,
-//! or its visibility changed.
+//! What the answer to an action proves. Failed entries of a batch prove nothing.
 
 use serde_json::Value;
 
-use crate::call::{Item, QueueEffect};
-use crate::manifest::Manifest;
-use crate::protocol::redis::subject;
-use crate::protocol::sqs::{Deletion, SqsReply, SqsRequest};
-use crate::stage;
-use crate::tap::{Call, Reply};
+use super::{Deletion, SqsReply, SqsRequest};
+use crate::call::ProvenEffect;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ProvenEffect {
-    Sent {
-        queue: String,
-        message_id: String,
-        ids: Vec<String>,
-        item: Value,
-    },
-    /// What was sent has this place in a group of its FIFO queue.
-    Placed {
-        queue: String,
-        message_id: String,
-        group: String,
-        sequence: String,
-    },
-    Delivered {
-        queue: String,
-        message_id: String,
-        receipt: String,
-        ids: Vec<String>,
-        item: Value,
-    },
-    Deleted {
-        receipt: String,
-        /// The copy, where the reply tells it.
-        message_id: Option<String>,
-        /// Whether the queue kept it all the same, where it tells.
-        kept: Option<bool>,
-    },
-    /// Something was done to a queue that no wire tells.
-    Unseen {
-        queue: String,
-        command: String,
-    },
-    VisibilityChanged {
-        receipt: String,
-        seconds: i64,
-    },
-}
-
-/// The facts that this reply proves. Failed entries of a batch prove nothing.
-pub(super) fn of(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<ProvenEffect> {
-    let effects = reply.effects();
-    if !effects.is_empty() {
-        let effects = effects.iter();
-        return effects
-            .map(|effect| of_effect(manifest, call, effect))
-            .collect();
-    }
-    let (Some(request), Some(answer)) = (call.request.get::<SqsRequest>(), reply.get::<SqsReply>())
-    else {
-        return Vec::new();
-    };
+/// `ids` tells the ids in a message.
+pub(super) fn proven(
+    request: &SqsRequest,
+    answer: &SqsReply,
+    ids: impl Fn(&Value) -> Vec<String>,
+) -> Vec<ProvenEffect> {
     if answer.error.is_some() || answer.status >= 300 {
         return Vec::new();
     }
     let queue = request.queue.clone().unwrap_or_default();
-    let ids = |message: &Value| stage::ids_in_message(manifest, &call.dependency, message);
+
     let text =
         |item: &Value, member: &str| item.get(member).and_then(Value::as_str).map(str::to_owned);
     match request.action.as_str() {
@@ -136,43 +84,6 @@ fn kept(answer: &SqsReply, place: usize) -> Option<bool> {
         Deletion::Kept => Some(true),
         // By this call, or by one before it whose answer nobody saw.
         Deletion::Gone => None,
-    }
-}
-
-/// What one effect on a queue proves.
-pub(super) fn of_effect(manifest: &Manifest, call: &Call, effect: &QueueEffect) -> ProvenEffect {
-    let ids = |item: &Item| {
-        call.request
-            .asks()
-            .ids_in_item(manifest, &call.dependency, item)
-    };
-    match effect {
-        QueueEffect::Sent(item) => ProvenEffect::Sent {
-            queue: item.queue.clone(),
-            message_id: item.copy.clone(),
-            ids: ids(item),
-            item: subject::as_message(item),
-        },
-        QueueEffect::Delivered(item, receipt) => ProvenEffect::Delivered {
-            queue: item.queue.clone(),
-            message_id: item.copy.clone(),
-            receipt: receipt.clone(),
-            ids: ids(item),
-            item: subject::as_message(item),
-        },
-        QueueEffect::Deleted(item, receipt) => ProvenEffect::Deleted {
-            receipt: receipt.clone(),
-            message_id: Some(item.copy.clone()),
-            kept: Some(false),
-        },
-        QueueEffect::Released(receipt) => ProvenEffect::VisibilityChanged {
-            receipt: receipt.clone(),
-            seconds: 0,
-        },
-        QueueEffect::Unseen { queue, command } => ProvenEffect::Unseen {
-            queue: queue.clone(),
-            command: command.clone(),
-        },
     }
 }
 
