@@ -5,7 +5,6 @@ use super::context::Context;
 use super::node::Node;
 use super::noun::Noun;
 use super::problem::Defect;
-
 use super::route::{check_path_pattern, split_request};
 use super::table::Table;
 use super::value::{choice, text};

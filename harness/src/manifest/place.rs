@@ -8,7 +8,6 @@ use super::node::Node;
 use super::pattern::read_sql;
 use super::pipeline::{Pipeline, PipelineFault, split_pipeline};
 use super::problem::Defect;
-
 use super::source::Span;
 use super::table::Table;
 use super::value::{number, text, wrong_type};

@@ -2,12 +2,10 @@
 //! [`Protocol`] in the registry and asks it what it can do.
 
 pub mod amqp;
-
 mod config;
 mod definition;
 pub mod http;
 pub mod postgres;
-
 pub mod redis;
 mod registry;
 mod spoilt;

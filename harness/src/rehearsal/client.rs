@@ -20,7 +20,6 @@ use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::{PathStep, Submit, SubmitPut, UnknownPlaceholder, render_json};
 use crate::place;
-use crate::protocol::http::lookup;
 
 /// How long the client waits for an answer that the scenario may be keeping from it.
 const PATIENCE: Duration = Duration::from_secs(10);

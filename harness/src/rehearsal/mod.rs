@@ -37,7 +37,6 @@ mod preflight;
 mod processes;
 mod progress;
 mod queries;
-
 mod quiet;
 mod redrive;
 mod refusal;

@@ -17,7 +17,6 @@ mod form;
 pub(crate) mod path;
 mod sentence;
 pub(crate) mod statement;
-
 mod writes;
 
 use std::fmt;

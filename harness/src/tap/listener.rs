@@ -38,7 +38,10 @@ pub struct TapContext {
 impl TapContext {
     /// Connects to the dependency. Whoever waits for it may be gone before: the dependency
     /// may have seen a connection all the same, so it is told in any case whose that was.
-    pub(crate) async fn connect(&self) -> io::Result<Stream> {
+    ///
+    /// # Errors
+    /// When the dependency cannot be reached, or refuses TLS.
+    pub async fn connect(&self) -> io::Result<Stream> {
         let (upstream, dependency) = (self.upstream, self.dependency.clone());
         let director = Arc::clone(&self.director);
         let connecting = tokio::spawn(async move {

@@ -62,7 +62,10 @@ impl Stream {
 
     /// Reads what is there, and waits if nothing is. Zero at the end of the stream.
     /// Dropping the future loses nothing.
-    pub(crate) async fn read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
+    ///
+    /// # Errors
+    /// When the connection is lost.
+    pub async fn read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         if let Some(session) = &self.session {
             let mut take = |plain: &[u8]| buffer.extend_from_slice(plain);
             return poll_fn(|cx| session.poll_read(cx, &self.socket, RECORD, &mut take)).await;
@@ -81,7 +84,10 @@ impl Stream {
     pub(crate) const READ: usize = 32 * 1024;
 
     /// Writes all of `bytes`. Nothing is sent after the future was dropped.
-    pub(crate) async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// When the connection is lost.
+    pub async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
         match &self.session {
             Some(session) => session.write(&self.socket, &mut bytes).await,
             None => write_plain(&self.socket, bytes).await,

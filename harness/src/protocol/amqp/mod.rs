@@ -49,9 +49,7 @@ pub use self::client::BrokerError;
 pub use self::config::{AmqpConfig, AmqpQueue};
 pub use self::definition::AMQP;
 pub(crate) use self::management::Management;
-
 pub(crate) use self::service::Broker;
-
 pub(crate) use self::view::View;
 
 /// The usual port of a broker.

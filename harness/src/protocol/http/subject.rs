@@ -1,13 +1,12 @@
 //! Whom requests concern: ids in their bodies, headers and paths.
 
+use super::HttpRequest;
 use crate::call::{Concerns, Subject, Wire};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage};
-use crate::timeless::timeless;
-
-use super::HttpRequest;
 use crate::protocol::http::lookup;
 use crate::shape::Asked;
+use crate::timeless::timeless;
 use crate::url::match_path;
 
 impl Concerns for HttpRequest {

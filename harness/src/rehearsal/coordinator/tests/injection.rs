@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use super::*;
 use crate::fault::Until;
 use crate::protocol::postgres::PgError;
 use crate::tap::{Discard, Extent};
-
-use super::*;
 
 fn once(effect: Effect, stage: &str, message: &str) -> Fault {
     Fault::new(
