@@ -93,11 +93,6 @@ impl Watch {
         !self.queues.is_empty()
     }
 
-    /// The names of the queues.
-    pub(crate) fn queues(&self) -> impl Iterator<Item = &String> {
-        self.queues.keys()
-    }
-
     fn flying(&self) -> MutexGuard<'_, HashSet<CallId>> {
         self.flying.lock().unwrap_or_else(PoisonError::into_inner)
     }
