@@ -23,7 +23,7 @@ const BUILT: &str = "REHEARSE_NO_BUILD";
 
 /// What the suite needs to know of the machine.
 #[derive(Clone, Debug)]
-pub struct Surroundings {
+pub struct Machine {
     /// The harness's own environment; processes get what the allow-list lets through.
     pub ambient: Variables,
     /// Where all runs of one user keep their records.
@@ -32,7 +32,7 @@ pub struct Surroundings {
     pub program: PathBuf,
 }
 
-impl Surroundings {
+impl Machine {
     /// How the harness's own program becomes a watchdog.
     pub(crate) fn watchdog(&self) -> Reexecute {
         let arguments = vec![OsString::from(WATCHDOG)];
@@ -46,15 +46,15 @@ impl Surroundings {
 /// A manifest with all that is needed to rehearse it.
 pub struct Suite {
     manifest: Arc<Manifest>,
-    surroundings: Surroundings,
+    machine: Machine,
 }
 
 impl Suite {
     /// The suite of a manifest. Starts nothing.
-    pub fn new(manifest: Manifest, surroundings: Surroundings) -> Self {
+    pub fn new(manifest: Manifest, machine: Machine) -> Self {
         Self {
             manifest: Arc::new(manifest),
-            surroundings,
+            machine,
         }
     }
 
@@ -65,7 +65,7 @@ impl Suite {
         if let Some(driver) = &run.driver {
             return driver.parse().map_err(StepError::invalid);
         }
-        match self.surroundings.ambient.get(OsStr::new(DRIVER)) {
+        match self.machine.ambient.get(OsStr::new(DRIVER)) {
             Some(written) if !written.is_empty() => {
                 let parsed = written.to_string_lossy().parse();
                 parsed.map_err(|error: String| StepError::invalid(format!("${DRIVER}: {error}")))
@@ -176,7 +176,7 @@ impl Suite {
     /// The suite of another manifest, on the same machine.
     #[must_use]
     pub fn with(&self, manifest: Manifest) -> Self {
-        Self::new(manifest, self.surroundings.clone())
+        Self::new(manifest, self.machine.clone())
     }
 
     /// Builds the system and starts what all its rehearsals share.
@@ -223,11 +223,11 @@ impl Suite {
         tell: Arc<dyn Fn(&str) + Send + Sync>,
     ) -> Result<Environment, EnvironmentError> {
         crate::deployment::raise_file_limit();
-        let Surroundings {
+        let Machine {
             ambient,
             state_root,
             program,
-        } = self.surroundings.clone();
+        } = self.machine.clone();
         let set = |name| {
             ambient
                 .get(OsStr::new(name))
@@ -241,7 +241,7 @@ impl Suite {
             state_root,
             database: Search::from_variables(&ambient),
             ambient,
-            watchdog: self.surroundings.watchdog(),
+            watchdog: self.machine.watchdog(),
             program,
         };
         let environment = Environment::open(Arc::clone(&self.manifest), options, tell).await?;

@@ -14,7 +14,7 @@ use crate::deployment::{self, RunError, RunGuard, RunOptions, guard};
 use crate::gherkin::{Interrupt, StepError, new_run_id};
 use crate::manifest::{Manifest, Provide};
 use crate::rehearsal::EnvironmentError;
-use crate::suite::{Suite, Surroundings, WATCHDOG};
+use crate::suite::{Machine, Suite, WATCHDOG};
 
 /// A manifest with as little as one can hold: phrases are the same with any.
 const NAMELESS: &str = "\
@@ -44,7 +44,7 @@ pub fn watch_if_asked() -> Option<ExitCode> {
 
 /// Rehearses whichever manifest it is given.
 pub struct Rehearsals {
-    surroundings: Surroundings,
+    machine: Machine,
 }
 
 impl Rehearsals {
@@ -61,7 +61,7 @@ impl Rehearsals {
         let state_root = env::temp_dir().join(format!("rehearsal-{}", Uid::current()));
         let ambient = env::vars_os().collect();
         Self {
-            surroundings: Surroundings {
+            machine: Machine {
                 ambient,
                 state_root,
                 program,
@@ -75,12 +75,12 @@ impl Application for Rehearsals {
 
     fn load(&self, manifest: &Path) -> Result<Suite, Report> {
         let manifest = Manifest::load(manifest)?;
-        Ok(Suite::new(manifest, self.surroundings.clone()))
+        Ok(Suite::new(manifest, self.machine.clone()))
     }
 
     fn general(&self) -> Result<Suite, Report> {
         let manifest = Manifest::parse(Path::new("rehearsal.yaml"), NAMELESS)?;
-        Ok(Suite::new(manifest, self.surroundings.clone()))
+        Ok(Suite::new(manifest, self.machine.clone()))
     }
 
     fn suite(&self, manifest: &Path) -> Result<Suite, Report> {
@@ -88,7 +88,7 @@ impl Application for Rehearsals {
     }
 
     fn suite_of(&self, manifest: Manifest) -> Result<Suite, Report> {
-        Ok(Suite::new(manifest, self.surroundings.clone()))
+        Ok(Suite::new(manifest, self.machine.clone()))
     }
 
     fn examine(&self, suite: &Suite, interrupt: &Interrupt) -> Result<Examination, Report> {
@@ -127,13 +127,13 @@ impl Application for Rehearsals {
     }
 
     fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
-        let Surroundings {
+        let Machine {
             ambient,
             state_root,
             ..
-        } = self.surroundings.clone();
+        } = self.machine.clone();
         let search = Search::from_variables(&ambient);
-        let watchdog = self.surroundings.watchdog();
+        let watchdog = self.machine.watchdog();
         let run = new_run_id();
         let guard = RunGuard::begin(RunOptions {
             run,
@@ -145,7 +145,7 @@ impl Application for Rehearsals {
     }
 
     fn clean(&self, say: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-        let state_root = &self.surroundings.state_root;
+        let state_root = &self.machine.state_root;
         let report = deployment::sweep(state_root).map_err(StepError::broken)?;
         let mut problems = Vec::new();
         for swept in report.swept {
@@ -158,7 +158,7 @@ impl Application for Rehearsals {
             }
             problems.extend(swept.problems);
         }
-        for left in deployment::unrecorded(state_root, &self.surroundings.ambient) {
+        for left in deployment::unrecorded(state_root, &self.machine.ambient) {
             say(&left);
         }
         // A live run would only have to make them again.

@@ -10,7 +10,7 @@ use super::keys::{self, Keys};
 use super::node::{Node, Value};
 use super::noun::Noun;
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Problem};
+use super::problem::{Defect, Mistake};
 use super::source::{Source, Span};
 use super::suggestion::nearest;
 use super::template::TemplateFault;
@@ -21,8 +21,8 @@ use crate::protocol::{self, Protocol, http};
 pub(crate) struct Context<'n> {
     pub(super) source: &'n Source<'n>,
     pub(crate) root: PathBuf,
-    pub(crate) names: Names<'n>,
-    pub(super) problems: Vec<Problem>,
+    pub(crate) names: DeclaredNames<'n>,
+    pub(super) problems: Vec<Mistake>,
     /// The queries read so far.
     pub(super) queries: Vec<Query>,
     /// The placeholders read so far.
@@ -36,7 +36,7 @@ pub(crate) struct Context<'n> {
 /// The names that a manifest defines, gathered before anything is checked, so that the
 /// order of sections does not matter and one mistake does not cause others.
 #[derive(Default)]
-pub(crate) struct Names<'n> {
+pub(crate) struct DeclaredNames<'n> {
     pub(super) dependencies: IndexMap<&'n str, DependencyNames<'n>>,
     pub(super) processes: IndexMap<&'n str, ProcessNames>,
     pub(super) settings: Vec<&'n str>,
@@ -81,7 +81,7 @@ impl<'n> Context<'n> {
         Self {
             source,
             root,
-            names: Names::gather(file),
+            names: DeclaredNames::gather(file),
             problems: Vec::new(),
             queries: Vec::new(),
             used: BTreeSet::new(),
@@ -92,7 +92,7 @@ impl<'n> Context<'n> {
 
     pub(crate) fn report(&mut self, span: Span, defect: Defect) {
         let spot = self.source.spot(span);
-        self.problems.push(Problem {
+        self.problems.push(Mistake {
             spot,
             defect,
             earlier: None,
@@ -102,7 +102,7 @@ impl<'n> Context<'n> {
     pub(super) fn report_clash(&mut self, span: Span, earlier: Span, defect: Defect) {
         let spot = self.source.spot(span);
         let earlier = Some(self.source.spot(earlier));
-        self.problems.push(Problem {
+        self.problems.push(Mistake {
             spot,
             defect,
             earlier,
@@ -242,7 +242,7 @@ impl<'n> Context<'n> {
     }
 }
 
-impl<'n> Names<'n> {
+impl<'n> DeclaredNames<'n> {
     fn gather(file: &'n Node) -> Self {
         let dependencies = entries(child(file, keys::ROOT, "dependencies"))
             .map(|(name, node)| (name, DependencyNames::gather(node)))

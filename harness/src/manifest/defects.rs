@@ -13,7 +13,7 @@ use super::error::{Invalid, ManifestError};
 use super::keys;
 use super::node::{Node, Value};
 use super::placeholders::Placeholders;
-use super::problem::Problem;
+use super::problem::Mistake;
 use super::source::Source;
 use super::table::Table;
 use super::value::{list, named, scalar, text};
@@ -84,13 +84,13 @@ fn read_file(path: &Path) -> Result<IndexMap<String, OwnDefect>, ManifestError> 
         source,
     })?;
     let source = Source::new(&content);
-    let invalid = |problems: Vec<Problem>| {
+    let invalid = |problems: Vec<Mistake>| {
         let name = path.display().to_string();
         ManifestError::Invalid(Box::new(Invalid::new(name, source.masked(), problems)))
     };
     let node = Node::parse(&source, &content).map_err(|(span, defect)| {
         let spot = source.spot(span);
-        invalid(vec![Problem {
+        invalid(vec![Mistake {
             spot,
             defect,
             earlier: None,

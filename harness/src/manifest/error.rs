@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use miette::{Diagnostic, LabeledSpan, NamedSource, SourceCode, SourceSpan};
 
-use super::problem::Problem;
+use super::problem::Mistake;
 use super::source::Spot;
 
 /// A manifest cannot be used.
@@ -27,7 +27,7 @@ pub enum ManifestError {
 
 impl ManifestError {
     /// The mistakes in the file, in the order of their places.
-    pub fn problems(&self) -> &[Problem] {
+    pub fn problems(&self) -> &[Mistake] {
         match self {
             Self::Unreadable { .. } => &[],
             Self::Invalid(invalid) => &invalid.problems,
@@ -85,14 +85,14 @@ impl Diagnostic for ManifestError {
 #[derive(Debug)]
 pub struct Invalid {
     /// The mistakes, in the order of their places. Never empty.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<Mistake>,
     name: String,
     text: NamedSource<String>,
 }
 
 impl Invalid {
     /// `text` must be safe to show.
-    pub(super) fn new(name: String, text: String, mut problems: Vec<Problem>) -> Self {
+    pub(super) fn new(name: String, text: String, mut problems: Vec<Mistake>) -> Self {
         problems.sort_by_key(|problem| problem.spot);
         let text = NamedSource::new(&name, text).with_language("yaml");
         Self {
@@ -129,15 +129,15 @@ impl Diagnostic for Invalid {
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for Mistake {}
 
-impl fmt::Display for Problem {
+impl fmt::Display for Mistake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.defect.fmt(f)
     }
 }
 
-impl Diagnostic for Problem {
+impl Diagnostic for Mistake {
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
         Some(Box::new(self.defect.help()))
     }

@@ -18,7 +18,7 @@ use super::messages::read_messages;
 use super::node::{Node, Value};
 use super::operator::{read_observations, read_operator};
 use super::placeholders::Placeholders;
-use super::problem::{Defect, Problem};
+use super::problem::{Defect, Mistake};
 use super::processes::read_processes;
 use super::profiles::read_profiles;
 use super::remarks::remarks;
@@ -54,7 +54,7 @@ impl Manifest {
     /// The text holds mistakes: all of them are reported together.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ManifestError> {
         let source = Source::new(text);
-        let invalid = |problems: Vec<Problem>| {
+        let invalid = |problems: Vec<Mistake>| {
             let name = path.display().to_string();
             ManifestError::Invalid(Box::new(Invalid::new(name, source.masked(), problems)))
         };
@@ -62,7 +62,7 @@ impl Manifest {
             Ok(file) => file,
             Err((span, defect)) => {
                 let spot = source.spot(span);
-                return Err(invalid(vec![Problem {
+                return Err(invalid(vec![Mistake {
                     spot,
                     defect,
                     earlier: None,

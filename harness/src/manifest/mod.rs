@@ -96,7 +96,7 @@ pub use operator::{OPERATOR, Observation, OperatorCommand};
 pub use pattern::{Pattern, RowChange};
 pub use pipeline::{DECODERS, Pipeline, PipelineFault, Reading};
 pub use place::{Holder, Place};
-pub use problem::{Defect, Problem};
+pub use problem::{Defect, Mistake};
 pub use processes::MOST_INSTANCES;
 pub use processes::{Process, Ready, Restart};
 pub use profiles::Profile;

@@ -1,6 +1,6 @@
 //! Which placeholders have a value where.
 
-use super::context::Names;
+use super::context::DeclaredNames;
 use super::problem::Defect;
 use super::suggestion::nearest;
 use crate::protocol::Protocol;
@@ -34,14 +34,14 @@ impl Placeholders {
     }
 
     /// In `prepare`: the databases, before any rehearsal.
-    pub(super) fn of_prepare(names: &Names<'_>) -> Self {
+    pub(super) fn of_prepare(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&["root"])
             .dependencies(names, |protocol| protocol.is_none_or(Protocol::is_database))
     }
 
     /// In a process.
-    pub(super) fn of_process(names: &Names<'_>, process: &str) -> Self {
+    pub(super) fn of_process(names: &DeclaredNames<'_>, process: &str) -> Self {
         let listens = names
             .processes
             .get(process)
@@ -63,12 +63,12 @@ impl Placeholders {
     }
 
     /// Where nothing but settings is known.
-    pub(crate) fn of_settings(names: &Names<'_>) -> Self {
+    pub(crate) fn of_settings(names: &DeclaredNames<'_>) -> Self {
         Self::default().settings(names)
     }
 
     /// In the request that submits a message, which has no job yet.
-    pub(super) fn of_submit(names: &Names<'_>) -> Self {
+    pub(super) fn of_submit(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&[
                 "message.name",
@@ -80,7 +80,7 @@ impl Placeholders {
     }
 
     /// In a command that tells what waits.
-    pub(super) fn of_backlog(names: &Names<'_>) -> Self {
+    pub(super) fn of_backlog(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&["root"])
             .settings(names)
@@ -88,7 +88,7 @@ impl Placeholders {
     }
 
     /// In an operator command.
-    pub(super) fn of_operator(names: &Names<'_>) -> Self {
+    pub(super) fn of_operator(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&[
                 "root",
@@ -119,7 +119,7 @@ impl Placeholders {
         self
     }
 
-    fn settings(mut self, names: &Names<'_>) -> Self {
+    fn settings(mut self, names: &DeclaredNames<'_>) -> Self {
         self.known
             .extend(names.settings.iter().map(|name| format!("setting.{name}")));
         self
@@ -127,7 +127,7 @@ impl Placeholders {
 
     fn dependencies(
         mut self,
-        names: &Names<'_>,
+        names: &DeclaredNames<'_>,
         included: impl Fn(Option<&'static dyn Protocol>) -> bool,
     ) -> Self {
         for (name, dependency) in &names.dependencies {
@@ -158,7 +158,7 @@ impl Placeholders {
     }
 
     /// Where other processes are reached.
-    fn processes(mut self, names: &Names<'_>) -> Self {
+    fn processes(mut self, names: &DeclaredNames<'_>) -> Self {
         for (name, process) in &names.processes {
             let parts = ["address", "host", "port"].map(|part| format!("process.{name}.{part}"));
             if process.listens {

@@ -17,7 +17,7 @@ use crate::protocol::Protocol;
 
 /// One mistake and where it stands.
 #[derive(Debug)]
-pub struct Problem {
+pub struct Mistake {
     /// Where.
     pub spot: Spot,
     /// What.

@@ -5,7 +5,7 @@
 use super::Manifest;
 use super::context::Context;
 use super::error::{Invalid, ManifestError};
-use super::problem::{Defect, Problem};
+use super::problem::{Defect, Mistake};
 use super::source::{Source, Span};
 use crate::ids::DependencyName;
 use crate::sql::{Lexer, Token, split};
@@ -119,7 +119,7 @@ impl Manifest {
                 places.nth(position.saturating_sub(1))
             });
             let span = byte.map_or(query.span, |at| query.place(&source, at));
-            Problem {
+            Mistake {
                 spot: source.spot(span),
                 defect: query.defect(refusal.fault.clone(), refusal.help.clone()),
                 earlier: None,

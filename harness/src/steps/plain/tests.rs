@@ -6,17 +6,17 @@ use crate::gherkin::StepKind::{self, Given, Then, When};
 use crate::gherkin::{Compiled, Project as _};
 use crate::manifest::Manifest;
 use crate::steps::ScenarioWorld;
-use crate::suite::{Suite, Surroundings};
+use crate::suite::{Machine, Suite};
 
 /// Sentences need names: those of a manifest.
 fn vocabulary(manifest: &str) -> Compiled<ScenarioWorld> {
     let manifest = Manifest::load(Path::new(manifest)).unwrap();
-    let surroundings = Surroundings {
+    let machine = Machine {
         ambient: std::collections::BTreeMap::new(),
         state_root: std::env::temp_dir(),
         program: "rehearse".into(),
     };
-    Suite::new(manifest, surroundings)
+    Suite::new(manifest, machine)
         .vocabulary()
         .compile()
         .unwrap()
