@@ -133,15 +133,7 @@ pub(super) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         );
         return None;
     }
-    if !matches!(key, "action" | "row") {
-        table.refuse(cx, &["queue"], "an `action` or a `row`");
-    }
-    if key != "row" {
-        table.refuse(cx, &["becomes"], "a `row`");
-    }
-    if key != "command" {
-        table.refuse(cx, &["key"], "a `command`");
-    }
+    refuse_strays(cx, table, key);
     let pattern = match key {
         "command" => {
             let written = text(cx, node, &table.what(key))?;
@@ -191,6 +183,19 @@ pub(super) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         protocol,
         pattern,
     })
+}
+
+/// Reports the keys that belong to another kind of pattern than this one.
+fn refuse_strays<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
+    if !matches!(key, "action" | "row") {
+        table.refuse(cx, &["queue"], "an `action` or a `row`");
+    }
+    if key != "row" {
+        table.refuse(cx, &["becomes"], "a `row`");
+    }
+    if key != "command" {
+        table.refuse(cx, &["key"], "a `command`");
+    }
 }
 
 /// What becomes of a row, of which queue, and what a column of it has to read then.

@@ -162,16 +162,7 @@ pub(super) fn prove<A: Application>(
         driver: arguments.driver.as_ref().map(ToString::to_string),
     };
     if !arguments.merge.is_empty() {
-        let results = merge(&arguments.merge);
-        let results = results.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
-        let of_kind = |kind: &Kind| results.variants.iter().any(|one| one.kind == *kind);
-        let whole = Kind::ALL.into_iter().filter(of_kind).collect();
-        let tried = Proved {
-            whole,
-            known: None,
-            interrupted: false,
-            results,
-        };
+        let tried = merged(arguments)?;
         let accepted = accepted.as_ref();
         return conclude(arguments, accepted, &tried, &info.directory, surroundings);
     }
@@ -221,6 +212,20 @@ pub(super) fn prove<A: Application>(
     };
     let accepted = accepted.as_ref();
     conclude(arguments, accepted, &tried, &info.directory, surroundings)
+}
+
+/// The results of earlier runs as those of one.
+fn merged(arguments: &ProveArguments) -> Result<Proved, Halt> {
+    let results = merge(&arguments.merge);
+    let results = results.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+    let of_kind = |kind: &Kind| results.variants.iter().any(|one| one.kind == *kind);
+    let whole = Kind::ALL.into_iter().filter(of_kind).collect();
+    Ok(Proved {
+        whole,
+        known: None,
+        interrupted: false,
+        results,
+    })
 }
 
 /// The suite with limits for systems that may never come to rest.
