@@ -14,21 +14,16 @@ pub enum AcceptedError {
     File {
         /// What was to be done.
         what: &'static str,
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
     /// It holds something else.
     #[error("{}:{line} is no list of accepted {of}: {reason}", .path.display())]
     Content {
-        /// Which.
         path: PathBuf,
-        /// Where.
         line: usize,
         /// Of what it should be.
         of: &'static str,
-        /// Why.
         reason: String,
     },
 }

@@ -17,7 +17,6 @@ pub const JOB: &str = "job";
 /// One passage of a stage, not yet attributed to messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageHit {
-    /// The stage.
     pub stage: StageName,
     /// What stands in the part of the call that matched, one element for each message
     /// it may be about: a batch has several.

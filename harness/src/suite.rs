@@ -168,7 +168,6 @@ impl Project for Suite {
 }
 
 impl Suite {
-    /// The manifest.
     pub fn manifest(&self) -> &Arc<Manifest> {
         &self.manifest
     }

@@ -17,7 +17,6 @@ pub enum QueueEffect {
     Unseen {
         /// The queue as the manifest names it.
         queue: String,
-        /// The command.
         command: String,
     },
 }

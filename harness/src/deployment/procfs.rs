@@ -20,7 +20,6 @@ pub struct StartTime(pub u64);
 pub struct Stat {
     /// `R`, `S`, `T` (stopped), `Z` (dead, not reaped) …
     pub state: char,
-    /// Its parent.
     pub parent: Pid,
     /// Its process group.
     pub group: Pid,

@@ -53,7 +53,6 @@ pub enum Proof {
 /// A counterexample that was run once more.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Proven {
-    /// Its feature.
     pub feature: PathBuf,
     /// What `rehearse` needs besides to run it on the same deployment.
     #[serde(default)]

@@ -75,7 +75,6 @@ pub enum ExploreError {
     /// The manifest ignores what is not there.
     #[error("`explore.ignore` names `{name}`, which is no table, column, queue or service here{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
     Ignored {
-        /// What.
         name: String,
         /// What is there.
         nearest: Option<String>,

@@ -28,7 +28,6 @@ use crate::tap::Side;
 pub struct Boundary {
     /// Whose call.
     pub process: RoleName,
-    /// Which side of it.
     pub side: Side,
     /// What names it: a part of its shape.
     pub call: String,
@@ -53,9 +52,7 @@ pub struct Class {
 /// A point with what is done there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Point {
-    /// Where.
     pub class: Class,
-    /// What.
     pub strike: Strike,
     /// Whether it strikes at every passage of the message.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -68,7 +65,6 @@ pub struct Point {
 /// All points of an exploration, in the order of processes and calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The points.
     pub points: Vec<Point>,
     /// The boundaries of all calls that were found, in their order.
     #[serde(default)]

@@ -82,19 +82,14 @@ pub enum ResultsError {
     File {
         /// What was to be done.
         what: &'static str,
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
     /// A file holds something else.
     #[error("{} holds no results of an exploration (line {line}): {reason}", .path.display())]
     Content {
-        /// Which.
         path: PathBuf,
-        /// Where.
         line: usize,
-        /// Why.
         reason: String,
     },
     /// Two directories are of different explorations.

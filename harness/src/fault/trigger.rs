@@ -12,7 +12,6 @@ pub enum Trigger {
     /// A total, or one label of it, has reached this figure.
     Total {
         total: String,
-        /// Which label of it.
         label: Option<String>,
         value: i64,
     },

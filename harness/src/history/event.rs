@@ -58,16 +58,12 @@ pub enum Event {
 
     /// A process was started.
     Started {
-        /// Which.
         incarnation: Incarnation,
         /// Its process id.
         pid: i32,
     },
     /// A process counts as ready.
-    Ready {
-        /// Which.
-        incarnation: Incarnation,
-    },
+    Ready { incarnation: Incarnation },
     /// The harness is about to send a signal.
     Signalled {
         /// To whom.
@@ -79,7 +75,6 @@ pub enum Event {
     },
     /// A process ended, and was reaped.
     Exited {
-        /// Which.
         incarnation: Incarnation,
         /// Its exit code, unless a signal ended it.
         code: Option<i32>,
@@ -92,14 +87,12 @@ pub enum Event {
     },
     /// One child of a process was killed by a fault, and seen dead.
     ChildKilled {
-        /// Whose.
         incarnation: Incarnation,
         /// The child's process id.
         pid: i32,
     },
     /// What a process wrote last, whose end nobody had ordered or announced.
     LastWords {
-        /// Whose.
         incarnation: Incarnation,
         /// The last lines.
         lines: Vec<String>,
@@ -107,25 +100,18 @@ pub enum Event {
         log: String,
     },
     /// All connections of an ended incarnation have ended on both sides.
-    Drained {
-        /// Which.
-        incarnation: Incarnation,
-    },
+    Drained { incarnation: Incarnation },
 
     /// A connection was accepted by a tap.
     Connected {
-        /// The connection.
         connection: ConnectionId,
-        /// Whose.
         author: Author,
         /// To whom.
         dependency: DependencyName,
     },
     /// A connection ended on both sides.
     Disconnected {
-        /// The connection.
         connection: ConnectionId,
-        /// How.
         reason: String,
     },
     /// What all calls of one kind have in common. It stands before the first of them.
@@ -145,9 +131,7 @@ pub enum Event {
     },
     /// A call was read, whole or so much of it as is held; no byte of it was forwarded yet.
     Called {
-        /// The call.
         call: CallId,
-        /// Its connection.
         connection: ConnectionId,
         /// Who made it.
         author: Author,
@@ -182,14 +166,12 @@ pub enum Event {
     },
     /// A call reached its dependency only partly, or not at all.
     NotForwarded {
-        /// The call.
         call: CallId,
         /// How much of it arrived.
         extent: Extent,
     },
     /// A reply was read whole; no byte of it was delivered yet.
     Replied {
-        /// The call.
         call: CallId,
         /// The outcome in a line for people: `200`, `COMMIT`, `error 40001 …`.
         summary: Text,
@@ -215,9 +197,7 @@ pub enum Event {
         author: Author,
         /// Which database.
         dependency: DependencyName,
-        /// The channel.
         channel: String,
-        /// The payload.
         payload: String,
         /// The messages whose ids, as far as known by then, stand in it.
         messages: Vec<MessageName>,
@@ -238,7 +218,6 @@ pub enum Event {
     /// The harness answered in the dependency's place, dropped the call, or dropped
     /// or replaced the reply.
     Injected {
-        /// The call.
         call: CallId,
         /// At which boundary.
         side: Side,
@@ -249,7 +228,6 @@ pub enum Event {
     },
     /// The caller went away before its reply.
     Abandoned {
-        /// The call.
         call: CallId,
         /// While held at this side.
         side: Side,
@@ -277,7 +255,6 @@ pub enum Event {
         queue: String,
         /// The copy.
         message_id: String,
-        /// The group.
         group: String,
         /// Its number: the larger is the later.
         sequence: String,
@@ -379,9 +356,7 @@ pub enum Event {
 
     /// A process passed a stage.
     Stage {
-        /// Which.
         stage: StageName,
-        /// Who.
         incarnation: Incarnation,
         /// At this call.
         call: CallId,
@@ -399,9 +374,7 @@ pub enum Event {
     /// A process passed a stage, perhaps with a message whose id nobody was told yet. It
     /// is no passage until an [`Event::Named`] says of whom.
     Unclear {
-        /// Which.
         stage: StageName,
-        /// Who.
         incarnation: Incarnation,
         /// At this call.
         call: CallId,
@@ -411,12 +384,7 @@ pub enum Event {
     },
     /// An earlier entry is found to tell of a message: its id was learnt only now. Whoever
     /// reads a history reads that entry with its message.
-    Named {
-        /// The entry.
-        entry: u64,
-        /// The message.
-        message: MessageName,
-    },
+    Named { entry: u64, message: MessageName },
 
     /// A message of the scenario was declared.
     Declared {
@@ -426,7 +394,6 @@ pub enum Event {
         kind: String,
         /// The role that it is announced to kill.
         kills: Option<String>,
-        /// Its content.
         content: Blob,
     },
     /// The system made a message of its own: what was submitted is done in parts.
@@ -443,31 +410,20 @@ pub enum Event {
         call: CallId,
     },
     /// The client begins to submit a message.
-    Submitting {
-        /// Which.
-        message: MessageName,
-    },
+    Submitting { message: MessageName },
     /// The client knows the job's id.
     Accepted {
-        /// Which.
         message: MessageName,
         /// Its job id.
         job: String,
     },
     /// The client gave up, or was refused.
     Refused {
-        /// Which.
         message: MessageName,
-        /// Why.
         reason: String,
     },
     /// An id was found to mean a message.
-    Alias {
-        /// The id.
-        id: String,
-        /// The message.
-        message: MessageName,
-    },
+    Alias { id: String, message: MessageName },
 
     /// A fault was armed.
     Armed {
@@ -483,7 +439,6 @@ pub enum Event {
     },
     /// A fault's trigger was met.
     Triggered {
-        /// Which.
         fault: FaultId,
         /// At this call.
         call: Option<CallId>,
@@ -492,23 +447,14 @@ pub enum Event {
     },
     /// A fault's effect was witnessed.
     Landed {
-        /// Which.
         fault: FaultId,
         /// What was seen.
         evidence: String,
     },
     /// A fault was triggered and its effect could not be witnessed.
-    Missed {
-        /// Which.
-        fault: FaultId,
-        /// Why.
-        reason: String,
-    },
+    Missed { fault: FaultId, reason: String },
     /// A fault is over.
-    Disarmed {
-        /// Which.
-        fault: FaultId,
-    },
+    Disarmed { fault: FaultId },
 
     /// An operator's command, or another question to the system, was run.
     Operator {
@@ -520,15 +466,11 @@ pub enum Event {
         output: Blob,
     },
     /// The preflight found that the scenario cannot go as it is meant to.
-    Warned {
-        /// What.
-        warning: String,
-    },
+    Warned { warning: String },
     /// A consumer is about to ask a queue for messages.
     Receiving {
         /// By this call.
         call: CallId,
-        /// Who.
         incarnation: Incarnation,
         /// How many at most.
         at_most: u32,
@@ -538,7 +480,6 @@ pub enum Event {
     },
     /// What consumers may do once everything is quiet, as the system says.
     Consumption {
-        /// The mode.
         mode: String,
         /// How many messages a consumer has in hand in normal mode.
         configured: Option<u32>,
@@ -547,7 +488,6 @@ pub enum Event {
     StopExpected,
     /// The scenario expects a process to die by itself: such deaths are announced.
     DeathExpected {
-        /// Its role.
         role: RoleName,
         /// Which instance; none: any of the role.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -555,22 +495,11 @@ pub enum Event {
     },
     /// A process was stopped and is never to go on: nobody waits for it, and what it had in
     /// hand is nobody's.
-    LeftStanding {
-        /// Which.
-        incarnation: Incarnation,
-    },
+    LeftStanding { incarnation: Incarnation },
     /// A process was cut off from everything.
-    CutOff {
-        /// Which.
-        incarnation: Incarnation,
-    },
+    CutOff { incarnation: Incarnation },
     /// A process that was cut off is reached again.
-    Reached {
-        /// Its role.
-        role: RoleName,
-        /// Which instance.
-        instance: u32,
-    },
+    Reached { role: RoleName, instance: u32 },
     /// The harness put a message of a dead-letter queue back on the queue that it came from.
     Redriven {
         /// The copy that is gone.
@@ -613,7 +542,6 @@ pub enum Event {
     /// What is on record of a message whose attempts are used up, read once everything is
     /// quiet.
     Exhausted {
-        /// Which.
         message: MessageName,
         /// The limit of this scenario.
         limit: i64,
@@ -626,7 +554,6 @@ pub enum Event {
     },
     /// What the system says of a message that has its end, read once everything is quiet.
     Observed {
-        /// Which.
         message: MessageName,
         /// The end, as the manifest calls it.
         end: String,
@@ -637,15 +564,9 @@ pub enum Event {
     },
     /// Something that a call could not be attributed to although a trigger waits for it,
     /// or that must not be guessed.
-    Doubt {
-        /// What.
-        reason: String,
-    },
+    Doubt { reason: String },
     /// The harness could not do something.
-    Trouble {
-        /// What.
-        reason: String,
-    },
+    Trouble { reason: String },
 }
 
 /// A further job of a request.

@@ -18,9 +18,7 @@ pub enum UnreadableHistory {
         "cannot read {path}: {source}; give the `history.jsonl` of a scenario, it stands in the run's reports"
     )]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
     /// A line is no entry.
@@ -32,7 +30,6 @@ pub enum UnreadableHistory {
         path: PathBuf,
         /// Which line, from 1.
         line: usize,
-        /// Why.
         source: serde_json::Error,
     },
     /// The first entry does not say what the file is.

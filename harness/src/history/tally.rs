@@ -28,7 +28,6 @@ pub struct Made<'t> {
     pub at_us: u64,
     /// By whom.
     pub by: &'t Incarnation,
-    /// Its shape.
     pub shape: &'t Shape,
 }
 

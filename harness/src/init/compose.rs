@@ -52,9 +52,7 @@ pub(super) struct Build {
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", .path.display())]
 pub struct Unreadable {
-    /// Which.
     pub path: PathBuf,
-    /// Why.
     pub reason: String,
 }
 

@@ -40,7 +40,6 @@ pub struct Deletion {
     pub at: u64,
     /// Where the call began.
     pub began: u64,
-    /// The call.
     pub call: CallId,
     /// The copy, if its delivery was witnessed.
     pub copy: Option<String>,

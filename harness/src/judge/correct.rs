@@ -22,7 +22,6 @@ enum Fate {
     DiesBeforeDeletion,
     /// It goes through.
     Succeeds,
-    /// It is put aside.
     PutAside,
 }
 

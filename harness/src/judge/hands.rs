@@ -9,11 +9,8 @@ use crate::ids::{CallId, Incarnation, RoleName};
 /// A receive that a consumer began.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
-    /// Where.
     pub at: u64,
-    /// The call.
     pub call: CallId,
-    /// Who.
     pub incarnation: Incarnation,
     /// How many messages at most.
     pub at_most: u32,

@@ -43,14 +43,10 @@ pub enum Provide {
         image: Option<String>,
         /// The port that it listens on.
         port: u16,
-        /// Its environment.
         environment: BTreeMap<String, String>,
     },
     /// A process of the system, which listens.
-    Process {
-        /// Which.
-        process: RoleName,
-    },
+    Process { process: RoleName },
     /// Somebody else's, at this URL.
     External {
         /// Where it answers.

@@ -33,9 +33,7 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("nothing can be put under `{place}` without touching what stands there: {reason}")]
 pub struct NotEditable {
-    /// Where.
     pub place: String,
-    /// Why.
     pub reason: &'static str,
 }
 

@@ -17,7 +17,6 @@ pub enum ManifestError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// The file holds mistakes: all of them.

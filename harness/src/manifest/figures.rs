@@ -60,7 +60,6 @@ impl Witness {
 /// A query against a PostgreSQL dependency.
 #[derive(Clone, Debug)]
 pub struct Claim {
-    /// Which.
     pub dependency: DependencyName,
     /// One row with one number; or rows of (text, number) for a total that is split.
     /// `$1` is the job id where the claim is about one message.
@@ -81,7 +80,6 @@ pub struct Terminal {
 /// What the system itself says of a message that has its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// The observation.
     pub observation: String,
     /// What it reads; none: anything but nothing.
     pub reads: Option<String>,
@@ -119,7 +117,6 @@ pub struct Attempts {
 /// The end of a job whose attempts are exhausted, and what is then on record.
 #[derive(Clone, Debug)]
 pub struct Exhausted {
-    /// The end.
     pub end: String,
     /// Where an end has several labels: the captured value, and what it then reads.
     pub label: Option<(String, String)>,

@@ -38,7 +38,6 @@ pub struct Messages {
 pub struct Kind {
     /// The file with the content, relative to the manifest; none: the message's name.
     pub content: Option<PathBuf>,
-    /// Its media type.
     pub media_type: String,
     /// The role whose process dies of it: an announced death.
     pub kills: Option<RoleName>,

@@ -40,13 +40,11 @@ pub enum Pattern {
     Command {
         /// In upper case: `LPUSH`.
         command: String,
-        /// The key.
         key: Option<KeyPattern>,
     },
     /// PostgreSQL: something became of a row in a table that is a queue, whatever statement,
     /// function or trigger did it.
     Row {
-        /// What.
         change: RowChange,
         /// The queue's name in the manifest.
         queue: String,

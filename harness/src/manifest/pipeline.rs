@@ -48,29 +48,21 @@ pub enum PipelineFault {
     JsonPath {
         /// As written.
         part: String,
-        /// Why.
         fault: JsonPathFault,
     },
     /// A JSON path behind a decoder that leaves bytes.
     #[error("looks with `{path}` into what `{decoder}` leaves, which is bytes")]
     NotJson {
-        /// The path.
         path: String,
         /// What stands before it.
         decoder: String,
     },
     /// A JSON path where the content is a plain text.
     #[error("looks with `{path}` into a text")]
-    Text {
-        /// The path.
-        path: String,
-    },
+    Text { path: String },
     /// A decoder of text or bytes behind `form`.
     #[error("reads with `{decoder}` what `form` leaves, which is a table")]
-    Table {
-        /// The decoder.
-        decoder: String,
-    },
+    Table { decoder: String },
 }
 
 impl Pipeline {

@@ -18,9 +18,7 @@ use crate::protocol::Protocol;
 /// One mistake and where it stands.
 #[derive(Debug)]
 pub struct Mistake {
-    /// Where.
     pub spot: Spot,
-    /// What.
     pub defect: Defect,
     /// Where the thing stands that it clashes with, if there is one.
     pub earlier: Option<Spot>,

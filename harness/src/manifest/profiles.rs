@@ -11,7 +11,6 @@ use crate::deployment::DriverKind;
 /// Options of a run under one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// The name.
     pub name: String,
     /// Each option with its values; flags are `true` or `false`.
     pub options: Vec<(String, Vec<String>)>,

@@ -12,7 +12,6 @@ pub struct Span {
 /// A stretch of the file as people count: line and column from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Spot {
-    /// The line.
     pub line: usize,
     /// The column, in characters.
     pub column: usize,

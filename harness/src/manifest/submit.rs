@@ -48,11 +48,8 @@ pub struct SubmitPut {
 pub struct SubmitRequest {
     /// The process that takes it.
     pub role: RoleName,
-    /// The method.
     pub method: String,
-    /// The path.
     pub path: Template,
-    /// Headers.
     pub headers: BTreeMap<String, Template>,
     /// A JSON body; strings in it are templates.
     pub body: serde_json::Value,

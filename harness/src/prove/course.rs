@@ -88,7 +88,6 @@ pub enum Progress<'a> {
     /// One was tried.
     Tried {
         variant: &'a Variant,
-        /// With which scenario.
         scenario: &'a Scenario,
         /// What it came to.
         mark: Mark,

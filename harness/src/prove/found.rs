@@ -11,7 +11,6 @@ use crate::gherkin::{Exit, ScenarioOutcome};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "by")]
 pub enum Seen {
-    /// A rule.
     Rule {
         rule: String,
         /// What was found.

@@ -27,7 +27,6 @@ pub struct Tried {
     pub fingerprint: String,
     /// What it makes of the variant.
     pub mark: Mark,
-    /// Its verdict.
     pub verdict: String,
     /// What speaks against the system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,7 +59,6 @@ pub struct VariantResult {
 /// All that was found.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Results {
-    /// The system.
     pub system: String,
     /// How many scenarios are green as they are.
     pub green: usize,

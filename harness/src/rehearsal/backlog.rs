@@ -23,7 +23,6 @@ pub enum BacklogError {
     /// The command did not succeed.
     #[error("`{command}`, a backlog of the manifest, {outcome}: {output}")]
     Command {
-        /// The command.
         command: String,
         /// How it ended.
         outcome: String,
@@ -35,7 +34,6 @@ pub enum BacklogError {
         "`{command}`, a backlog of the manifest, was not over after {within:?} (`limits.quiet`): {output}"
     )]
     Late {
-        /// The command.
         command: String,
         /// How long it had.
         within: Duration,
@@ -55,7 +53,6 @@ pub enum BacklogError {
     Request {
         /// Who was asked.
         role: RoleName,
-        /// What.
         path: String,
         /// Why not.
         reason: String,

@@ -45,7 +45,6 @@ pub struct Row {
 /// A write that an outside service performed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Write {
-    /// Which service.
     pub service: DependencyName,
     /// Method and route.
     pub request: String,

@@ -37,7 +37,6 @@ pub struct OperatorAnswer {
 /// An operator's command, or a question about a message, gave nothing to judge.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    /// It failed.
     #[error("`{command}` {outcome}: {errors}")]
     Failed {
         command: String,

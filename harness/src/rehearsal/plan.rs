@@ -14,7 +14,6 @@ use super::{ExpectedDeath, Overrides};
 /// A message of the scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMessage {
-    /// Its name.
     pub name: MessageName,
     /// What it carries: a kind of the manifest.
     pub kind: String,
@@ -25,10 +24,7 @@ pub struct PlannedMessage {
 pub enum PlanError {
     /// A message was not declared.
     #[error("{message} is unknown here; declare it first: `Given the messages M1 to M5`")]
-    UnknownMessage {
-        /// Which.
-        message: MessageName,
-    },
+    UnknownMessage { message: MessageName },
 }
 
 /// What a scenario asks for before anything runs.

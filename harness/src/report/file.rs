@@ -11,13 +11,11 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 /// A report cannot be written.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum ReportError {
-    /// A file.
     #[error("cannot write the report `{}`: {source}", .path.display())]
     #[diagnostic(help("`--reports DIR` and `--report KIND=PATH` choose other places"))]
     File {
         /// Its place.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
     /// What it should hold cannot be written down.
@@ -25,7 +23,6 @@ pub enum ReportError {
     Content {
         /// Its place.
         path: PathBuf,
-        /// Why.
         reason: String,
     },
     /// The terminal.

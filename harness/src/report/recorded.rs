@@ -24,7 +24,6 @@ pub enum UnreadableRun {
     File {
         /// The summary.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
     /// It is no summary, or one of another version.
@@ -33,7 +32,6 @@ pub enum UnreadableRun {
     Content {
         /// The summary.
         path: PathBuf,
-        /// Why.
         source: serde_json::Error,
     },
     /// It is of another version.
@@ -50,7 +48,6 @@ pub enum UnreadableRun {
 /// A run, read back from its folder.
 #[derive(Clone, Debug)]
 pub struct Recorded {
-    /// The run.
     pub run: Arc<RunInfo>,
     /// How it ended. A run that was cut off has scenarios that never ran.
     pub result: Arc<RunResult>,

@@ -35,7 +35,6 @@ impl ReportKind {
 /// A report at a place of the user's choice, in addition to those of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportRequest {
-    /// Which.
     pub kind: ReportKind,
     /// Where to; none: standard output.
     pub path: Option<PathBuf>,

@@ -76,7 +76,6 @@ pub(crate) fn ended(read: io::Result<usize>) -> Option<String> {
 /// Why not all was passed on to a dependency.
 #[derive(Debug)]
 pub(crate) enum Stopped {
-    /// The gate is closed.
     GateClosed,
     /// The client left.
     Client(String),

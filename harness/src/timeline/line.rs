@@ -34,7 +34,6 @@ pub enum Kind {
     Step,
     /// A message and its client.
     Client,
-    /// A call.
     Call,
     /// A call's reply.
     Reply,
@@ -83,7 +82,6 @@ pub struct Line {
     pub weight: Weight,
     /// Who did it: a process, a dependency, the client, the harness.
     pub who: String,
-    /// What.
     pub what: String,
     /// Which messages it is about.
     pub messages: Vec<MessageName>,

@@ -50,7 +50,6 @@ pub struct Record {
 pub struct Lane {
     /// What runs along it.
     pub of: LaneOf,
-    /// Its name.
     pub name: String,
 }
 
@@ -64,7 +63,6 @@ pub enum LaneOf {
     Client,
     /// One incarnation of a process.
     Process,
-    /// A queue.
     Queue,
     /// Another dependency.
     Dependency,
@@ -99,7 +97,6 @@ pub struct CountedTotal {
 pub struct Log {
     /// The entry at which it was read.
     pub seq: u64,
-    /// Whose.
     pub process: String,
     /// The file that holds all of it.
     pub path: String,

@@ -6,7 +6,6 @@ use bytes::Bytes;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
     pub bytes: Bytes,
-    /// Their media type.
     pub media_type: String,
 }
 

@@ -32,7 +32,6 @@ pub enum EngineError {
         host: String,
         /// What it speaks.
         version: String,
-        /// What is needed.
         needed: String,
     },
     /// Its containers could not reach the harness.

@@ -29,7 +29,6 @@ use crate::kernel;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
     pub user: Uid,
-    /// Its group.
     pub group: Gid,
 }
 

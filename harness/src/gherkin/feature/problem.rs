@@ -64,7 +64,6 @@ impl FeatureText {
 /// One problem of a feature file.
 #[derive(Debug)]
 pub struct Problem {
-    /// What it is.
     pub kind: ProblemKind,
     /// The file.
     pub text: Arc<FeatureText>,
@@ -156,7 +155,6 @@ pub enum ProblemKind {
     Ambiguous {
         /// The step.
         text: String,
-        /// The phrases.
         phrases: Vec<String>,
     },
     /// The phrase may not stand here.
@@ -164,7 +162,6 @@ pub enum ProblemKind {
     OtherKind {
         /// The step.
         text: String,
-        /// What it is.
         is: StepKind,
         /// What it stands as.
         stands: StepKind,
@@ -186,7 +183,6 @@ pub enum ProblemKind {
     BadValue {
         /// What it should be.
         kind: String,
-        /// The text.
         text: String,
         /// What it should look like.
         form: &'static str,

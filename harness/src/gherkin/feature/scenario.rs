@@ -13,7 +13,6 @@ use crate::gherkin::StepKind;
 pub struct Feature {
     /// The file.
     pub text: Arc<FeatureText>,
-    /// Its name.
     pub name: String,
     /// Its scenarios, in order.
     pub scenarios: Vec<Arc<Scenario>>,
@@ -47,7 +46,6 @@ pub(crate) struct Extent {
     pub(crate) examples: Option<Range<usize>>,
     /// The scenario or outline, tags included.
     pub(crate) scenario: Range<usize>,
-    /// The rule.
     pub(crate) rule: Option<Range<usize>>,
 }
 
@@ -95,9 +93,7 @@ pub struct StepText {
     pub kind: StepKind,
     /// The phrase.
     pub text: String,
-    /// Its table.
     pub table: Option<Table>,
-    /// Its doc string.
     pub doc_string: Option<DocString>,
     /// Where it stands.
     pub line: usize,

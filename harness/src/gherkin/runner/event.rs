@@ -19,7 +19,6 @@ pub struct ScenarioId(pub usize);
 pub enum RunEvent {
     /// The run begins; nothing was started yet.
     RunStarted {
-        /// The run.
         run: Arc<RunInfo>,
         /// What will run, in order.
         scenarios: Vec<Arc<ScenarioInfo>>,
@@ -32,26 +31,19 @@ pub enum RunEvent {
         text: String,
     },
     /// A scenario begins.
-    ScenarioStarted {
-        /// Which.
-        scenario: ScenarioId,
-    },
+    ScenarioStarted { scenario: ScenarioId },
     /// A step begins.
     StepStarted {
-        /// Whose.
         scenario: ScenarioId,
         /// Its position.
         step: usize,
         /// Keyword and text.
         text: String,
     },
-    /// A step ended.
     StepEnded {
-        /// Whose.
         scenario: ScenarioId,
         /// Its position.
         step: usize,
-        /// How.
         exit: Exit,
         /// After how long.
         took: Duration,
@@ -65,24 +57,18 @@ pub enum RunEvent {
     },
     /// A scenario ended and its world is closed; or it will never run.
     ScenarioEnded {
-        /// Which.
         scenario: ScenarioId,
-        /// How.
         outcome: Arc<ScenarioOutcome>,
     },
     /// Ctrl-C or SIGTERM came.
     Interrupted,
     /// The run is over.
-    RunEnded {
-        /// How.
-        result: Arc<RunResult>,
-    },
+    RunEnded { result: Arc<RunResult> },
 }
 
 /// How a run ended.
 #[derive(Clone, Debug)]
 pub struct RunResult {
-    /// Its exit.
     pub exit: Exit,
     /// What went wrong outside of any scenario.
     pub evidence: Vec<Evidence>,

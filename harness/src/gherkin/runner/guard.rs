@@ -74,7 +74,6 @@ pub(super) fn describe(panic: &(dyn Any + Send), kept: &[String], what: &str) ->
 pub(super) enum Ended<T> {
     /// By itself.
     Well(T),
-    /// It panicked.
     Panicked(Box<dyn Any + Send>),
     /// Its time was over.
     TooLate,

@@ -155,7 +155,6 @@ pub struct ScenarioOutcome {
     /// What is worth a word, whatever the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
-    /// Its steps.
     pub steps: Vec<StepRecord>,
     /// Its key figures.
     pub figures: Vec<ClosingFigure>,
@@ -245,7 +244,6 @@ pub struct Closing {
     pub warnings: Vec<Warning>,
     /// The key figures of the scenario.
     pub figures: Vec<ClosingFigure>,
-    /// Where the history is.
     pub history: Option<PathBuf>,
     /// The lines of the history that show what speaks against the scenario.
     pub excerpt: Vec<String>,

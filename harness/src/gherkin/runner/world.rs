@@ -73,7 +73,6 @@ pub struct RunInfo {
 
 /// What a world is opened with.
 pub struct Context<S> {
-    /// The run.
     pub run: Arc<RunInfo>,
     /// What all worlds of the run share.
     pub shared: Arc<S>,
@@ -96,7 +95,6 @@ pub struct ScenarioInfo {
     pub feature: String,
     /// The rule it stands under.
     pub rule: Option<String>,
-    /// Its name.
     pub name: String,
     /// The line that selects it.
     pub line: usize,

@@ -13,16 +13,22 @@ const MEANT: f64 = 0.5;
 /// What a step of a feature turned out to be.
 pub(crate) enum Found {
     /// One phrase of the vocabulary, with its values.
-    One { step: usize, arguments: Arguments },
+    One {
+        step: usize,
+        arguments: Arguments,
+    },
     /// None. The phrases that are near, the nearest first.
     None {
         nearest: Vec<String>,
         meant: Option<Meant>,
     },
     /// A phrase, but of another kind.
-    OtherKind { step: usize },
-    /// Several.
-    Several { steps: Vec<usize> },
+    OtherKind {
+        step: usize,
+    },
+    Several {
+        steps: Vec<usize>,
+    },
     /// A phrase with a value that is none.
     WrongValue {
         kind: String,

@@ -77,7 +77,6 @@ impl Parameters {
 /// A process as a phrase names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessRef {
-    /// Its role.
     pub role: RoleName,
     /// Which instance, from 1, if one was named.
     pub instance: Option<u32>,

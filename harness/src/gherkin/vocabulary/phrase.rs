@@ -83,9 +83,7 @@ impl From<Objection> for StepError {
 /// refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Below {
-    /// Nothing.
     Nothing,
-    /// A table.
     Table,
     /// A text: a doc string.
     Text,

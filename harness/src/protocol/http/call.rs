@@ -32,7 +32,6 @@ pub struct HttpReply {
     pub status: u16,
     /// Header names in lower case, in the order sent.
     pub headers: Vec<(String, String)>,
-    /// The body.
     pub body: Bytes,
 }
 

@@ -22,7 +22,6 @@ impl Config for HttpConfig {}
 /// One route of an outside service.
 #[derive(Clone, Debug)]
 pub struct Route {
-    /// The method.
     pub method: String,
     /// The path; a segment `{message}` takes the message's name, `{job}` its job id,
     /// `*` anything.

@@ -25,20 +25,15 @@ pub struct RedisQueue {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Kind {
     /// A list: elements are pushed and popped.
-    List {
-        /// The key.
-        key: String,
-    },
+    List { key: String },
     /// A stream that a group of consumers reads.
     Stream {
-        /// The key.
         key: String,
         /// The group's name.
         group: String,
     },
     /// A sorted set: members wait for a time or for their turn.
     Sorted {
-        /// The key.
         key: String,
         /// The key that a worker sets for a member while it works on it, which stays in
         /// the set until it is done.
@@ -47,7 +42,6 @@ pub enum Kind {
 }
 
 impl RedisQueue {
-    /// Its key.
     pub fn key(&self) -> &str {
         match &self.kind {
             Kind::List { key } | Kind::Stream { key, .. } | Kind::Sorted { key, .. } => key,

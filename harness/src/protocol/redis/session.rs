@@ -10,7 +10,6 @@ use super::value::Value;
 /// What becomes of a command that a client sent.
 #[derive(Debug, PartialEq)]
 pub(super) enum Class {
-    /// A call.
     Call(RedisRequest),
     /// It is passed on with its answer, and is no call: it has no effect by itself.
     Aside,

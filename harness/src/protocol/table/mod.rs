@@ -39,7 +39,6 @@ use crate::protocol::postgres::Statement;
 /// A table, or some rows of one, that serve as a queue. All but names are SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableQueue {
-    /// The table.
     pub table: String,
     /// What tells its rows apart.
     pub id: String,

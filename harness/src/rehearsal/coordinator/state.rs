@@ -114,7 +114,6 @@ pub(super) struct State {
 pub(super) struct Tick {
     /// The call that shows the latest tick.
     pub(super) call: CallId,
-    /// Where it began.
     pub(super) began: u64,
     /// Where the tick before it began: the last one that is over.
     pub(super) over: Option<u64>,

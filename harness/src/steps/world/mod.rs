@@ -44,7 +44,6 @@ pub struct ScenarioWorld {
 }
 
 impl ScenarioWorld {
-    /// The manifest.
     pub(super) fn manifest(&self) -> &Arc<Manifest> {
         self.environment.manifest()
     }

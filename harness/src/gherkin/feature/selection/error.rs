@@ -12,26 +12,18 @@ pub enum SelectionError {
     /// There is no such file or directory.
     #[error("`{}` does not exist", .path.display())]
     #[diagnostic(help("name a feature file, a directory with features, `FILE:LINE`, or `@LIST`"))]
-    Missing {
-        /// The path.
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     /// It cannot be read.
     #[error("cannot read `{}`", .path.display())]
     #[diagnostic(help("a feature is a text file in UTF-8 that this user may read"))]
     Unreadable {
-        /// The path.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
     /// It is no feature file.
     #[error("`{}` is no feature file", .path.display())]
     #[diagnostic(help("feature files end in `.feature`; a list of places is written `@{}`", .path.display()))]
-    NotAFeature {
-        /// The path.
-        path: PathBuf,
-    },
+    NotAFeature { path: PathBuf },
     /// What follows the colon is no line.
     #[error("`{text}` names no line")]
     #[diagnostic(help("write `FILE:LINE`, with a line from 1"))]
@@ -45,7 +37,6 @@ pub enum SelectionError {
     NoScenario {
         /// The file.
         path: PathBuf,
-        /// The line.
         line: usize,
         /// Where its scenarios are.
         lines: Vec<usize>,
