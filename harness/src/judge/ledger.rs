@@ -123,6 +123,53 @@ impl Ledger {
                 account.job = Some(job.clone());
                 self.know_job(job, message);
             }
+            Event::Performed {
+                dependency,
+                request,
+                write,
+                repeated,
+                message,
+                job,
+                others,
+                group,
+                ..
+            } if *write || *repeated => {
+                let what = match write {
+                    true => Write::Performed,
+                    false => Write::Repeated,
+                };
+                let of_nobody = job.is_none()
+                    && message.is_none()
+                    && (group.is_some() || manifest.is_the_fleets(dependency, request));
+                if !of_nobody {
+                    self.wrote(seq, what, message.as_ref(), job.as_ref());
+                }
+                for other in others {
+                    self.wrote(seq, what, other.message.as_ref(), Some(&other.job));
+                }
+            }
+            Event::Made { message, job, .. } => {
+                let account = self.of_mut(message);
+                account.series.push(seq);
+                account.accepted.get_or_insert(seq);
+                account.job = Some(job.clone());
+                self.know_job(job, message);
+            }
+            Event::Stage {
+                stage,
+                call,
+                message: Some(message),
+                repeats,
+                ..
+            } => self.passed(manifest, (seq, *call), (stage, *repeats), message),
+            _ => self.feed_queues(manifest, entry),
+        }
+    }
+
+    /// Enters what happened to copies.
+    fn feed_queues(&mut self, manifest: &Manifest, entry: &Entry) {
+        let seq = entry.seq;
+        match &entry.event {
             Event::Called {
                 call, dependency, ..
             } if manifest
@@ -189,45 +236,6 @@ impl Ledger {
             } => {
                 self.over.insert(receipt.clone());
             }
-            Event::Performed {
-                dependency,
-                request,
-                write,
-                repeated,
-                message,
-                job,
-                others,
-                group,
-                ..
-            } if *write || *repeated => {
-                let what = match write {
-                    true => Write::Performed,
-                    false => Write::Repeated,
-                };
-                let of_nobody = job.is_none()
-                    && message.is_none()
-                    && (group.is_some() || manifest.is_the_fleets(dependency, request));
-                if !of_nobody {
-                    self.wrote(seq, what, message.as_ref(), job.as_ref());
-                }
-                for other in others {
-                    self.wrote(seq, what, other.message.as_ref(), Some(&other.job));
-                }
-            }
-            Event::Made { message, job, .. } => {
-                let account = self.of_mut(message);
-                account.series.push(seq);
-                account.accepted.get_or_insert(seq);
-                account.job = Some(job.clone());
-                self.know_job(job, message);
-            }
-            Event::Stage {
-                stage,
-                call,
-                message: Some(message),
-                repeats,
-                ..
-            } => self.passed(manifest, (seq, *call), (stage, *repeats), message),
             _ => {}
         }
     }

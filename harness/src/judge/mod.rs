@@ -85,7 +85,7 @@ pub struct Violation {
 impl Violation {
     /// What it rests on.
     pub fn ground(&self) -> Ground {
-        if invariant::rests_on_absence(self.invariant) || self.invariant == verdict::CONTRADICTED {
+        if invariant::rests_on_absence(self.invariant) {
             Ground::Missed
         } else {
             Ground::Seen

@@ -1,11 +1,9 @@
 //! From a history to a verdict.
 
-mod deaths;
-
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::totals::last_counted;
-use super::{COPIES, Evidence, Finding, Ground, Ledger, Violation, invariant, sight};
+use super::invariant::{claims, deaths};
+use super::{Evidence, Finding, Ground, Ledger, Violation, invariant, sight};
 use crate::history::{DeathCause, Entry, Event};
 use crate::ids::{FaultId, MessageName};
 
@@ -103,8 +101,7 @@ pub(crate) fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
     let mut violations = invariant::violations(evidence, ledger);
     let deaths = deaths::unexpected(evidence);
     violations.extend(deaths.violations);
-    let contradictions = contradictions(evidence, &violations);
-    violations.extend(contradictions);
+    violations.extend(claims::check(evidence, &violations));
     let shown = sight::doubts(evidence, ledger);
     let doubts = noted(evidence, true).chain(shown.iter().cloned()).collect();
     let mut errors: Vec<Finding> = noted(evidence, false).chain(shown).collect();
@@ -186,44 +183,6 @@ pub fn submitted(entries: &[Entry]) -> BTreeSet<&MessageName> {
             _ => None,
         })
         .collect()
-}
-
-/// The rule that a total's witness and the system's claim agree.
-pub(super) const CONTRADICTED: &str = "the system tells what was witnessed";
-
-/// A total's witness and the system's claim must agree.
-fn contradictions(evidence: Evidence<'_>, told: &[Violation]) -> Vec<Violation> {
-    let mut violations = Vec::new();
-    // What is missing was told by name.
-    let is_told = |total: &str, at: u64| {
-        total == COPIES
-            && told
-                .iter()
-                .any(|violation| violation.evidence.contains(&at))
-    };
-    for (total, sources) in last_counted(evidence) {
-        let (Some(witness), Some(claim)) = (sources.get("witness"), sources.get("claim")) else {
-            continue;
-        };
-        let labels: BTreeSet<&&str> = witness.keys().chain(claim.keys()).collect();
-        for label in labels {
-            let (seen, at) = witness.get(*label).copied().unwrap_or_default();
-            let (claimed, by) = claim.get(*label).copied().unwrap_or_default();
-            if seen != claimed && !is_told(total, by) {
-                let of = if label.is_empty() {
-                    String::new()
-                } else {
-                    format!(" ({label})")
-                };
-                violations.push(Violation {
-                    invariant: CONTRADICTED,
-                    text: format!("{total}{of}: witnessed {seen}, the system says {claimed}"),
-                    evidence: [at, by].into_iter().filter(|seq| *seq > 0).collect(),
-                });
-            }
-        }
-    }
-    violations
 }
 
 /// What the harness noted that it could not tell, and, unless doubts alone are asked for,

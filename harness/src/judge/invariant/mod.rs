@@ -3,10 +3,12 @@
 
 mod after_quiet;
 mod always;
+pub(super) mod claims;
 mod concurrency;
 mod conservation;
 #[cfg(test)]
 mod consuming;
+pub(super) mod deaths;
 mod delete_after_end;
 mod exhausted;
 mod expected_stop;
@@ -69,6 +71,7 @@ pub type Chosen = fn(&Findings) -> Level;
 /// Whether what breaks this rule is something that was not seen.
 pub(super) fn rests_on_absence(rule: &str) -> bool {
     [
+        claims::NAME,
         conservation::NAME,
         delete_after_end::NAME,
         order::NAME,

@@ -10,8 +10,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use super::super::disturbance::Disturbance;
-use crate::history::Event;
-use crate::ids::{CallId, Incarnation};
+use crate::history::{Entry, Event};
+use crate::ids::{Author, CallId, Incarnation};
 use crate::judge::{Evidence, Ledger, Violation};
 
 pub(super) const NAME: &str = "a message in hand is not delivered again";
@@ -56,134 +56,64 @@ struct Followed {
     let_go: bool,
 }
 
+/// Who has what in hand, entry by entry.
+#[derive(Default)]
+struct Watch<'e> {
+    /// The message of each delivery, by its entry.
+    whose: HashMap<u64, &'e str>,
+    /// By copy.
+    holds: HashMap<&'e str, Hold<'e>>,
+    /// The copy of each receipt.
+    copies: HashMap<&'e str, &'e str>,
+    /// By receipt.
+    followed: HashMap<&'e str, Followed>,
+    callers: HashMap<CallId, (u64, &'e Incarnation)>,
+    disturbance: Disturbance,
+    found: Vec<Violation>,
+}
+
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    let whose: HashMap<u64, &str> = ledger
-        .accounts
-        .iter()
-        .flat_map(|(message, account)| {
-            let delivered = account.delivered.iter();
-            delivered.map(move |at| (*at, message.as_str()))
-        })
-        .collect();
-    let mut holds: HashMap<&str, Hold<'_>> = HashMap::new();
-    let mut copies: HashMap<&str, &str> = HashMap::new();
-    let mut followed: HashMap<&str, Followed> = HashMap::new();
-    let mut callers: HashMap<CallId, (u64, &Incarnation)> = HashMap::new();
-    let mut disturbance = Disturbance::default();
-    let mut found: Vec<Violation> = Vec::new();
+    let whose = ledger.accounts.iter().flat_map(|(message, account)| {
+        let delivered = account.delivered.iter();
+        delivered.map(move |at| (*at, message.as_str()))
+    });
+    let mut watch = Watch {
+        whose: whose.collect(),
+        ..Watch::default()
+    };
     for entry in evidence.entries {
-        disturbance.feed(entry);
+        watch.feed(entry);
+    }
+    let mut found = watch.found;
+    found.sort_by(|one, other| one.evidence.cmp(&other.evidence));
+    found
+}
+
+impl<'e> Watch<'e> {
+    fn feed(&mut self, entry: &'e Entry) {
+        self.disturbance.feed(entry);
         match &entry.event {
-            Event::Called {
-                call,
-                author,
-                messages,
-                receipts,
-                actions,
-                ..
-            } => {
-                let Some(by) = author.incarnation() else {
-                    continue;
-                };
-                callers.insert(*call, (entry.seq, by));
-                for receipt in receipts {
-                    // By a receipt that is over: its owner had not let go.
-                    if let Some(late) = followed.remove(receipt.as_str())
-                        && late.let_go
-                    {
-                        found.push(late.violation);
-                    }
-                }
-                let asks = actions.iter().any(|action| action == "ReceiveMessage");
-                let hides = actions
-                    .iter()
-                    .any(|action| action.starts_with("ChangeMessageVisibility"));
-                for hold in holds.values_mut().filter(|hold| hold.owner == by) {
-                    if asks {
-                        hold.asked_for_more(entry.seq);
-                    }
-                    let is_about = receipts.iter().any(|receipt| receipt == hold.receipt)
-                        || messages
-                            .iter()
-                            .any(|message| whose.get(&hold.at) == Some(&message.as_str()));
-                    if is_about {
-                        hold.used(entry.seq, hides);
-                    }
-                }
-            }
+            Event::Called { .. } => self.called(entry),
+            Event::Delivered { .. } => self.delivered(entry),
             Event::Stage {
                 incarnation,
                 message: Some(message),
                 ..
             } => {
                 let of = |hold: &&mut Hold<'_>| {
-                    hold.owner == incarnation && whose.get(&hold.at) == Some(&message.as_str())
+                    hold.owner == incarnation && self.whose.get(&hold.at) == Some(&message.as_str())
                 };
-                for hold in holds.values_mut().filter(of) {
+                for hold in self.holds.values_mut().filter(of) {
                     hold.used(entry.seq, false);
                 }
             }
             Event::Receiving { incarnation, .. } => {
-                for hold in holds.values_mut().filter(|hold| hold.owner == incarnation) {
+                let holds = self.holds.values_mut();
+                for hold in holds.filter(|hold| hold.owner == incarnation) {
                     hold.asked_for_more(entry.seq);
                 }
             }
-            Event::Delivered {
-                call,
-                author,
-                queue,
-                message_id,
-                receipt,
-                deliverable,
-                ..
-            } => {
-                let Some(owner) = author.incarnation() else {
-                    continue;
-                };
-                let asked = callers.get(call).map_or(entry.seq, |(at, _)| *at);
-                if let Some(earlier) = holds.remove(message_id.as_str())
-                    && earlier.queue == queue
-                    && !disturbance.is_since(earlier.asked)
-                {
-                    let name = whose.get(&entry.seq).copied().unwrap_or(message_id);
-                    let gone = entry.at_us.saturating_sub(earlier.at_us);
-                    let violation = Violation {
-                        invariant: NAME,
-                        text: format!(
-                            "{name} was delivered to {owner} {:.1} s after {} had received it, which had it in hand still, and no fault had struck",
-                            Duration::from_micros(gone).as_secs_f64(),
-                            earlier.owner
-                        ),
-                        evidence: vec![earlier.at, entry.seq],
-                    };
-                    // Who gets it again itself was asking for more.
-                    let let_go = earlier.owner == owner || earlier.is_let_go();
-                    if !let_go {
-                        found.push(violation.clone());
-                    }
-                    followed.insert(earlier.receipt, Followed { violation, let_go });
-                }
-                if *deliverable {
-                    copies.insert(receipt, message_id);
-                    holds.insert(
-                        message_id,
-                        Hold {
-                            receipt,
-                            owner,
-                            queue,
-                            at: entry.seq,
-                            at_us: entry.at_us,
-                            asked,
-                            used: entry.seq,
-                            hidden: false,
-                            let_go: 0,
-                        },
-                    );
-                }
-            }
-            Event::Deleted { receipt, .. } | Event::Expired { receipt, .. } => {
-                end(&mut holds, &copies, receipt);
-            }
+            Event::Deleted { receipt, .. } | Event::Expired { receipt, .. } => self.end(receipt),
             Event::VisibilityChanged {
                 call,
                 receipt,
@@ -191,31 +121,119 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 ..
             } => {
                 // Who takes it out of another's hand does not let go of it.
-                let by = callers.get(call).map(|(_, by)| *by);
-                let copy = copies.get(receipt.as_str());
-                let owner = copy.and_then(|copy| holds.get(copy)).map(|hold| hold.owner);
-                if by.is_none() || by == owner {
-                    end(&mut holds, &copies, receipt);
+                let by = self.callers.get(call).map(|(_, by)| *by);
+                let copy = self.copies.get(receipt.as_str());
+                let hold = copy.and_then(|copy| self.holds.get(copy));
+                if by.is_none() || by == hold.map(|hold| hold.owner) {
+                    self.end(receipt);
                 }
             }
-            Event::Exited { incarnation, .. } => holds.retain(|_, hold| hold.owner != incarnation),
+            Event::Exited { incarnation, .. } => {
+                self.holds.retain(|_, hold| hold.owner != incarnation);
+            }
             _ => {}
         }
     }
-    found.sort_by(|one, other| one.evidence.cmp(&other.evidence));
-    found
-}
 
-/// What came by this receipt is in no hand any more.
-fn end<'e>(
-    holds: &mut HashMap<&'e str, Hold<'e>>,
-    copies: &HashMap<&'e str, &'e str>,
-    receipt: &str,
-) {
-    if let Some(copy) = copies.get(receipt)
-        && holds.get(copy).is_some_and(|hold| hold.receipt == receipt)
-    {
-        holds.remove(copy);
+    fn called(&mut self, entry: &'e Entry) {
+        let Event::Called {
+            call,
+            author: Author::Process(by),
+            messages,
+            receipts,
+            actions,
+            ..
+        } = &entry.event
+        else {
+            return;
+        };
+        self.callers.insert(*call, (entry.seq, by));
+        for receipt in receipts {
+            // By a receipt that is over: its owner had not let go.
+            if let Some(late) = self.followed.remove(receipt.as_str())
+                && late.let_go
+            {
+                self.found.push(late.violation);
+            }
+        }
+        let asks = actions.iter().any(|action| action == "ReceiveMessage");
+        let hides = actions
+            .iter()
+            .any(|action| action.starts_with("ChangeMessageVisibility"));
+        for hold in self.holds.values_mut().filter(|hold| hold.owner == by) {
+            if asks {
+                hold.asked_for_more(entry.seq);
+            }
+            let is_about = receipts.iter().any(|receipt| receipt == hold.receipt)
+                || messages
+                    .iter()
+                    .any(|message| self.whose.get(&hold.at) == Some(&message.as_str()));
+            if is_about {
+                hold.used(entry.seq, hides);
+            }
+        }
+    }
+
+    fn delivered(&mut self, entry: &'e Entry) {
+        let Event::Delivered {
+            call,
+            author: Author::Process(owner),
+            queue,
+            message_id,
+            receipt,
+            deliverable,
+            ..
+        } = &entry.event
+        else {
+            return;
+        };
+        if let Some(earlier) = self.holds.remove(message_id.as_str())
+            && earlier.queue == queue
+            && !self.disturbance.is_since(earlier.asked)
+        {
+            let name = self.whose.get(&entry.seq).copied().unwrap_or(message_id);
+            let gone = entry.at_us.saturating_sub(earlier.at_us);
+            let violation = Violation {
+                invariant: NAME,
+                text: format!(
+                    "{name} was delivered to {owner} {:.1} s after {} had received it, which had it in hand still, and no fault had struck",
+                    Duration::from_micros(gone).as_secs_f64(),
+                    earlier.owner
+                ),
+                evidence: vec![earlier.at, entry.seq],
+            };
+            // Who gets it again itself was asking for more.
+            let let_go = earlier.owner == owner || earlier.is_let_go();
+            if !let_go {
+                self.found.push(violation.clone());
+            }
+            let followed = Followed { violation, let_go };
+            self.followed.insert(earlier.receipt, followed);
+        }
+        if *deliverable {
+            let hold = Hold {
+                receipt,
+                owner,
+                queue,
+                at: entry.seq,
+                at_us: entry.at_us,
+                asked: self.callers.get(call).map_or(entry.seq, |(at, _)| *at),
+                used: entry.seq,
+                hidden: false,
+                let_go: 0,
+            };
+            self.copies.insert(receipt, message_id);
+            self.holds.insert(message_id, hold);
+        }
+    }
+
+    /// What came by this receipt is in no hand any more.
+    fn end(&mut self, receipt: &str) {
+        if let Some(copy) = self.copies.get(receipt)
+            && self.holds.get(copy).is_some_and(|it| it.receipt == receipt)
+        {
+            self.holds.remove(copy);
+        }
     }
 }
 
@@ -253,7 +271,7 @@ mod tests {
         let mut events = told.events().to_vec();
         for event in events.iter_mut().rev().take(2) {
             if let Event::Called { author, .. } | Event::Delivered { author, .. } = event {
-                *author = crate::ids::Author::Process(other.clone());
+                *author = Author::Process(other.clone());
             }
         }
         Story::of(events).calling_from(told.last_call().0)

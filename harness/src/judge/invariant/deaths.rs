@@ -11,13 +11,15 @@ use crate::history::{DeathCause, Event};
 use crate::ids::{Incarnation, RoleName};
 use crate::judge::{Evidence, Finding, Violation};
 
+const NAME: &str = "no process dies unasked";
+
 /// What unexpected deaths come to.
 #[derive(Default)]
-pub(super) struct Deaths {
+pub(in crate::judge) struct Deaths {
     /// Of processes that had worked.
-    pub(super) violations: Vec<Violation>,
+    pub(in crate::judge) violations: Vec<Violation>,
     /// Of processes that never did, and those that may have been announced.
-    pub(super) errors: Vec<Finding>,
+    pub(in crate::judge) errors: Vec<Finding>,
 }
 
 /// What speaks of a death.
@@ -41,7 +43,7 @@ struct Group<'a> {
     evidence: Vec<u64>,
 }
 
-pub(super) fn unexpected(evidence: Evidence<'_>) -> Deaths {
+pub(in crate::judge) fn unexpected(evidence: Evidence<'_>) -> Deaths {
     let mut callers: BTreeSet<(RoleName, u32)> = BTreeSet::new();
     let mut words: BTreeMap<&Incarnation, String> = BTreeMap::new();
     let mut groups: BTreeMap<Alike, Group<'_>> = BTreeMap::new();
@@ -109,28 +111,32 @@ pub(super) fn unexpected(evidence: Evidence<'_>) -> Deaths {
             _ => {}
         }
     }
-    let mut deaths = Deaths::default();
-    for ((_, doubt, how), group) in groups {
-        let [first, .., last] = group.incarnations[..] else {
-            let only = group.incarnations[0];
-            let told = words.get(only).map_or("", String::as_str);
-            deaths.add(doubt, &only.to_string(), &how, told, group.evidence);
-            continue;
-        };
-        let who = format!("{first} to {last}");
-        let how = format!("{how}, {} times", group.incarnations.len());
-        let told = words.get(last).map_or("", String::as_str);
-        deaths.add(doubt, &who, &how, told, group.evidence);
-    }
-    deaths
+    Deaths::of(groups, &words)
 }
 
 impl Deaths {
+    fn of(groups: BTreeMap<Alike, Group<'_>>, words: &BTreeMap<&Incarnation, String>) -> Self {
+        let mut deaths = Self::default();
+        for ((_, doubt, how), group) in groups {
+            let [first, .., last] = group.incarnations[..] else {
+                let only = group.incarnations[0];
+                let told = words.get(only).map_or("", String::as_str);
+                deaths.add(doubt, &only.to_string(), &how, told, group.evidence);
+                continue;
+            };
+            let who = format!("{first} to {last}");
+            let how = format!("{how}, {} times", group.incarnations.len());
+            let told = words.get(last).map_or("", String::as_str);
+            deaths.add(doubt, &who, &how, told, group.evidence);
+        }
+        deaths
+    }
+
     fn add(&mut self, doubt: Doubt, who: &str, how: &str, words: &str, evidence: Vec<u64>) {
         let text = match doubt {
             Doubt::None => {
                 self.violations.push(Violation {
-                    invariant: "no process dies unasked",
+                    invariant: NAME,
                     text: format!("{who} {how}; nothing had ordered or announced it{words}"),
                     evidence,
                 });
