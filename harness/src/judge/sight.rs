@@ -3,6 +3,7 @@
 
 mod ends;
 mod ids;
+mod spelling;
 
 use super::{Evidence, Finding, Ledger};
 use crate::ids::MessageName;
@@ -11,6 +12,7 @@ use crate::ids::MessageName;
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let mut doubts = ends::doubts(evidence, ledger);
     doubts.extend(ids::doubts(evidence, ledger));
+    doubts.extend(spelling::doubts(evidence));
     doubts
 }
 

@@ -8,6 +8,7 @@ pub mod http;
 pub mod postgres;
 pub mod redis;
 mod registry;
+mod spelling;
 mod spoilt;
 pub mod sqs;
 pub(crate) mod table;

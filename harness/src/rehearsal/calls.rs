@@ -1,5 +1,7 @@
 //! The calls that processes made, by their shape.
 
+use std::collections::BTreeSet;
+
 use super::Rehearsal;
 use crate::history::{Made, Tally};
 use crate::ids::{RoleName, StageName};
@@ -68,6 +70,22 @@ impl Rehearsal {
                 shape(*made, (role, instance)).is_some_and(|shape| wanted.is(shape))
             });
             such.map(|made| made.at_us).collect()
+        })
+    }
+
+    /// The call of a process that this would name but for a slip of spelling.
+    pub fn respelt(
+        &self,
+        role: &RoleName,
+        instance: Option<u32>,
+        wanted: &Wanted,
+    ) -> Option<Wanted> {
+        self.coordinator.history().tally(|tally| {
+            let made = tally
+                .made()
+                .filter_map(|made| shape(made, (role, instance)));
+            let shapes: BTreeSet<&Shape> = made.collect();
+            wanted.respelt(&Vec::from_iter(shapes))
         })
     }
 

@@ -120,10 +120,17 @@ async fn made(
 ) -> Result<(Wanted, Vec<u64>), StepError> {
     let wanted = wanted(world.manifest(), call)?;
     world.snapshot().await?;
-    let at = world
-        .running()
-        .await?
-        .calls(&process.role, process.instance, &wanted);
+    let rehearsal = world.running().await?;
+    let at = rehearsal.calls(&process.role, process.instance, &wanted);
+    if at.is_empty()
+        && let Some(meant) = rehearsal.respelt(&process.role, process.instance, &wanted)
+    {
+        let role = &process.role;
+        let text = format!("the {role} never called \"{wanted}\", and it called \"{meant}\"");
+        return Err(StepError::invalid(text).with_help(format!(
+            "did you mean \"{meant}\"? If they are two calls, write more of the one that is meant"
+        )));
+    }
     Ok((wanted, at))
 }
 

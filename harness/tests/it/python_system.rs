@@ -198,3 +198,25 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
         assert!(joined.contains(told), "no `{told}` in\n{seen}");
     }
 }
+
+/// Nought calls of what is misspelt are nought calls of nothing.
+#[test]
+fn a_misspelt_call_is_not_counted_as_never_made() {
+    let Some(desk) = Desk::new() else { return };
+    let feature = desk.root.path().join("none.feature");
+    for (call, exit) in [
+        ("POST /parcles", 2),
+        ("insert into invoice", 2),
+        ("DELETE /parcels", 0),
+    ] {
+        let text = format!(
+            "Feature: F\n  Scenario: S\n    Given the message M1\n    When all messages are \
+             submitted\n    Then the packer made 0 calls of \"{call}\"\n"
+        );
+        fs::write(&feature, text).unwrap();
+        let done = desk.rehearse(&["none.feature"]);
+        let seen = said(&done);
+        assert_eq!(done.status.code(), Some(exit), "{seen}");
+        assert_eq!(seen.contains("did you mean"), exit == 2, "{seen}");
+    }
+}

@@ -1,9 +1,10 @@
 //! Each doubt, beside a history that gives no reason for it.
 
-use crate::history::{Attribution, Event, Text};
+use crate::history::{Attribution, Event, Shared, Text};
 use crate::ids::{Author, ConnectionId};
 use crate::judge::story::{Story, packer};
 use crate::judge::{Finding, Verdict};
+use crate::shape::{Asked, Shape};
 
 /// Received, and nothing that is named became of it.
 fn received() -> Story {
@@ -218,4 +219,37 @@ fn an_inferred_id_of_a_message_that_was_never_received_is_doubted() {
     );
     let received = strange.sent("M2", "other").delivered("M2", "other");
     assert_eq!(told(&received, false), 0);
+}
+
+/// A statement of the packer, after which its message ends well.
+fn shipped_after(statement: &str) -> Story {
+    let called = Story::new().called(&packer(1), "");
+    let mut events = called.events().to_vec();
+    if let Some(Event::Called {
+        shape, dependency, ..
+    }) = events.last_mut()
+    {
+        *dependency = "database".into();
+        *shape = Some(Shared::from(Shape {
+            dependency: "database".into(),
+            asked: Asked::Statements(statement.to_owned()),
+        }));
+    }
+    let story = Story::of(events).calling_from(called.last_call().0);
+    let received = story.accepted("M1").sent("M1", "copy");
+    let received = received.delivered("M1", "copy").wrote("M1");
+    received
+        .passed("shipped", "M1")
+        .deleted("M1", "copy")
+        .quiet()
+}
+
+#[test]
+fn a_stage_that_is_one_slip_from_a_call_that_was_made_counts_nothing_truly() {
+    let slip = shipped_after("insert into trie (job) values (?)");
+    let told = "nobody passed `tried` (a transaction with `insert into tries`), and \"insert into trie\" was called";
+    assert!(doubts(&slip).iter().any(|doubt| doubt.text.contains(told)));
+    for other in ["insert into tries (job)", "insert into labels (job)"] {
+        assert!(doubts(&shipped_after(other)).is_empty(), "{other}");
+    }
 }
