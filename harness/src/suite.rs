@@ -83,6 +83,10 @@ impl Project for Suite {
         warnings
     }
 
+    fn objections(&self) -> Vec<String> {
+        self.manifest.objections.clone()
+    }
+
     fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
         let profiles = self.manifest.profiles.iter().cloned();
         profiles

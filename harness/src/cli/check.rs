@@ -35,6 +35,10 @@ pub(super) fn check<A: Application>(
         Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
     };
     Plan::new(&scenarios, &vocabulary, 0).map_err(Halt::invalid)?;
+    let objections = project.objections();
+    if !objections.is_empty() {
+        return Err(Halt::invalid(miette::miette!("{}", objections.join("\n"))));
+    }
     let examination = if arguments.only_static {
         Examination::NotAsked("`--static` asks for that".to_owned())
     } else {

@@ -21,7 +21,7 @@ use super::placeholders::Placeholders;
 use super::problem::{Defect, Mistake};
 use super::processes::read_processes;
 use super::profiles::read_profiles;
-use super::remarks::remarks;
+use super::remarks::{remarks, unbacked_totals};
 use super::settings::read_settings;
 use super::source::Source;
 use super::stages::read_stages;
@@ -175,12 +175,14 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
         profiles: profiles?,
         unused_settings,
         remarks,
+        objections: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(),
     };
     if let Some(why) = manifest.blind_to_quiet() {
         manifest.remarks.push(format!("{name_of_file}: {why}"));
     }
+    manifest.objections = unbacked_totals(cx, &table, &manifest);
     Some(manifest)
 }
 

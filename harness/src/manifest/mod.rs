@@ -180,6 +180,8 @@ pub struct Manifest {
     pub unused_settings: Vec<String>,
     /// What is no mistake and yet probably not meant, each with its place.
     pub remarks: Vec<String>,
+    /// What can run and cannot be vouched for, each with its place: `check` refuses it.
+    pub objections: Vec<String>,
     /// All queries, for a database to look at.
     queries: Vec<Query>,
     /// The file's text, safe to show.

@@ -2,10 +2,10 @@
 //! uses, queues that nobody consumes.
 
 use super::context::Context;
-use super::source::Span;
+use super::source::{Span, Spot};
 use super::table::Table;
-use super::{Dependency, Manifest, Process};
-use crate::ids::{DependencyName, RoleName};
+use super::{Binding, Dependency, Manifest, Pattern, Process};
+use crate::ids::{DependencyName, RoleName, StageName};
 use crate::protocol::Receiving;
 use crate::protocol::sqs::SqsConfig;
 use indexmap::IndexMap;
@@ -75,6 +75,39 @@ pub(super) fn remarks<'n>(
         }
     }
     (remarks, unused_settings)
+}
+
+/// Totals that count an end which SQL writes, while the database is never asked for that end.
+/// The wire cannot tell whether such a row is there, or whose it is, so nobody can vouch for
+/// the figure.
+pub(super) fn unbacked_totals<'n>(
+    cx: &Context<'n>,
+    table: &Table<'n>,
+    manifest: &Manifest,
+) -> Vec<String> {
+    let is_written = |stage: &StageName| {
+        matches!(
+            manifest.stages.get(stage).map(|stage| &stage.binding),
+            Some(Binding::Boundary {
+                pattern: Pattern::Statement(_) | Pattern::Transaction(_),
+                ..
+            })
+        )
+    };
+    let unbacked = table.keys_of("totals").into_iter().filter_map(|(name, span)| {
+        let counted = &manifest.totals.get(name)?.witness.as_ref()?.add;
+        let end = counted.iter().find(|stage| {
+            manifest.is_end(stage) && is_written(stage) && !manifest.is_backed(stage)
+        })?;
+        let Spot { line, column, .. } = cx.source.spot(span);
+        Some(format!(
+            "{}:{line}:{column}: the total `{name}` counts the stage `{end}`, which ends messages, \
+             and nothing shows that its rows are there: give the total a `claim` that counts \
+             them, or name an `observation` of the end",
+            manifest.path.display()
+        ))
+    });
+    unbacked.collect()
 }
 
 /// The queues that nobody consumes and nothing is sent to by the redrive policy of another.

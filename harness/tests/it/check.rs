@@ -2,21 +2,36 @@
 //! place, what was probably meant, and exit 2, by `check` and by a run alike.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
-fn manifest() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/judge/rehearsal.yaml")
+fn fixture(name: &str) -> String {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/judge");
+    fs::read_to_string(fixtures.join(name)).unwrap()
 }
 
-/// Runs the command in a directory that holds the feature alone.
+/// Runs the command on the feature, for the judges' system with an observation of each end.
 fn rehearse(command: &[&str], feature: &str) -> (Output, bool) {
+    let manifest = fixture("rehearsal.yaml")
+        .replace(
+            "{ stage: shipped, requires",
+            "{ observation: stage on record, stage: shipped, requires",
+        )
+        .replace(
+            "{ stage: put-aside }",
+            "{ observation: stage on record, stage: put-aside }",
+        );
+    rehearse_with(&manifest, command, feature)
+}
+
+fn rehearse_with(manifest: &str, command: &[&str], feature: &str) -> (Output, bool) {
     let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("rehearsal.yaml"), manifest).unwrap();
+    fs::write(directory.path().join("plain.txt"), fixture("plain.txt")).unwrap();
     fs::write(directory.path().join("a.feature"), feature).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
         .args(command)
-        .args(["a.feature", "--manifest"])
-        .arg(manifest())
+        .arg("a.feature")
         .current_dir(directory.path())
         .output()
         .unwrap();
@@ -99,6 +114,16 @@ fn a_message_that_is_put_on_a_queue_is_declared_by_that() {
          Then M2 never passed shipped";
     let (output, _) = rehearse(&["check"], &scenario(steps));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
+}
+
+#[test]
+fn a_total_of_an_end_that_nothing_backs() {
+    let feature = scenario("Given the message M1\nWhen all messages are submitted");
+    let (output, _) = rehearse_with(&fixture("rehearsal.yaml"), &["check"], &feature);
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{said}");
+    assert!(said.contains("the total `shipments`"), "{said}");
+    assert!(!said.contains("the total `tries`"), "{said}");
 }
 
 #[test]

@@ -42,6 +42,11 @@ pub trait Project: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// What can run, and is refused by a check: no run can vouch for it.
+    fn objections(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Options of a run by the name of a profile: each with its values, flags with `true`.
     fn profiles(&self) -> Vec<(String, ProfileOptions)> {
         Vec::new()
