@@ -1,35 +1,32 @@
 //! A stage that nobody passed, while its call was made but for the spelling of one word: every
 //! figure of that stage is nought, and none is true.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::Event;
-use crate::ids::{CallId, RoleName, StageName};
+use crate::ids::{RoleName, StageName};
 use crate::judge::{Evidence, Finding};
-use crate::manifest::Binding;
+use crate::manifest::{Binding, Stage};
 use crate::protocol::Wanted;
 use crate::shape::Shape;
 
 pub(super) fn doubts(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut passed: BTreeSet<&StageName> = BTreeSet::new();
-    let mut named: HashSet<CallId> = HashSet::new();
     // The first call of each shape.
-    let mut made: BTreeMap<(&RoleName, &Shape), (u64, CallId)> = BTreeMap::new();
+    let mut made: BTreeMap<(&RoleName, &Shape), u64> = BTreeMap::new();
     for entry in evidence.entries {
         match &entry.event {
-            Event::Stage { stage, call, .. } => {
+            Event::Stage { stage, .. } => {
                 passed.insert(stage);
-                named.insert(*call);
             }
             Event::Called {
-                call,
                 author,
                 shape: Some(shape),
                 ..
             } => {
                 if let Some(by) = author.incarnation() {
                     let shape: &Shape = shape;
-                    made.entry((&by.role, shape)).or_insert((entry.seq, *call));
+                    made.entry((&by.role, shape)).or_insert(entry.seq);
                 }
             }
             _ => {}
@@ -44,8 +41,8 @@ pub(super) fn doubts(evidence: Evidence<'_>) -> Vec<Finding> {
     let doubts = unpassed.filter_map(|(name, stage)| {
         let Binding::Boundary {
             dependency,
+            side,
             pattern,
-            ..
         } = &stage.binding
         else {
             return None;
@@ -57,22 +54,25 @@ pub(super) fn doubts(evidence: Evidence<'_>) -> Vec<Finding> {
         };
         let shapes: Vec<&Shape> = there().map(|((_, shape), _)| *shape).collect();
         let meant = Wanted::parse(&pattern.written()).ok()?.respelt(&shapes)?;
-        let calls: Vec<(u64, CallId)> = there()
+        let calls: Vec<u64> = there()
             .filter(|((_, shape), _)| meant.is(shape))
             .map(|(_, first)| *first)
             .collect();
         // Who wrote a stage for each of the two means two calls.
-        let is_another = manifest.stages.values().any(|other| {
-            matches!(&other.binding, Binding::Boundary { pattern, .. } if pattern.written() == meant.to_string())
-        });
-        if is_another || calls.iter().any(|(_, call)| named.contains(call)) {
+        let is_meant = |other: &Stage| match &other.binding {
+            Binding::Boundary {
+                side: at, pattern, ..
+            } => at == side && other.when.is_empty() && pattern.written() == meant.to_string(),
+            Binding::Checkpoint(_) => false,
+        };
+        if manifest.stages.values().any(is_meant) {
             return None;
         }
         let text = format!(
             "nobody passed `{name}` ({}), and \"{meant}\" was called: spell it so, or give that call a stage of its own if they are two",
             pattern.describe()
         );
-        Some(Finding::shown(text, calls.iter().map(|(seq, _)| *seq).collect()))
+        Some(Finding::shown(text, calls))
     });
     doubts.collect()
 }
