@@ -243,7 +243,7 @@ pub enum Event {
         message_id: String,
         /// The message, if known.
         message: Option<MessageName>,
-        /// The ids in its content, where the message was not known yet.
+        /// The ids in its content, where the message was not known yet or there are several.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         ids: Vec<String>,
     },

@@ -32,11 +32,12 @@ struct Receive<'e> {
 
 impl<'e> Hops<'e> {
     pub(super) fn of(evidence: Evidence<'e>, ledger: &'e Ledger) -> Self {
-        let whose: HashMap<&str, &MessageName> = ledger
-            .accounts
-            .iter()
-            .flat_map(|(message, account)| account.sent.keys().map(move |copy| (&**copy, message)))
-            .collect();
+        let mut whose: HashMap<&str, Vec<&MessageName>> = HashMap::new();
+        for (message, account) in &ledger.accounts {
+            for copy in account.sent.keys() {
+                whose.entry(copy).or_default().push(message);
+            }
+        }
         let mut callers: HashMap<CallId, &Author> = HashMap::new();
         let mut hops = Self {
             sends: BTreeMap::new(),
@@ -53,7 +54,7 @@ impl<'e> Hops<'e> {
                     message_id,
                     ..
                 } => {
-                    if let Some(message) = whose.get(message_id.as_str()) {
+                    for message in whose.get(message_id.as_str()).into_iter().flatten() {
                         hops.sends.entry(message).or_default().push(Send {
                             call: *call,
                             at: entry.seq,

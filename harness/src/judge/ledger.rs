@@ -1,8 +1,11 @@
 //! The ledger: the accounts of all messages, fed entry by entry, so that a history that
 //! grows is never read again from its beginning.
 
+mod entering;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use self::entering::{Happened, Write};
 use super::names::Names;
 use super::{Account, Deletion, Evidence, work};
 use crate::history::{Entry, Event};
@@ -43,21 +46,10 @@ struct Copy {
     /// Whether it may be another way: its deletion was asked for by a receipt that was no
     /// longer in force. A queue answers that with success, whatever it does.
     undecided: bool,
-    /// What happened to it before anybody knew whose it was.
+    /// What happened to it before anybody knew whose it was. Of one with several ids, all.
     unnamed: Vec<Happened>,
-}
-
-#[derive(Clone, Debug)]
-enum Happened {
-    Sent(u64),
-    Delivered(u64),
-    Deleted(Deletion),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Write {
-    Performed,
-    Repeated,
+    /// Of one with several ids: the messages that it is known to carry.
+    carries: Option<BTreeSet<MessageName>>,
 }
 
 impl Ledger {
@@ -180,19 +172,16 @@ impl Ledger {
                 self.began.insert(*call, seq);
             }
             Event::Sent {
+                queue,
                 message_id,
                 message,
                 ids,
                 ..
             } => {
-                let named = message.as_ref().or_else(|| self.names.of_jobs(ids));
-                if let Some(named) = named.cloned() {
-                    self.name(message_id, &named);
+                if ids.len() > 1 && manifest.places_ids_in(queue) {
+                    self.name_each(message_id, message.as_ref(), ids);
                 } else {
-                    for id in ids {
-                        let copies = self.awaited.entry(id.clone()).or_default();
-                        copies.push(message_id.clone());
-                    }
+                    self.name_one(message_id, message.as_ref(), ids);
                 }
                 self.happened(message_id, Happened::Sent(seq));
             }
@@ -264,6 +253,39 @@ impl Ledger {
         }
     }
 
+    /// Finds out whose a copy is that was sent, now or once a client knows one of its ids.
+    fn name_one(&mut self, copy: &str, message: Option<&MessageName>, ids: &[String]) {
+        if let Some(named) = message.or_else(|| self.names.of_jobs(ids)).cloned() {
+            self.name(copy, &named);
+            return;
+        }
+        for id in ids {
+            let copies = self.awaited.entry(id.clone()).or_default();
+            copies.push(copy.to_owned());
+        }
+    }
+
+    /// A copy with the ids of several jobs is a copy of each of them.
+    fn name_each(&mut self, id: &str, message: Option<&MessageName>, ids: &[String]) {
+        let copy = self.copies.entry(id.to_owned()).or_default();
+        let carried = copy.carries.get_or_insert_default();
+        // A receiver may have had it before its sender had the answer.
+        if let Some(first) = self.names.of_copy(id)
+            && let Some((at, _)) = copy.latest
+            && carried.insert(first.clone())
+        {
+            let account = self.accounts.get(first).into_iter();
+            let deletions = account.flat_map(|account| &account.deletions);
+            let of_copy = deletions.filter(|one| one.copy.as_deref() == Some(id));
+            copy.unnamed.push(Happened::Delivered(at));
+            copy.unnamed.extend(of_copy.cloned().map(Happened::Deleted));
+        }
+        self.name_one(id, message, &[]);
+        for job in ids {
+            self.name_one(id, None, std::slice::from_ref(job));
+        }
+    }
+
     /// A copy that is handed over again is in its queue again, whatever was answered to a
     /// deletion before.
     fn received(&mut self, id: &str, seq: u64, receipt: &str) {
@@ -291,8 +313,11 @@ impl Ledger {
     }
 
     fn deleted(&mut self, message: Option<&MessageName>, deletion: Deletion) {
+        let mut message = message;
         if let Some(copy) = &deletion.copy {
-            self.copies.entry(copy.clone()).or_default().deleted = true;
+            let copy = self.copies.entry(copy.clone()).or_default();
+            copy.deleted = true;
+            message = message.filter(|_| copy.carries.is_none());
         }
         match (message, deletion.copy.clone()) {
             (Some(message), _) => self
@@ -337,17 +362,35 @@ impl Ledger {
     }
 
     fn name(&mut self, id: &str, message: &MessageName) {
-        self.names.learn_copy(id, message);
-        let Some(copy) = self.copies.get_mut(id) else {
-            return;
+        let untold = match self.copies.get_mut(id) {
+            Some(Copy {
+                carries: Some(carried),
+                unnamed,
+                ..
+            }) => {
+                let is_new = carried.insert(message.clone());
+                if is_new { unnamed.clone() } else { Vec::new() }
+            }
+            copy => {
+                self.names.learn_copy(id, message);
+                copy.map_or_else(Vec::new, |copy| std::mem::take(&mut copy.unnamed))
+            }
         };
-        for happened in std::mem::take(&mut copy.unnamed) {
+        for happened in untold {
             self.of_mut(message).enter(Some(id), happened);
         }
     }
 
     fn happened(&mut self, id: &str, happened: Happened) {
         let copy = self.copies.entry(id.to_owned()).or_default();
+        if let Some(carried) = &copy.carries {
+            for message in carried {
+                let account = self.accounts.entry(message.clone()).or_default();
+                account.enter(Some(id), happened.clone());
+            }
+            copy.unnamed.push(happened);
+            return;
+        }
         match self.names.of_copy(id).cloned() {
             Some(message) => self.of_mut(&message).enter(Some(id), happened),
             None => copy.unnamed.push(happened),
@@ -370,6 +413,17 @@ impl Ledger {
         self.accounts.entry(message.clone()).or_default()
     }
 
+    /// The messages of each delivery, by its entry.
+    pub(super) fn deliveries(&self) -> HashMap<u64, Vec<&MessageName>> {
+        let mut deliveries: HashMap<u64, Vec<&MessageName>> = HashMap::new();
+        for (message, account) in &self.accounts {
+            for at in &account.delivered {
+                deliveries.entry(*at).or_default().push(message);
+            }
+        }
+        deliveries
+    }
+
     /// Messages with this end in their last series.
     pub fn ended(&self, end: &str) -> BTreeSet<&MessageName> {
         self.accounts
@@ -381,49 +435,6 @@ impl Ledger {
             })
             .map(|(message, _)| message)
             .collect()
-    }
-}
-
-impl Account {
-    /// Enters what happened to a copy, at its place: it may have become known late.
-    fn enter(&mut self, copy: Option<&str>, happened: Happened) {
-        match happened {
-            Happened::Sent(seq) => {
-                self.took(copy, seq);
-            }
-            Happened::Delivered(seq) => {
-                self.took(copy, seq);
-                if let Some(copy) = copy
-                    && self.deleted.get(copy).is_some_and(|at| *at < seq)
-                {
-                    self.deleted.remove(copy);
-                }
-                let place = self.delivered.partition_point(|at| *at < seq);
-                self.delivered.insert(place, seq);
-            }
-            Happened::Deleted(deletion) => {
-                if let Some(copy) = &deletion.copy {
-                    self.deleted.insert(copy.clone(), deletion.at);
-                }
-                let place = self.deletions.partition_point(|one| one.at < deletion.at);
-                self.deletions.insert(place, deletion);
-            }
-        }
-    }
-
-    fn took(&mut self, copy: Option<&str>, seq: u64) {
-        if let Some(copy) = copy {
-            self.sent.entry(copy.to_owned()).or_insert(seq);
-        }
-    }
-
-    fn enter_write(&mut self, seq: u64, what: Write) {
-        let writes = match what {
-            Write::Performed => &mut self.writes,
-            Write::Repeated => &mut self.repetitions,
-        };
-        let place = writes.partition_point(|at| *at < seq);
-        writes.insert(place, seq);
     }
 }
 

@@ -18,11 +18,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .filter_map(|stage| evidence.manifest.stages.get(stage))
         .flat_map(|stage| &stage.roles)
         .collect();
-    let whose: BTreeMap<u64, &MessageName> = ledger
-        .accounts
-        .iter()
-        .flat_map(|(message, account)| account.delivered.iter().map(move |at| (*at, message)))
-        .collect();
+    let whose = ledger.deliveries();
     let mut receives: BTreeMap<&MessageName, Vec<u64>> = BTreeMap::new();
     let mut starts: BTreeMap<&MessageName, Vec<u64>> = BTreeMap::new();
     let mut convicted = BTreeSet::new();
@@ -34,7 +30,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                     .incarnation()
                     .is_some_and(|by| roles.contains(&by.role)) =>
             {
-                if let Some(message) = whose.get(&entry.seq) {
+                for message in whose.get(&entry.seq).into_iter().flatten() {
                     receives.entry(message).or_default().push(entry.seq);
                 }
             }

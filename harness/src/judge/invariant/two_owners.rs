@@ -58,11 +58,7 @@ fn tenures<'e>(
     evidence: Evidence<'e>,
     ledger: &'e Ledger,
 ) -> BTreeMap<&'e MessageName, Vec<Tenure<'e>>> {
-    let whose: HashMap<u64, &MessageName> = ledger
-        .accounts
-        .iter()
-        .flat_map(|(message, account)| account.delivered.iter().map(move |at| (*at, message)))
-        .collect();
+    let whose = ledger.deliveries();
     let mut tenures: BTreeMap<&MessageName, Vec<Tenure<'e>>> = BTreeMap::new();
     let mut calls: HashMap<CallId, (&Incarnation, &[MessageName])> = HashMap::new();
     let of_queues = calls_of_queues(evidence);
@@ -70,8 +66,10 @@ fn tenures<'e>(
     for entry in evidence.entries {
         let (by, about): (&Incarnation, &[MessageName]) = match &entry.event {
             Event::Delivered { author, queue, .. } => {
-                if let (Some(owner), Some(message)) = (author.incarnation(), whose.get(&entry.seq))
-                {
+                let Some(owner) = author.incarnation() else {
+                    continue;
+                };
+                for message in whose.get(&entry.seq).into_iter().flatten() {
                     tenures.entry(message).or_default().push(Tenure {
                         owner,
                         queue,

@@ -239,3 +239,48 @@ fn a_copy_that_comes_back_was_not_deleted() {
     assert_eq!(ledger.copies_left(), (1, 1));
     assert_eq!(ledger.accounts[&"M1".into()].left().len(), 1);
 }
+
+/// One copy for M1 and M2 is sent before the client of M2 knows its job.
+fn in_one_envelope() -> Story {
+    let sent = Event::Sent {
+        call: CallId(900),
+        queue: "orders".to_owned(),
+        message_id: "both".to_owned(),
+        message: Some("M1".into()),
+        ids: vec!["job-of-M1".to_owned(), "job-of-M2".to_owned()],
+    };
+    let story = Story::new().accepted("M1").then(sent).accepted("M2");
+    story.delivered("M1", "both")
+}
+
+#[test]
+fn a_copy_with_several_jobs_is_a_copy_of_each() {
+    let ship = |story: Story, message| {
+        let tried = story.passed("tried", message);
+        tried.wrote(message).passed("shipped", message)
+    };
+    assert!(in_one_envelope().quiet().broken_rules().is_empty());
+    let first = ship(in_one_envelope(), "M1");
+    let right = ship(first.clone(), "M2").deleted("M1", "both").quiet();
+    assert!(right.broken_rules().is_empty());
+    let early = ship(first.deleted("M1", "both"), "M2").quiet();
+    let violations = early.judged().violations;
+    let told: Vec<&str> = violations.iter().map(|one| one.text.as_str()).collect();
+    assert_eq!(
+        told,
+        ["a copy of M2 was deleted before any end of its job was durable"]
+    );
+}
+
+#[test]
+fn a_copy_with_several_jobs_may_be_received_before_its_sender_is_answered() {
+    let mut events = in_one_envelope().events().to_vec();
+    let sent = events
+        .iter()
+        .position(|it| matches!(it, Event::Sent { .. }));
+    let sent = events.remove(sent.unwrap());
+    let entries = Story::of(events).then(sent).entries();
+    for account in Ledger::of(evidence(&entries)).accounts.values() {
+        assert_eq!((account.sent.len(), account.delivered.len()), (1, 1));
+    }
+}

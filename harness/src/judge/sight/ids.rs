@@ -1,6 +1,6 @@
 //! Doubts about ids: what was sent, written or passed for nobody, or for the wrong message.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{listed, named};
 use crate::history::{Attribution, Event};
@@ -124,19 +124,16 @@ fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
         }) => (!manifest.messages.recognise.contains_key(dependency)).then_some(dependency),
         _ => None,
     };
-    let delivered: HashMap<u64, &MessageName> = ledger
-        .accounts
-        .iter()
-        .flat_map(|(message, account)| account.delivered.iter().map(move |at| (*at, message)))
-        .collect();
+    let delivered = ledger.deliveries();
     let mut received: BTreeMap<&RoleName, BTreeSet<&MessageName>> = BTreeMap::new();
     let mut made: BTreeSet<&MessageName> = BTreeSet::new();
     for entry in evidence.entries {
         match &entry.event {
             Event::Delivered { author, .. } => {
-                if let (Some(by), Some(message)) = (author.incarnation(), delivered.get(&entry.seq))
+                if let (Some(by), Some(messages)) =
+                    (author.incarnation(), delivered.get(&entry.seq))
                 {
-                    received.entry(&by.role).or_default().insert(message);
+                    received.entry(&by.role).or_default().extend(messages);
                 }
             }
             Event::Made { message, .. } => {

@@ -128,7 +128,10 @@ impl Coordinator {
         let mut all = ids.clone();
         all.push(message_id.clone());
         let message = self.name_or_note(state, call, kind, &all, &item);
-        ids.retain(|id| message.is_none() && !id.starts_with(WITHIN));
+        ids.retain(|id| !id.starts_with(WITHIN));
+        if message.is_some() && ids.len() < 2 {
+            ids.clear();
+        }
         let unnamed = if let Some(message) = &message {
             state.learn(&message_id, message);
             None
