@@ -230,8 +230,8 @@ impl Routes {
             let response = not_found(&format!("no message is known by `{name}`"));
             return outcome(false, response);
         };
-        // A scripted error is an answer instead of the deed.
-        let refused = route.replies.len() > 1 && reply.status >= 400;
+        // An error is an answer instead of the deed.
+        let refused = reply.status >= 400;
         outcome(route.writes(&request.method) && !refused, response)
     }
 
