@@ -80,6 +80,7 @@ impl Project for Suite {
         let manifest = &self.manifest;
         let mut warnings = manifest.remarks.clone();
         warnings.extend(manifest.unclaimed_ends());
+        warnings.extend(manifest.vague_ends());
         warnings
     }
 

@@ -60,7 +60,8 @@ pub(super) struct DependencyNames<'n> {
     pub(super) queues: Vec<&'n str>,
     /// The routes as written.
     pub(super) routes: Vec<&'n str>,
-    pub(super) writes: bool,
+    /// Those of them that may take a write.
+    pub(super) writes: Vec<&'n str>,
     /// Whether its taps offer TLS.
     pub(super) tls: bool,
 }
@@ -329,13 +330,15 @@ impl<'n> DependencyNames<'n> {
                     Some(Value::Flag(flag, _)) => Some(*flag),
                     _ => None,
                 };
-                let mut reads = true;
-                if let Some(Value::Text(on)) = child(route, keys::ROUTE, "on").map(|on| &on.value) {
-                    names.routes.push(on);
-                    reads = on.split_whitespace().next().is_some_and(http::reads);
+                let Some(Value::Text(on)) = child(route, keys::ROUTE, "on").map(|on| &on.value)
+                else {
+                    continue;
+                };
+                names.routes.push(on);
+                let reads = on.split_whitespace().next().is_some_and(http::reads);
+                if flag("write").unwrap_or(!reads && flag("store") != Some(true)) {
+                    names.writes.push(on);
                 }
-                let by_method = !reads && flag("store") != Some(true);
-                names.writes |= flag("write").unwrap_or(by_method);
             }
         }
         names

@@ -73,6 +73,8 @@ pub struct Terminal {
     pub stage: StageName,
     /// Whether the job's outside write must have been performed (exactly once).
     pub requires_write: bool,
+    /// The routes at each of which it must have been performed: `POST /parcels`.
+    pub writes: Vec<String>,
     /// What is read of each message that ended so.
     pub observed: Option<Observed>,
 }

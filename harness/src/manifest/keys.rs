@@ -133,7 +133,8 @@ tables! {
     WITNESS "witness" { add: "[text]", subtract: "[text]", distinct: "flag", by: "text" }
     CLAIM "claim" { dependency: "text", query: "text" }
     TERMINAL "terminal" {
-        stage: "text", requires_write: "flag", observation: "text", reads: "text",
+        stage: "text", requires_write: "flag", writes: "[text]", observation: "text",
+        reads: "text",
     }
     ORDER "order" { stage: "text", after: "text" }
     ATTEMPTS "attempts" { started: "text", exhausted: "exhausted" }

@@ -220,6 +220,26 @@ impl Manifest {
             .collect()
     }
 
+    /// Ends that require a write where there are several, each as a warning.
+    pub fn vague_ends(&self) -> Vec<String> {
+        let routes = self.dependencies.values().flat_map(Dependency::routes);
+        let writes: Vec<String> = routes
+            .filter(|it| it.may_write())
+            .map(|it| it.on())
+            .collect();
+        let vague =
+            |end: &Terminal| end.requires_write && end.writes.is_empty() && writes.len() > 1;
+        let ends = self.terminal.iter().filter(|(_, end)| vague(end));
+        ends.map(|(name, _)| {
+            format!(
+                "the end `{name}` requires a write, and any one of {} will do: name those that \
+                 it needs under `writes`",
+                writes.join(", ")
+            )
+        })
+        .collect()
+    }
+
     /// Whether the system itself is asked for what ends at a stage: for each message, or for
     /// their number.
     pub fn is_backed(&self, stage: &StageName) -> bool {

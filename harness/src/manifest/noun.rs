@@ -20,6 +20,7 @@ pub enum Noun {
     Action,
     Command,
     Method,
+    WriteRoute,
 }
 
 impl fmt::Display for Noun {
@@ -40,6 +41,7 @@ impl fmt::Display for Noun {
             Self::Action => "SQS action",
             Self::Command => "command of Redis",
             Self::Method => "method of AMQP",
+            Self::WriteRoute => "route that writes",
         })
     }
 }

@@ -268,6 +268,22 @@ fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<O
     }))
 }
 
+/// Routes that take writes, each as `METHOD /path`.
+fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<String>> {
+    let dependencies = cx.names.dependencies.values();
+    let known: Vec<&str> = dependencies.flat_map(|it| it.writes.clone()).collect();
+    let routes: Vec<Option<String>> = list(cx, node, "`writes`")?
+        .iter()
+        .map(|item| {
+            let route = text(cx, item, "a route of `writes`")?;
+            cx.one_of(item.span, Noun::WriteRoute, route, &known)?;
+            let (method, path) = route.trim().split_once(char::is_whitespace)?;
+            Some(format!("{} {}", method.to_ascii_uppercase(), path.trim()))
+        })
+        .collect();
+    routes.into_iter().collect()
+}
+
 pub(super) fn read_terminal<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -301,16 +317,18 @@ pub(super) fn read_terminal<'n>(
                     .names
                     .dependencies
                     .values()
-                    .any(|dependency| dependency.writes)
+                    .any(|dependency| !dependency.writes.is_empty())
             {
                 cx.report(node.anchor(), Defect::NoWriteRoute);
             }
+            let writes = table.optional(cx, "writes", read_writes);
             let observed = read_observed(cx, &table);
             Some((
                 name.to_owned(),
                 Terminal {
                     stage: stage?,
                     requires_write: requires_write?,
+                    writes: writes?,
                     observed: observed?,
                 },
             ))

@@ -19,6 +19,7 @@ pub(super) fn unjudged(manifest: &Manifest) -> Option<String> {
 pub(super) fn warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     let mut warnings = lacking_room(manifest, plan);
     warnings.extend(manifest.unclaimed_ends());
+    warnings.extend(manifest.vague_ends());
     warnings
 }
 

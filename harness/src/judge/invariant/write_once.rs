@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::history::Event;
-use crate::judge::{Evidence, Ledger, Violation};
+use crate::ids::MessageName;
+use crate::judge::{Account, Evidence, Ledger, Violation};
 
 pub(super) const NAME: &str = "the outside write happens once";
 /// The rule that the end of a message may require its write.
@@ -38,23 +39,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 });
             }
         }
-        for (ended, end) in &account.ends {
-            let requires = evidence
-                .manifest
-                .terminal
-                .get(end)
-                .is_some_and(|end| end.requires_write);
-            // A later series may rest on the write of an earlier one.
-            if requires && !account.writes.iter().any(|write| write < ended) {
-                violations.push(Violation {
-                    invariant: NEVER,
-                    text: format!(
-                        "{message} ended as {end} and its outside write was not performed"
-                    ),
-                    evidence: vec![*ended],
-                });
-            }
-        }
+        violations.extend(never(evidence, (message, account), &routes));
     }
     for (at, job) in &ledger.strange_writes {
         // Where the job cannot be told at all it is the harness that does not see.
@@ -66,6 +51,33 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         });
     }
     violations.extend(groups(evidence));
+    violations
+}
+
+/// Ends without a write that they require. A later series may rest on the write of an earlier one.
+fn never(
+    evidence: Evidence<'_>,
+    (message, account): (&MessageName, &Account),
+    routes: &BTreeMap<u64, &str>,
+) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    for (ended, end) in &account.ends {
+        let Some(terminal) = evidence.manifest.terminal.get(end) else {
+            continue;
+        };
+        let before = || account.writes.iter().filter(move |write| *write < ended);
+        let lacks = |route: &&String| !before().any(|at| routes.get(at) == Some(&route.as_str()));
+        let lacking = terminal.writes.iter().filter(lacks);
+        let mut places: Vec<String> = lacking.map(|route| format!(" at {route}")).collect();
+        if places.is_empty() && terminal.requires_write && before().next().is_none() {
+            places.push(String::new());
+        }
+        violations.extend(places.into_iter().map(|at| Violation {
+            invariant: NEVER,
+            text: format!("{message} ended as {end} and its outside write{at} was not performed"),
+            evidence: vec![*ended],
+        }));
+    }
     violations
 }
 
@@ -107,4 +119,33 @@ fn routes(evidence: Evidence<'_>) -> BTreeMap<u64, &str> {
             _ => None,
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::story::{MANIFEST, Story};
+
+    #[test]
+    fn a_write_at_one_route_does_not_stand_for_another() {
+        let mut entries = Story::new().shipped("M1").quiet().entries();
+        for entry in &mut entries {
+            if let Event::Performed { route, .. } = &mut entry.event {
+                *route = Some("POST /parcels".to_owned());
+            }
+        }
+        let mut manifest = MANIFEST.clone();
+        let end = manifest.terminal.get_mut("shipped").unwrap();
+        end.writes = vec!["POST /parcels".to_owned(), "POST /charges".to_owned()];
+        let evidence = Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        };
+        let found = check(evidence, &Ledger::of(evidence));
+        let told: Vec<&str> = found.iter().map(|one| one.text.as_str()).collect();
+        assert_eq!(
+            told,
+            ["M1 ended as shipped and its outside write at POST /charges was not performed"]
+        );
+    }
 }
