@@ -68,9 +68,12 @@ impl Account {
     /// Whether it was accepted and has, in its present series, neither an end nor a place
     /// to rest.
     pub fn is_unsettled(&self) -> bool {
-        self.accepted.is_some()
-            && self.ends_in(self.latest()).is_empty()
-            && !self.rests.is_some_and(|seq| self.is_latest(seq))
+        self.accepted.is_some() && self.ends_in(self.latest()).is_empty() && !self.is_resting()
+    }
+
+    /// Whether it came to rest in its present series.
+    pub fn is_resting(&self) -> bool {
+        self.rests.is_some_and(|seq| self.is_latest(seq))
     }
 
     /// Whether a queue took a copy of it in its present series.

@@ -242,7 +242,7 @@ impl Ledger {
         if manifest.replay.as_ref() == Some(stage) {
             account.series.push(seq);
         }
-        if manifest.resting.contains(stage) {
+        if manifest.resting.contains(stage) && !account.is_resting() {
             account.rests = Some(seq);
         }
         if let Some((end, _)) = end {

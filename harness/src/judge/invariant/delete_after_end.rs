@@ -1,5 +1,5 @@
-//! A message is deleted only after a terminal state of its job is durable, or after a
-//! queue took another copy that carries the job on.
+//! A message is deleted only after a terminal state of its job is durable, after the job
+//! came to rest where a person sees it, or after a queue took another copy that carries it on.
 
 use crate::ids::MessageName;
 use crate::judge::account::{Account, Deletion};
@@ -66,10 +66,9 @@ fn has_ended(account: &Account, deletion: &Deletion) -> bool {
     let copy = deletion.copy.as_ref();
     let sent = copy.and_then(|copy| account.sent.get(copy));
     let series = account.series_at(sent.copied().unwrap_or_default());
-    account
-        .ends
-        .iter()
-        .any(|(seq, _)| *seq < deletion.began && account.series_at(*seq) >= series)
+    let ends = account.ends.iter().map(|(seq, _)| *seq);
+    ends.chain(account.rests)
+        .any(|seq| seq < deletion.began && account.series_at(seq) >= series)
 }
 
 #[cfg(test)]
@@ -113,6 +112,23 @@ mod tests {
         right(&finished(story.clone(), "onward"));
         // The job is in the second queue still.
         assert!(story.quiet().broken_rules().is_empty());
+    }
+
+    #[test]
+    fn what_came_to_rest_may_be_deleted_and_not_before() {
+        let mut manifest = crate::judge::story::MANIFEST.clone();
+        manifest.resting = vec!["weighing".into()];
+        let broken = |story: Story| {
+            let entries = story.entries();
+            let evidence = Evidence {
+                manifest: &manifest,
+                entries: &entries,
+            };
+            check(evidence, &Ledger::of(evidence)).len()
+        };
+        let rests = |story: Story| story.passed("weighing", "M1");
+        assert_eq!(broken(rests(rests(received()).deleted("M1", "first"))), 0);
+        assert_eq!(broken(rests(received().deleted("M1", "first"))), 1);
     }
 
     #[test]
