@@ -132,5 +132,6 @@ fn idle_queues<'d>(
         })
     };
     let all = queues.into_iter().flat_map(IndexMap::keys);
-    all.filter(move |queue| !consumed(queue) && !dead(queue))
+    let said = move |queue: &&String| found.is_some_and(|it| it.config.is_unconsumed(queue));
+    all.filter(move |queue| !consumed(queue) && !dead(queue) && !said(queue))
 }

@@ -17,6 +17,7 @@ pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let stages = Stages::of(evidence);
     let mut doubts = ends_of_nobody(evidence, ledger, &stages);
     doubts.extend(unseen_totals(evidence, &stages));
+    doubts.extend(ends_made_otherwise(evidence, ledger));
     doubts.extend(nameless_ends(evidence, ledger, &stages));
     doubts
 }
@@ -118,6 +119,32 @@ fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
         .collect()
 }
 
+/// Totals of an end of which the system has exactly as many more than were seen as messages
+/// have no end: some call that no stage names ends messages too.
+fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let unsettled = unsettled(ledger);
+    let figures = last_counted(evidence);
+    let totals = evidence.manifest.totals.iter();
+    let doubts = totals.filter_map(|(name, total)| {
+        let added = &total.witness.as_ref()?.add;
+        let end = added.iter().find(|stage| evidence.manifest.is_end(stage))?;
+        let sources = figures.get(name.as_str())?;
+        let (seen, claims) = (sources.get("witness")?, sources.get("claim")?);
+        let seen: i64 = seen.values().map(|(value, _)| value).sum();
+        let claimed: i64 = claims.values().map(|(value, _)| value).sum();
+        let is_explained = usize::try_from(claimed - seen) == Ok(unsettled.len());
+        (seen > 0 && claimed > seen && is_explained).then(|| {
+            let text = format!(
+                "the system says `{name}` is {claimed}, {seen} were seen, and {} have no end: does another call than {} end messages? Give it a stage, and name that under `terminal`",
+                named(&unsettled),
+                bound(evidence, end)
+            );
+            Finding::shown(text, claims.values().map(|(_, seq)| *seq).collect())
+        })
+    });
+    doubts.collect()
+}
+
 /// A stage with the call that it is bound to, and the calls that were seen there instead.
 fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
     let Some(stage) = evidence.manifest.stages.get(name) else {
@@ -137,7 +164,10 @@ fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
     let Binding::Boundary { pattern, .. } = &stage.binding else {
         return format!("`{name}`");
     };
-    let described = pattern.describe();
+    let mut described = pattern.describe();
+    if !stage.when.is_empty() {
+        described.push_str(", only where its `when` holds");
+    }
     match instead(stage, made) {
         Some(seen) => format!("`{name}` ({described}; {seen})"),
         None => format!("`{name}` ({described})"),

@@ -253,3 +253,16 @@ fn a_stage_that_is_one_slip_from_a_call_that_was_made_counts_nothing_truly() {
         assert!(doubts(&shipped_after(other)).is_empty(), "{other}");
     }
 }
+
+#[test]
+fn an_end_more_in_the_system_for_each_message_without_one_was_made_by_another_call() {
+    let claiming = |claimed| {
+        let second = Story::new().shipped("M2").accepted("M1").sent("M1", "copy");
+        let gone = second.delivered("M1", "copy").deleted("M1", "copy").quiet();
+        let seen = gone.counted("shipments", None, "witness", 1);
+        seen.counted("shipments", None, "claim", claimed)
+    };
+    doubted(&claiming(2), "is 2, 1 were seen, and M1 have no end");
+    assert_eq!(claiming(1).judged().verdict, Verdict::Failed);
+    assert_eq!(claiming(3).judged().verdict, Verdict::Failed);
+}
