@@ -7,7 +7,7 @@
 //! `BEGIN`, which costs the database nothing, in the thousand of them that come after the
 //! 1,000th, 10,000th and 100,000th call.
 
-#![allow(missing_docs, unreachable_pub)]
+#![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,

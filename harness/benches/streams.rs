@@ -2,7 +2,7 @@
 //! with the tap, the client and the server in it takes at most. `GIB=5 cargo bench --bench
 //! streams` says how many.
 
-#![allow(missing_docs, unreachable_pub)]
+#![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,

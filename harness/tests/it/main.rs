@@ -1,6 +1,6 @@
 //! The harness as its users meet it. One executable: each links half the world.
 
-#![allow(missing_docs, unreachable_pub)]
+#![allow(unreachable_pub)]
 #![allow(
     clippy::unwrap_used,
     reason = "what a test cannot do without may panic"

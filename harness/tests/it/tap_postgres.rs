@@ -1,6 +1,6 @@
 //! The tap between real clients and a real database server.
 
-#![allow(missing_docs, unreachable_pub)]
+#![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     reason = "what a test cannot do without may panic"

@@ -36,6 +36,46 @@ pub(crate) struct HandOver<'a> {
     pub(crate) failures: i64,
 }
 
+/// The statement by which a defect spoils a new record; empty without one.
+fn spoiling_the_record() -> &'static str {
+    if defect!("last-stage-of-the-first") {
+        "update quarantine q set last_stage = (select stage from attempts a where a.job_id = q.job_id
+             order by received_at limit 1) where q.job_id = $1"
+    } else if defect!("last-stage-of-another-job") {
+        "update quarantine q set last_stage = (select stage from attempts a where a.job_id <> q.job_id
+             order by received_at desc limit 1) where q.job_id = $1"
+    } else if defect!("attempts-of-every-job-on-record") {
+        "update quarantine set attempts = (select jsonb_agg(to_jsonb(a) - 'delivery' order by received_at)
+             from attempts a) where job_id = $1"
+    } else if defect!("attempts-not-on-record") {
+        "update quarantine set attempts = '[]' where job_id = $1"
+    } else if defect!("ends-not-on-record") {
+        "update quarantine q set attempts = (select jsonb_agg(a - 'state' - 'ended_at')
+             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+    } else if defect!("times-not-on-record") {
+        "update quarantine q set attempts = (select jsonb_agg(a - 'received_at' - 'started_at')
+             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+    } else if defect!("incarnations-not-on-record") {
+        "update quarantine q set attempts = (select jsonb_agg(a - 'incarnation')
+             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+    } else if defect!("stages-not-on-record") {
+        "update quarantine q set attempts = (select jsonb_agg(a - 'stage')
+             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+    } else if defect!("errors-not-on-record") {
+        "update quarantine q set attempts = (select jsonb_agg(a - 'diagnostics')
+         from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
+    } else if defect!("content-kept-at-the-limit-alone") {
+        "update quarantine set content = body where job_id = $1 and label <> 'attempt limit'"
+    } else if defect!("count-not-on-record") {
+        "update quarantine set counted = 0 where job_id = $1"
+    } else if defect!("replayed-by-itself") {
+        "with again as (update jobs set state = 'pending', series = series + 1 where id = $1 returning id)
+         insert into outbox (job_id, body) select id, json_build_object('job_id', id) from again"
+    } else {
+        ""
+    }
+}
+
 impl Store {
     /// Puts a pending job into quarantine: record and state in one transaction. Repeated,
     /// by whoever, it stays one record.
@@ -102,42 +142,7 @@ impl Store {
             .bind(without_nul(hand_over.diagnostics))
             .execute(&mut *transaction)
             .await?;
-            let altered = if defect!("last-stage-of-the-first") {
-                "update quarantine q set last_stage = (select stage from attempts a where a.job_id = q.job_id
-                     order by received_at limit 1) where q.job_id = $1"
-            } else if defect!("last-stage-of-another-job") {
-                "update quarantine q set last_stage = (select stage from attempts a where a.job_id <> q.job_id
-                     order by received_at desc limit 1) where q.job_id = $1"
-            } else if defect!("attempts-of-every-job-on-record") {
-                "update quarantine set attempts = (select jsonb_agg(to_jsonb(a) - 'delivery' order by received_at)
-                     from attempts a) where job_id = $1"
-            } else if defect!("attempts-not-on-record") {
-                "update quarantine set attempts = '[]' where job_id = $1"
-            } else if defect!("ends-not-on-record") {
-                "update quarantine q set attempts = (select jsonb_agg(a - 'state' - 'ended_at')
-                     from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-            } else if defect!("times-not-on-record") {
-                "update quarantine q set attempts = (select jsonb_agg(a - 'received_at' - 'started_at')
-                     from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-            } else if defect!("incarnations-not-on-record") {
-                "update quarantine q set attempts = (select jsonb_agg(a - 'incarnation')
-                     from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-            } else if defect!("stages-not-on-record") {
-                "update quarantine q set attempts = (select jsonb_agg(a - 'stage')
-                     from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-            } else if defect!("errors-not-on-record") {
-                "update quarantine q set attempts = (select jsonb_agg(a - 'diagnostics')
-                 from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-            } else if defect!("content-kept-at-the-limit-alone") {
-                "update quarantine set content = body where job_id = $1 and label <> 'attempt limit'"
-            } else if defect!("count-not-on-record") {
-                "update quarantine set counted = 0 where job_id = $1"
-            } else if defect!("replayed-by-itself") {
-                "with again as (update jobs set state = 'pending', series = series + 1 where id = $1 returning id)
-                 insert into outbox (job_id, body) select id, json_build_object('job_id', id) from again"
-            } else {
-                ""
-            };
+            let altered = spoiling_the_record();
             if !altered.is_empty() {
                 sqlx::query(altered)
                     .bind(job)

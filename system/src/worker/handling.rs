@@ -122,24 +122,7 @@ impl Worker {
                     self.ended_without_crash().await?;
                     Ok(self.after(kept, attempt))
                 }
-                Decision::UnknownJob => {
-                    let why = "no job has this id";
-                    let label = if defect!("unknown-job-called-undecodable") {
-                        "undecodable"
-                    } else {
-                        "unknown job"
-                    };
-                    if defect!("unknown-job-dropped") {
-                        return Ok(Receipt::Delete);
-                    }
-                    if defect!("unknown-job-tried-again") {
-                        self.store
-                            .insist(|| self.store.step_back(attempt, "unknown job"))
-                            .await?;
-                        return Ok(Receipt::Release(Duration::ZERO));
-                    }
-                    self.set_aside(delivery, attempt, label, why).await
-                }
+                Decision::UnknownJob => self.unknown_job(delivery, attempt).await,
                 Decision::ProbeFirst(dependency) => {
                     if self.probes.is_well(dependency).await {
                         probed = true;
@@ -155,6 +138,29 @@ impl Worker {
                 }
             };
         }
+    }
+
+    async fn unknown_job(
+        &self,
+        delivery: &Delivery,
+        attempt: &AttemptKey,
+    ) -> Result<Receipt, StoreError> {
+        let why = "no job has this id";
+        let label = if defect!("unknown-job-called-undecodable") {
+            "undecodable"
+        } else {
+            "unknown job"
+        };
+        if defect!("unknown-job-dropped") {
+            return Ok(Receipt::Delete);
+        }
+        if defect!("unknown-job-tried-again") {
+            self.store
+                .insist(|| self.store.step_back(attempt, "unknown job"))
+                .await?;
+            return Ok(Receipt::Release(Duration::ZERO));
+        }
+        self.set_aside(delivery, attempt, label, why).await
     }
 
     /// The job that a message asks for, or what its receipt is worth without one. A body

@@ -9,8 +9,8 @@ use crate::ids::{Author, CallId, DependencyName, MessageName, StageName};
 use crate::judge::totals::last_counted;
 use crate::judge::{Evidence, Finding, Ledger};
 use crate::manifest::{Binding, Pattern};
-use crate::protocol::redis::KeyPattern;
 use crate::protocol::instead;
+use crate::protocol::redis::KeyPattern;
 use crate::shape::Shape;
 
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {

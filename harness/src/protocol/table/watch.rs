@@ -401,10 +401,10 @@ fn told_by_wire(
         .iter()
         .position(|(_, evidence)| evidence.brought(queue, id) || evidence.names(queue, id));
     named.or_else(|| {
-        let owned = able
+        let by_owner = able
             .iter()
             .position(|(call, _)| Some(&call.author) == owner);
-        owned.filter(|_| leaves)
+        by_owner.filter(|_| leaves)
     })
 }
 
