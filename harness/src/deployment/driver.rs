@@ -71,13 +71,14 @@ pub trait Placement: Debug + Send + Sync + 'static {
 }
 
 /// What a driver is opened with.
+#[derive(Clone, Copy)]
 pub struct Opening<'a> {
     /// Whatever is started or made is registered here, so that it goes with the run.
     pub registry: &'a Registry,
     /// The container engine, if the run has one.
     pub engine: Option<&'a Engine>,
     /// Of each process of the manifest.
-    pub rooms: Vec<&'a Room>,
+    pub rooms: &'a [&'a Room],
     /// Gets what is happening now.
     pub tell: &'a (dyn Fn(&str) + Send + Sync),
 }

@@ -13,7 +13,7 @@ pub(crate) struct Keys {
     /// What the table is, as messages and the reference call it.
     pub(super) table: &'static str,
     /// All it may hold.
-    pub(super) keys: &'static [&'static str],
+    pub(super) names: &'static [&'static str],
     /// What may stand under each key, in the same order.
     pub(super) shapes: &'static [&'static str],
 }
@@ -21,7 +21,7 @@ pub(crate) struct Keys {
 impl Keys {
     /// The key that was probably meant by one that there is not.
     pub(super) fn meant(self, written: &str) -> Option<&'static str> {
-        let known = || self.keys.iter().copied();
+        let known = || self.names.iter().copied();
         let nearest = nearest(written, known())?;
         known().find(|key| *key == nearest && *key != written)
     }
@@ -31,7 +31,7 @@ macro_rules! tables {
     ($($name:ident $table:literal { $($key:ident: $shape:literal),* $(,)? })*) => {
         $(pub(crate) const $name: Keys = Keys {
             table: $table,
-            keys: &[$(stringify!($key)),*],
+            names: &[$(stringify!($key)),*],
             shapes: &[$($shape),*],
         };)*
 
@@ -189,7 +189,7 @@ mod tests {
                         .is_some_and(|line| line.ends_with(&heading))
                 })
                 .unwrap_or_else(|| panic!("docs/manifest.md has no section {heading}"));
-            for key in keys.keys {
+            for key in keys.names {
                 assert!(
                     section
                         .lines()

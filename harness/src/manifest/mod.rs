@@ -66,7 +66,7 @@ use indexmap::IndexMap;
 use crate::deployment::DriverKind;
 use crate::ids::{DependencyName, RoleName, StageName};
 use crate::protocol::Protocol;
-use crate::protocol::http::HTTP;
+use crate::protocol::http::{HTTP, Route};
 use crate::url::match_path;
 
 pub use background::{Background, Backlog, Tick};
@@ -223,10 +223,7 @@ impl Manifest {
     /// Ends that require a write where there are several, each as a warning.
     pub fn vague_ends(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
-        let writes: Vec<String> = routes
-            .filter(|it| it.may_write())
-            .map(|it| it.on())
-            .collect();
+        let writes: Vec<String> = routes.filter(|it| it.may_write()).map(Route::on).collect();
         let vague =
             |end: &Terminal| end.requires_write && end.writes.is_empty() && writes.len() > 1;
         let ends = self.terminal.iter().filter(|(_, end)| vague(end));

@@ -32,7 +32,7 @@ pub(super) fn read_profiles<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
         .map(|(name, node)| {
             let table = Table::read(cx, node, keys::PROFILE, format!("profile `{name}`"))?;
             let options: Vec<_> = keys::PROFILE
-                .keys
+                .names
                 .iter()
                 .filter_map(|&key| Some((key, table.get(key)?)))
                 .map(|(key, node)| Some((key.to_owned(), read_option(cx, &table, key, node)?)))

@@ -34,7 +34,7 @@ fn table(keys: Keys) -> Value {
     let told = entries(keys.table);
     let mut properties = Map::new();
     let mut required = Vec::new();
-    for (&key, shape) in keys.keys.iter().zip(keys.shapes) {
+    for (&key, shape) in keys.names.iter().zip(keys.shapes) {
         let mut property = value(shape);
         if let Some(entry) = told.iter().find(|entry| entry.key == key) {
             let words = match entry.default.as_str() {

@@ -36,7 +36,7 @@ impl<'n> Table<'n> {
         let mut entries = IndexMap::new();
         let mut meant = Vec::new();
         for (name, key, value) in named(cx, node, &title)? {
-            if keys.keys.contains(&name) {
+            if keys.names.contains(&name) {
                 entries.insert(name, value);
                 continue;
             }
@@ -46,7 +46,7 @@ impl<'n> Table<'n> {
                 key: name.to_owned(),
                 table: title.clone(),
                 nearest: nearest.map(str::to_owned),
-                known: keys.keys,
+                known: keys.names,
             };
             cx.report(key, defect);
         }
@@ -65,7 +65,7 @@ impl<'n> Table<'n> {
     /// The value under a key.
     pub(crate) fn get(&self, key: &'static str) -> Option<&'n Node> {
         assert!(
-            self.keys.keys.contains(&key),
+            self.keys.names.contains(&key),
             "`{key}` is not among the keys of the table"
         );
         self.entries.get(key).copied()

@@ -57,12 +57,11 @@ fn is_select(query: &str) -> bool {
 
 /// Makes the claim of this name one more, under each of its labels.
 pub(super) fn raise(manifest: &mut Manifest, name: &str) {
-    let (claim, is_labelled) = match manifest.totals.get_mut(name) {
-        Some(total) => (total.claim.as_mut(), !total.labels.is_empty()),
-        None => {
-            let consumption = manifest.consumption.as_mut();
-            (consumption.and_then(|it| it.ownerless.as_mut()), false)
-        }
+    let (claim, is_labelled) = if let Some(total) = manifest.totals.get_mut(name) {
+        (total.claim.as_mut(), !total.labels.is_empty())
+    } else {
+        let consumption = manifest.consumption.as_mut();
+        (consumption.and_then(|it| it.ownerless.as_mut()), false)
     };
     if let Some(Claim { query, .. }) = claim {
         *query = one_more(query, is_labelled);

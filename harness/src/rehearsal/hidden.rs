@@ -20,9 +20,7 @@ impl Dependencies {
     ) -> Option<u64> {
         let own = &self.lease::<QueueService>(dependency)?.queues;
         let (name, _) = own.iter().find(|(_, own)| own.name == queue)?;
-        let Some(SqsConfig { queues }) = manifest.dependencies.get(dependency)?.config.get() else {
-            return None;
-        };
+        let SqsConfig { queues } = manifest.dependencies.get(dependency)?.config.get()?;
         let lookup = |name: &str| self.settings().get(name).cloned();
         let visibility = match queues.get(name)?.attributes.get("VisibilityTimeout") {
             Some(written) => written.render(&lookup).ok()?.trim().parse().ok()?,

@@ -40,7 +40,7 @@ impl Fixture {
         let opening = Opening {
             registry: run.registry(),
             engine: engine.as_ref(),
-            rooms: Vec::new(),
+            rooms: &[],
             tell: &|_| {},
         };
         let driver = (kind.open)(opening).await.unwrap();

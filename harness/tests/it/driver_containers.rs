@@ -35,9 +35,7 @@ async fn fixture(label: &str) -> Option<Fixture> {
         return None;
     };
     Some(Fixture {
-        driver: Containers::open(&engine, Vec::new(), &|_| {})
-            .await
-            .unwrap(),
+        driver: Containers::open(&engine, &[], &|_| {}).await.unwrap(),
         run,
         engine,
         directory,

@@ -28,7 +28,6 @@ pub(crate) enum Decision {
     OwnerAlive,
     /// Put the job into quarantine; nothing is started.
     HandOver {
-        /// Why.
         label: &'static str,
         /// The document's reference.
         document: String,

@@ -52,13 +52,10 @@ impl Containers {
     /// When an image or the network cannot be had.
     pub async fn open(
         engine: &Engine,
-        rooms: Vec<&Room>,
+        rooms: &[&Room],
         tell: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<Self, EngineError> {
-        let named: BTreeSet<String> = rooms
-            .into_iter()
-            .filter_map(|room| room.image.clone())
-            .collect();
+        let named: BTreeSet<String> = rooms.iter().filter_map(|room| room.image.clone()).collect();
         Image::Process.ensure(engine, tell).await?;
         for name in named {
             Image::Named(name).ensure(engine, tell).await?;

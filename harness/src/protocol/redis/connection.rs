@@ -282,9 +282,7 @@ impl Connection {
 
     /// A script between two readings of the queues, where that is needed and can be done.
     async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
-        let Some(request) = call.request.get::<RedisRequest>() else {
-            return None;
-        };
+        let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.watches || !request.commands[0].is_script() {
             return None;
         }

@@ -179,9 +179,7 @@ impl Coordinator {
     /// The reply with the entries that never reached the queue.
     pub(super) fn with_refused_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
         let refused = self.state().refused_entries.remove(&call.id)?;
-        let Some(reply) = reply.get::<SqsReply>() else {
-            return None;
-        };
+        let reply = reply.get::<SqsReply>()?;
         let mut reply = reply.clone();
         let mut all = reply.body.get("Failed").cloned().unwrap_or(json!([]));
         if let Some(all) = all.as_array_mut() {

@@ -173,7 +173,9 @@ impl Coordinator {
     ) -> Vec<Triggered> {
         let Some(open) = whose.open else {
             let (triggered, undecided) = self.trigger(call, spot, side, whose.message.as_ref());
-            undecided.into_iter().for_each(|it| self.doubt(it.doubt));
+            for it in undecided {
+                self.doubt(it.doubt);
+            }
             return triggered;
         };
         let message = whose.message.or_else(|| self.resolved(open));

@@ -231,9 +231,7 @@ impl Coordinator {
     }
 
     pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
-        let Some(request) = call.request.get::<HttpRequest>() else {
-            return None;
-        };
+        let request = call.request.get::<HttpRequest>()?;
         let state = self.state();
         // A content length may equal the number of another job.
         let values = request.headers.iter().map(|(_, value)| value);

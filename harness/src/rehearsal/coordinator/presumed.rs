@@ -181,9 +181,7 @@ impl Coordinator {
     /// The job in a request to a service that the harness plays, which answers with what
     /// the job's message carries.
     pub(super) fn job_served(&self, call: &Call) -> Option<String> {
-        let Some(request) = call.request.get::<HttpRequest>() else {
-            return None;
-        };
+        let request = call.request.get::<HttpRequest>()?;
         let service = self.0.manifest.dependencies.get(&call.dependency)?;
         let serves = |route: &&Route| {
             let replies = &mut route.replies.iter();

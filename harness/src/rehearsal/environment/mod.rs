@@ -288,10 +288,11 @@ async fn start(
 ) -> Result<Arc<dyn Driver>, EnvironmentError> {
     supply.open(tell).await?;
     let processes = supply.means.manifest.processes.values();
+    let rooms: Vec<_> = processes.map(|process| &process.container.room).collect();
     let opening = Opening {
         registry: &supply.means.registry,
         engine: supply.means.engine.as_ref(),
-        rooms: processes.map(|process| &process.container.room).collect(),
+        rooms: &rooms,
         tell: &**tell,
     };
     (kind.open)(opening).await.map_err(EnvironmentError::Driver)

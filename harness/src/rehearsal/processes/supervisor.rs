@@ -313,7 +313,7 @@ impl Processes {
                     _ => format!("its first call of {}", pattern.describe()),
                 };
                 Condition::new(expected, |_| async move {
-                    coordinator.first_call(&incarnation).await
+                    coordinator.first_call(&incarnation).await;
                 })
             }
             (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),

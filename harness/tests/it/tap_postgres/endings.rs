@@ -136,7 +136,7 @@ async fn a_server_that_ends_a_connection_is_passed_on_with_its_last_words() {
             events.iter().find_map(|event| match event {
                 Told::After(_, reply, true) => match &**reply {
                     Reply::Broken { reason } => Some(reason.clone()),
-                    _ => None,
+                    Reply::Answered(_) => None,
                 },
                 _ => None,
             })

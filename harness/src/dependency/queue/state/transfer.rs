@@ -10,6 +10,7 @@ use super::super::moment::Moment;
 use super::super::refusal::{Code, Refusal};
 use super::QueueStore;
 use super::message::Message;
+use super::queue::Queue;
 
 /// One move task.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -226,7 +227,7 @@ impl QueueStore {
         let taken = self
             .queues
             .get_mut(&task.source)
-            .and_then(|source| source.take_front());
+            .and_then(Queue::take_front);
         if let (Some(message), Some(queue)) = (taken, self.queues.get_mut(&destination)) {
             // A moved message is a new one, with an id and a time of its own.
             let id = derived(task.id, message.id);

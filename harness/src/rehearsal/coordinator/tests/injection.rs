@@ -133,7 +133,7 @@ async fn an_answer_is_an_error_of_the_calls_own_protocol() {
     let bench = armed(Effect::Answer("503".to_owned()), "handing-over");
     match bench.before(&parcel(&bench, "M1")).await {
         Before::Answer(ref reply) if let Some(reply) = reply.get::<HttpReply>() => {
-            assert_eq!(reply.status, 503)
+            assert_eq!(reply.status, 503);
         }
         other => panic!("{other:?}"),
     }
