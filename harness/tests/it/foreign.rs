@@ -69,6 +69,7 @@ cases! {
     what_is_done_already_may_be_done_again "done-again"
     ids_may_be_uuids_in_binary "uuid-ids"
     a_copy_that_carries_a_job_on_is_no_second_job "retry-by-republish"
+    a_message_with_several_jobs_is_each_one_s "records-in-one-envelope"
 }
 
 /// Who takes messages from a queue is seen; nobody has to say it.
