@@ -181,3 +181,4 @@ Feature: A living worker is taken for dead
       | quarantined      | 0 |
       | outside requests | 1 |
     And M1 passed outside-intended 1 time
+    And M1 passed deleted 1 time
