@@ -10,7 +10,7 @@ use super::names::Names;
 use super::{Account, Deletion, Evidence, work};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, MessageName, StageName};
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Recognise};
 
 /// The accounts of all declared messages.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,8 @@ pub struct Ledger {
     over: HashSet<String>,
     /// Where calls to queues began.
     began: HashMap<CallId, u64>,
+    /// Those of them in whose messages `recognise` names places: each value there means a job.
+    placed: HashSet<CallId>,
 }
 
 /// A copy of a message.
@@ -170,15 +172,19 @@ impl Ledger {
                 .is_none_or(|known| !known.config.queues().is_empty()) =>
             {
                 self.began.insert(*call, seq);
+                let recognise = manifest.messages.recognise.get(dependency);
+                if matches!(recognise, Some(Recognise::Places(_))) {
+                    self.placed.insert(*call);
+                }
             }
             Event::Sent {
-                queue,
+                call,
                 message_id,
                 message,
                 ids,
                 ..
             } => {
-                if ids.len() > 1 && manifest.places_ids_in(queue) {
+                if ids.len() > 1 && self.placed.contains(call) {
                     self.name_each(message_id, message.as_ref(), ids);
                 } else {
                     self.name_one(message_id, message.as_ref(), ids);

@@ -189,15 +189,6 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// Whether `recognise` says where ids stand in the messages of this queue, so that each
-    /// value found there means a job.
-    pub fn places_ids_in(&self, queue: &str) -> bool {
-        self.queues().any(|(dependency, name)| {
-            let recognise = self.messages.recognise.get(dependency);
-            name == queue && matches!(recognise, Some(Recognise::Places(_)))
-        })
-    }
-
     /// Whether passing this stage ends a message.
     pub fn is_end(&self, stage: &StageName) -> bool {
         self.terminal.values().any(|end| end.stage == *stage)

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::judge::judge;
-use crate::judge::story::{MANIFEST, Story, job};
+use crate::judge::story::{MANIFEST, Story, job, packer};
 
 fn evidence(entries: &[Entry]) -> Evidence<'_> {
     Evidence {
@@ -242,14 +242,17 @@ fn a_copy_that_comes_back_was_not_deleted() {
 
 /// One copy for M1 and M2 is sent before the client of M2 knows its job.
 fn in_one_envelope() -> Story {
+    let sending = Story::new()
+        .accepted("M1")
+        .called(&packer(1), "SendMessage orders");
     let sent = Event::Sent {
-        call: CallId(900),
-        queue: "orders".to_owned(),
+        call: sending.last_call(),
+        queue: "run-1-orders".to_owned(),
         message_id: "both".to_owned(),
         message: Some("M1".into()),
         ids: vec!["job-of-M1".to_owned(), "job-of-M2".to_owned()],
     };
-    let story = Story::new().accepted("M1").then(sent).accepted("M2");
+    let story = sending.then(sent).accepted("M2");
     story.delivered("M1", "both")
 }
 
