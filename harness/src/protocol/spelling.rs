@@ -99,15 +99,15 @@ mod tests {
             Asked::Commands(vec!["LPUSH retries".to_owned()]),
             Asked::Request {
                 method: "POST".to_owned(),
-                path: "/notifications".to_owned(),
+                path: "/confirmations".to_owned(),
             },
         ];
         for (written, meant) in [
             ("update job set job_id", "update jobs set job_id"),
             ("udpate jobs", "update jobs"),
             ("LPUSH retires", "LPUSH retries"),
-            ("POST /notificatons", "POST /notifications"),
-            ("POST /Notifications", "POST /notifications"),
+            ("POST /confirmatons", "POST /confirmations"),
+            ("POST /Confirmations", "POST /confirmations"),
         ] {
             assert_eq!(respelt(written, &made).as_deref(), Some(meant));
         }
