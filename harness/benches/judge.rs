@@ -97,7 +97,10 @@ impl Told {
             content: Blob::of(b"content"),
         });
         let of = || message.clone();
-        self.append(Event::Submitting { message: of() });
+        self.append(Event::Submitting {
+            message: of(),
+            probe: false,
+        });
         self.append(Event::Accepted {
             message: of(),
             job: job.clone(),
@@ -149,6 +152,7 @@ impl Told {
     fn delivered(&mut self, message: &MessageName, copy: &str) {
         let call = self.call("queue");
         self.append(Event::Delivered {
+            via: None,
             call,
             author: packer(),
             queue: "orders".to_owned(),
@@ -192,6 +196,7 @@ impl Told {
             shape: None,
         });
         self.append(Event::Replied {
+            transaction: None,
             status: None,
             wrote: false,
             call,

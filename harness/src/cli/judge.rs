@@ -10,6 +10,7 @@ use crate::gherkin::Exit;
 use crate::history::{self, Entry, Event};
 use crate::judge::{self, Evidence, Finding, Judgement, Verdict};
 use crate::manifest::Manifest;
+use crate::model::Model;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct JudgeArguments {
@@ -42,10 +43,12 @@ pub(super) fn judge(
         manifest: &manifest,
         entries: &entries,
     });
+    let mut unfinished = Vec::new();
     if !matches!(
         entries.last().map(|entry| &entry.event),
         Some(Event::Ended { .. })
     ) {
+        unfinished = Model::replay(&manifest, &entries).unfinished();
         judgement.unproven.push(Finding::new(
             "the history breaks off before the rehearsal ended",
         ));
@@ -55,7 +58,7 @@ pub(super) fn judge(
     }
     surroundings
         .out
-        .write_all(told(&entries, &judgement).as_bytes())
+        .write_all(told(&entries, &judgement, &unfinished).as_bytes())
         .map_err(|error| Halt::output(&error))?;
     Ok(match judgement.verdict {
         Verdict::Passed => Exit::Passed,
@@ -65,7 +68,7 @@ pub(super) fn judge(
     })
 }
 
-fn told(entries: &[Entry], judgement: &Judgement) -> String {
+fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> String {
     let mut text = String::new();
     if let Some(Event::Began {
         scenario,
@@ -92,6 +95,9 @@ fn told(entries: &[Entry], judgement: &Judgement) -> String {
     }
     for reason in &judgement.unproven {
         let _ = writeln!(text, "  unproven: {reason}");
+    }
+    for line in unfinished {
+        let _ = writeln!(text, "    where it breaks off, {line}");
     }
     for warning in &judgement.warnings {
         let places: Vec<String> = warning.evidence.iter().map(ToString::to_string).collect();

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Shared, Text, Words};
+use super::values::{is_so, yes};
+use super::{
+    Attribution, Blob, Content, DeathCause, Handling, Other, Shared, Text, Transaction, Words,
+};
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
@@ -12,61 +15,34 @@ use crate::ids::{
 use crate::shape::Shape;
 use crate::tap::{Extent, Side};
 
-/// The version of the history's format. A change that an older reader would
-/// misunderstand raises it.
-pub const SCHEMA: u32 = 2;
-
-/// One line of a history.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Entry {
-    /// Position in the one order of the rehearsal, from 1. Judges order by this.
-    pub seq: u64,
-    /// Microseconds since the rehearsal began (monotonic). For people.
-    pub at_us: u64,
-    /// What was seen or done.
-    #[serde(flatten)]
-    pub event: Event,
-}
-
 /// What the harness saw or did.
+///
+/// In all of them a `queue` is named as at its dependency, a `message_id` is a copy in a queue and
+/// a `receipt` one delivery of a copy. A `message` is none where nobody knows it yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Event {
     /// The first line.
     Began {
-        /// [`SCHEMA`].
+        /// [`SCHEMA`](super::SCHEMA).
         schema: u32,
-        /// The system under rehearsal, as its manifest calls it.
         #[serde(default)]
         system: String,
-        /// The run it belongs to.
         run: String,
-        /// The scenario's name.
         scenario: String,
-        /// Where the scenario stands.
         place: String,
-        /// The seed of every random choice.
         seed: u64,
-        /// Versions of the harness and of what it started.
         versions: BTreeMap<String, String>,
     },
     /// A step of the scenario begins.
-    Step {
-        /// As written.
-        text: String,
-    },
+    Step { text: String },
 
     /// A process was started.
-    Started {
-        incarnation: Incarnation,
-        /// Its process id.
-        pid: i32,
-    },
+    Started { incarnation: Incarnation, pid: i32 },
     /// A process counts as ready.
     Ready { incarnation: Incarnation },
     /// The harness is about to send a signal.
     Signalled {
-        /// To whom.
         incarnation: Incarnation,
         /// `SIGKILL`, …
         signal: String,
@@ -76,27 +52,17 @@ pub enum Event {
     /// A process ended, and was reaped.
     Exited {
         incarnation: Incarnation,
-        /// Its exit code, unless a signal ended it.
         code: Option<i32>,
-        /// The signal that ended it.
         signal: Option<String>,
-        /// Who wanted it.
         cause: DeathCause,
-        /// The messages it had in hand.
         in_hand: Vec<MessageName>,
     },
     /// One child of a process was killed by a fault, and seen dead.
-    ChildKilled {
-        incarnation: Incarnation,
-        /// The child's process id.
-        pid: i32,
-    },
+    ChildKilled { incarnation: Incarnation, pid: i32 },
     /// What a process wrote last, whose end nobody had ordered or announced.
     LastWords {
         incarnation: Incarnation,
-        /// The last lines.
         lines: Vec<String>,
-        /// The file that holds all of it.
         log: String,
     },
     /// All connections of an ended incarnation have ended on both sides.
@@ -106,7 +72,6 @@ pub enum Event {
     Connected {
         connection: ConnectionId,
         author: Author,
-        /// To whom.
         dependency: DependencyName,
     },
     /// A connection ended on both sides.
@@ -116,16 +81,11 @@ pub enum Event {
     },
     /// What all calls of one kind have in common. It stands before the first of them.
     Kind {
-        /// Its number.
         kind: u64,
-        /// The summary of the first of them.
         summary: Text,
-        /// See [`Event::Called`].
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: Words,
-        /// See [`Event::Called`].
         shape: Shared<Shape>,
-        /// The statements of the first of them, one a line.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         statements: Option<Text>,
     },
@@ -133,9 +93,7 @@ pub enum Event {
     Called {
         call: CallId,
         connection: ConnectionId,
-        /// Who made it.
         author: Author,
-        /// To whom.
         dependency: DependencyName,
         /// What kind of call it is: what stands there is not written again. None in
         /// histories that are older than this member.
@@ -148,16 +106,12 @@ pub enum Event {
         /// each statement in lower case (once only the first). Empty in histories that are older than this member.
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: Words,
-        /// What it asks for, without what differs from message to message.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shape: Option<Shared<Shape>>,
-        /// The messages it is about, as far as known then.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         messages: Vec<MessageName>,
-        /// How it was attributed.
         #[serde(default, skip_serializing_if = "Attribution::is_none")]
         attribution: Attribution,
-        /// The deliveries that it names, at a queue.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         receipts: Vec<String>,
         /// Body or parameters; the statements too, where they are not those of its kind.
@@ -165,17 +119,12 @@ pub enum Event {
         content: Content,
     },
     /// A call reached its dependency only partly, or not at all.
-    NotForwarded {
-        call: CallId,
-        /// How much of it arrived.
-        extent: Extent,
-    },
+    NotForwarded { call: CallId, extent: Extent },
     /// A reply was read whole; no byte of it was delivered yet.
     Replied {
         call: CallId,
         /// The outcome in a line for people: `200`, `COMMIT`, `error 40001 …`.
         summary: Text,
-        /// The status code, where the protocol has one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         status: Option<u16>,
         /// Whether it made a change of the dependency durable.
@@ -184,18 +133,18 @@ pub enum Event {
         /// Whether a caller was there to get it.
         #[serde(default = "yes", skip_serializing_if = "is_so")]
         deliverable: bool,
-        /// Whether it reports success.
         #[serde(default = "yes", skip_serializing_if = "is_so")]
         ok: bool,
+        /// What the transaction of its connection has become, if this reply changed that.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        transaction: Option<Transaction>,
         /// What it holds, unless other entries tell.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
     /// A database sent the message of a NOTIFY to a session that listens.
     Notified {
-        /// Whose session.
         author: Author,
-        /// Which database.
         dependency: DependencyName,
         channel: String,
         payload: String,
@@ -204,44 +153,32 @@ pub enum Event {
     },
     /// A body that was passed on as it came is over.
     Streamed {
-        /// Of this call.
         call: CallId,
-        /// Its own body, or its reply's.
         side: Side,
-        /// How many bytes passed.
         len: u64,
         /// Their SHA-256 in hex.
         sha256: String,
-        /// Whether it came to its end.
         whole: bool,
     },
     /// The harness answered in the dependency's place, dropped the call, or dropped
     /// or replaced the reply.
     Injected {
         call: CallId,
-        /// At which boundary.
         side: Side,
-        /// What was done to it.
         what: String,
-        /// By order of.
+        /// None in histories that are older than this member.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        handling: Option<Handling>,
         fault: Option<FaultId>,
     },
     /// The caller went away before its reply.
-    Abandoned {
-        call: CallId,
-        /// While held at this side.
-        side: Side,
-    },
+    Abandoned { call: CallId, side: Side },
 
     /// A queue took a message.
     Sent {
-        /// By this call.
         call: CallId,
-        /// The queue's name at the dependency.
         queue: String,
-        /// The copy.
         message_id: String,
-        /// The message, if known.
         message: Option<MessageName>,
         /// The ids in its content, where the message was not known yet or there are several.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -249,11 +186,8 @@ pub enum Event {
     },
     /// A FIFO queue gave a message its place in a group.
     Placed {
-        /// By this call.
         call: CallId,
-        /// The queue's name at the dependency.
         queue: String,
-        /// The copy.
         message_id: String,
         group: String,
         /// Its number: the larger is the later.
@@ -261,35 +195,26 @@ pub enum Event {
     },
     /// A queue handed a message over.
     Delivered {
-        /// By this call.
         call: CallId,
-        /// To whom.
+        /// Over which connection, from whom. None in histories that are older than this member.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        via: Option<(ConnectionId, DependencyName)>,
         author: Author,
-        /// The queue's name at the dependency.
         queue: String,
-        /// The copy.
         message_id: String,
-        /// The delivery.
         receipt: String,
-        /// The message, if known.
         message: Option<MessageName>,
         /// Whether a caller was there to get it.
         deliverable: bool,
-        /// Its content.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         body: Content,
     },
     /// A queue was asked by its receiver to delete a message, and answered with success.
     Deleted {
-        /// By this call.
         call: CallId,
-        /// Who asked.
         author: Author,
-        /// The delivery.
         receipt: String,
-        /// The copy, if the delivery was witnessed.
         message_id: Option<String>,
-        /// The message, if known.
         message: Option<MessageName>,
         /// Whether the queue kept the copy all the same, where it tells: SQS answers with
         /// success either way.
@@ -298,24 +223,21 @@ pub enum Event {
     },
     /// A receiver changed how long a message stays invisible.
     VisibilityChanged {
-        /// By this call.
         call: CallId,
-        /// The delivery.
         receipt: String,
-        /// The message, if known.
         message: Option<MessageName>,
         /// Seconds from now.
         seconds: i64,
     },
+    /// Deliveries are nobody's though their process lives: its reply was lost, or its child killed.
+    Orphaned { receipts: Vec<String> },
+    /// The scenario ended the visibility of deliveries whose receivers may still be at work.
+    Revoked { receipts: Vec<String> },
     /// The harness made an orphaned delivery visible at once.
     Expired {
-        /// The delivery.
         receipt: String,
-        /// The copy.
         message_id: String,
-        /// The message, if known.
         message: Option<MessageName>,
-        /// The owner that is gone.
         owner: Incarnation,
         /// For how many seconds a message of its queue may stay hidden, if that is known.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -323,34 +245,26 @@ pub enum Event {
     },
     /// A service played by the harness got a request and did what there was to do.
     Performed {
-        /// Which service.
         dependency: DependencyName,
-        /// The request in a line.
         request: String,
         /// The route that it took, as the manifest writes it: `POST /parcels`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         route: Option<String>,
-        /// Whether a write was performed.
         write: bool,
         /// Whether nothing was performed, because an earlier write had the same
         /// idempotency key: it was answered as that one was.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeated: bool,
-        /// The message, if known.
         message: Option<MessageName>,
-        /// The job id or name as it stood in the request.
         job: Option<String>,
-        /// Further jobs that the same request was for.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         others: Vec<Other>,
-        /// The group of jobs that it was for.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         group: Option<String>,
         /// Whether the request carried nothing in which anybody could name anything: no body,
         /// no query, no header beyond those of the protocol, and a path without a place for it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         bare: bool,
-        /// The status code it answered.
         status: u16,
     },
 
@@ -358,11 +272,8 @@ pub enum Event {
     Stage {
         stage: StageName,
         incarnation: Incarnation,
-        /// At this call.
         call: CallId,
-        /// With which message, if known.
         message: Option<MessageName>,
-        /// Values picked from the call.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         captured: BTreeMap<String, String>,
         /// Whether it only made again what the message's end had made already: it is no
@@ -376,9 +287,7 @@ pub enum Event {
     Unclear {
         stage: StageName,
         incarnation: Incarnation,
-        /// At this call.
         call: CallId,
-        /// Values picked from the call.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         captured: BTreeMap<String, String>,
     },
@@ -388,9 +297,7 @@ pub enum Event {
 
     /// A message of the scenario was declared.
     Declared {
-        /// Its name.
         message: MessageName,
-        /// What it carries.
         kind: String,
         /// The role that it is announced to kill.
         kills: Option<String>,
@@ -398,25 +305,21 @@ pub enum Event {
     },
     /// The system made a message of its own: what was submitted is done in parts.
     Made {
-        /// Its name, given here.
         message: MessageName,
-        /// The message that it was made for, if known.
         parent: Option<MessageName>,
-        /// Its job id.
         job: String,
-        /// The stage that makes it.
         stage: StageName,
-        /// By this call.
         call: CallId,
     },
     /// The client begins to submit a message.
-    Submitting { message: MessageName },
-    /// The client knows the job's id.
-    Accepted {
+    Submitting {
         message: MessageName,
-        /// Its job id.
-        job: String,
+        /// Whether it only asks what the system answers: no `accepted` or `refused` follows.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        probe: bool,
     },
+    /// The client knows the job's id.
+    Accepted { message: MessageName, job: String },
     /// The client gave up, or was refused.
     Refused {
         message: MessageName,
@@ -427,30 +330,21 @@ pub enum Event {
 
     /// A fault was armed.
     Armed {
-        /// Its number.
         fault: FaultId,
-        /// In words.
         text: String,
         /// How many times it must land for the scenario to be proven.
         expected: u32,
-        /// The dependency that fails, if it is an outage.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         outage: Option<DependencyName>,
     },
     /// A fault's trigger was met.
     Triggered {
         fault: FaultId,
-        /// At this call.
         call: Option<CallId>,
-        /// With this message.
         message: Option<MessageName>,
     },
     /// A fault's effect was witnessed.
-    Landed {
-        fault: FaultId,
-        /// What was seen.
-        evidence: String,
-    },
+    Landed { fault: FaultId, evidence: String },
     /// A fault was triggered and its effect could not be witnessed.
     Missed { fault: FaultId, reason: String },
     /// A fault is over.
@@ -458,21 +352,16 @@ pub enum Event {
 
     /// An operator's command, or another question to the system, was run.
     Operator {
-        /// The command in a line.
         command: String,
-        /// Its exit code.
         code: Option<i32>,
-        /// What it printed.
         output: Blob,
     },
     /// The preflight found that the scenario cannot go as it is meant to.
     Warned { warning: String },
     /// A consumer is about to ask a queue for messages.
     Receiving {
-        /// By this call.
         call: CallId,
         incarnation: Incarnation,
-        /// How many at most.
         at_most: u32,
         /// For how many seconds it hides them, if it says so itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -502,18 +391,14 @@ pub enum Event {
     Reached { role: RoleName, instance: u32 },
     /// The harness put a message of a dead-letter queue back on the queue that it came from.
     Redriven {
-        /// The copy that is gone.
         from: String,
-        /// The copy that the queue took.
         to: String,
-        /// The message, if known.
         message: Option<MessageName>,
     },
     /// What the scenario's own steps came to.
     Concluded {
         /// `passed`, `failed`, `invalid`, `error`, `unproven` or `interrupted`.
         verdict: String,
-        /// What they found, in words.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         reasons: Vec<String>,
     },
@@ -532,34 +417,26 @@ pub enum Event {
     Counted {
         /// The total: `attempts started`.
         total: String,
-        /// By label, where it is split.
         label: Option<String>,
         /// Who says so: `witness` or `claim`.
         source: String,
-        /// The figure.
         value: i64,
     },
     /// What is on record of a message whose attempts are used up, read once everything is
     /// quiet.
     Exhausted {
         message: MessageName,
-        /// The limit of this scenario.
         limit: i64,
         /// How many attempts counted; none: nothing says so.
         counted: Option<i64>,
-        /// The content that was kept.
         content: Option<Blob>,
-        /// The last stage that was kept.
         last_stage: Option<String>,
     },
     /// What the system says of a message that has its end, read once everything is quiet.
     Observed {
         message: MessageName,
-        /// The end, as the manifest calls it.
         end: String,
-        /// The observation that was made.
         observation: String,
-        /// What it read; none: nothing.
         value: Option<String>,
     },
     /// Something that a call could not be attributed to although a trigger waits for it,
@@ -567,77 +444,4 @@ pub enum Event {
     Doubt { reason: String },
     /// The harness could not do something.
     Trouble { reason: String },
-}
-
-/// A further job of a request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Other {
-    /// The job id or name as it stood in the request.
-    pub job: String,
-    /// The message, if known.
-    pub message: Option<MessageName>,
-}
-
-/// Content of a call or reply, where there is any. The file has it: memory does not keep it.
-pub type Content = Option<Box<Blob>>;
-
-fn yes() -> bool {
-    true
-}
-
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde asks with a reference"
-)]
-fn is_so(value: &bool) -> bool {
-    *value
-}
-
-impl Attribution {
-    #[expect(
-        clippy::trivially_copy_pass_by_ref,
-        reason = "serde asks with a reference"
-    )]
-    fn is_none(&self) -> bool {
-        *self == Self::None
-    }
-}
-
-impl Event {
-    /// Takes out what memory does not keep.
-    pub(super) fn forget_content(&mut self) {
-        match self {
-            Self::Called { content, .. }
-            | Self::Replied { content, .. }
-            | Self::Delivered { body: content, .. } => *content = None,
-            _ => {}
-        }
-    }
-}
-
-/// How a call's messages were found.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Attribution {
-    /// By an id in the call.
-    Id,
-    /// By the one message that its author had in hand.
-    InHand,
-    /// Not at all.
-    #[default]
-    None,
-}
-
-/// Who wanted a process's end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DeathCause {
-    /// A fault, or a step of the scenario.
-    Ordered,
-    /// A message in hand was announced to kill it.
-    Announced,
-    /// The end of the rehearsal.
-    Shutdown,
-    /// Nobody.
-    Unexpected,
 }

@@ -2,6 +2,7 @@
 //! entry stands in the file before the bytes it tells of are passed on.
 
 mod blob;
+mod entry;
 mod event;
 mod kinds;
 mod masking;
@@ -11,15 +12,18 @@ mod shelf;
 mod tally;
 mod text;
 mod thin;
+mod values;
 mod writer;
 
 pub use blob::Blob;
 pub(crate) use blob::hex;
-pub use event::{Attribution, Content, DeathCause, Entry, Event, Other, SCHEMA};
+pub use entry::{Entry, SCHEMA};
+pub use event::Event;
 pub(crate) use masking::Masking;
 pub use reader::{UnreadableHistory, read, read_as_far};
 pub use tally::{Made, Tally};
 pub use text::{Shared, Text, Words};
 #[cfg(test)]
 pub(crate) use thin::thin;
+pub use values::{Attribution, Content, DeathCause, Handling, Other, Transaction};
 pub use writer::{History, HistoryError, Said};

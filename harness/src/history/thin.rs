@@ -131,6 +131,7 @@ mod tests {
     fn answered(story: Story, wrote: bool, ok: bool) -> Story {
         let call = story.last_call();
         story.then(Event::Replied {
+            transaction: None,
             call,
             summary: Text::default(),
             status: None,

@@ -40,7 +40,7 @@ pub struct History {
     last: watch::Sender<u64>,
 }
 
-type Observer = Box<dyn Fn(&Event) + Send>;
+type Observer = Box<dyn Fn(&Entry) + Send>;
 
 struct Inner {
     file: File,
@@ -194,7 +194,7 @@ impl History {
         taken.give_back(&mut entry.event);
         entry.event.forget_content();
         for observer in &inner.observers {
-            observer(&entry.event);
+            observer(&entry);
         }
         let Inner { tally, entries, .. } = inner;
         match naming::heed(entries, &entry) {
@@ -249,8 +249,8 @@ impl History {
         blob
     }
 
-    /// Shows every further event to somebody, in order and before anybody else can append.
-    pub(crate) fn observe(&self, observer: impl Fn(&Event) + Send + 'static) {
+    /// Shows every further entry to somebody, in order and before anybody else can append.
+    pub(crate) fn observe(&self, observer: impl Fn(&Entry) + Send + 'static) {
         self.inner().observers.push(Box::new(observer));
     }
 

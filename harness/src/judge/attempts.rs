@@ -85,7 +85,7 @@ impl<'m> Attempts<'m> {
         work::note();
         let seq = entry.seq;
         match &entry.event {
-            Event::Submitting { message } => {
+            Event::Submitting { message, .. } => {
                 let series = self.of_mut(message);
                 if series.began.is_none() {
                     series.begin_first(seq);

@@ -294,6 +294,7 @@ fn with_calls(story: &Story, calls: &[(prop::sample::Index, bool, bool)]) -> Vec
         let call = CallId(number);
         let (from, to) = (place.index(events.len() - 1) + 1, events.len());
         let replied = Event::Replied {
+            transaction: None,
             call,
             summary: Text::default(),
             status: None,

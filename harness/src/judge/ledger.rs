@@ -105,7 +105,7 @@ impl Ledger {
                 self.of_mut(message);
             }
             // A client that tries again means the same series.
-            Event::Submitting { message } => {
+            Event::Submitting { message, .. } => {
                 let series = &mut self.of_mut(message).series;
                 if series.is_empty() {
                     series.push(seq);

@@ -126,6 +126,7 @@ impl Story {
         self.declared(message, None)
             .then(Event::Submitting {
                 message: message.into(),
+                probe: false,
             })
             .then(Event::Accepted {
                 message: message.into(),
@@ -195,6 +196,7 @@ impl Story {
         let told = self.called(&packer(1), "ReceiveMessage orders");
         let (call, receipt) = (CallId(told.calls), format!("{copy}-{}", told.calls));
         told.then(Event::Delivered {
+            via: None,
             call,
             author: Author::Process(packer(1)),
             queue: queue.to_owned(),

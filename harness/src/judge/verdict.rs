@@ -171,7 +171,7 @@ pub fn submitted(entries: &[Entry]) -> BTreeSet<&MessageName> {
     entries
         .iter()
         .filter_map(|entry| match &entry.event {
-            Event::Submitting { message }
+            Event::Submitting { message, .. }
             | Event::Sent {
                 message: Some(message),
                 ..

@@ -1,21 +1,32 @@
 //! The state that a history comes to. A [`Model`] changes by nothing but entries, applied one
 //! by one, so a history file replays to the model that its rehearsal decided by.
 
+mod calls;
+mod deliveries;
+mod unfinished;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use nix::sys::signal::Signal;
 
+pub use self::calls::OpenCalls;
+pub use self::deliveries::{DeliveredCopy, Deliveries, Delivery, DeliveryState};
 use crate::history::{Entry, Event, History};
 use crate::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName};
 use crate::manifest::Manifest;
 
-/// What the entries so far say of faults, messages, processes and consumption.
+/// What the entries so far say of calls, deliveries, faults, messages, processes and consumption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
+    calls: OpenCalls,
+    deliveries: Deliveries,
+
     faults: BTreeMap<FaultId, Landings>,
     doubts: BTreeSet<String>,
 
+    /// Messages whose client waits for its answer.
+    submitting: BTreeSet<MessageName>,
     /// Messages of which some id is on record.
     identified: BTreeSet<MessageName>,
     /// Messages whose submission told no id.
@@ -28,8 +39,6 @@ pub struct Model {
     /// Roles, or single instances, that are expected to die by themselves.
     mortal: BTreeSet<(RoleName, Option<u32>)>,
     terminated: BTreeSet<Incarnation>,
-    /// Those that are stopped and never go on.
-    left_standing: BTreeSet<Incarnation>,
     connected: BTreeSet<(Incarnation, DependencyName)>,
 
     /// Whether the system has paused or stopped consumption, and not resumed it since.
@@ -52,12 +61,15 @@ impl Model {
     pub fn replay(manifest: &Manifest, entries: &[Entry]) -> Self {
         let mut model = Self::default();
         for entry in entries {
-            model.apply(manifest, &entry.event);
+            model.apply(manifest, entry);
         }
         model
     }
 
-    fn apply(&mut self, manifest: &Manifest, event: &Event) {
+    fn apply(&mut self, manifest: &Manifest, entry: &Entry) {
+        let event = &entry.event;
+        self.calls.apply(event);
+        self.deliveries.apply(entry);
         self.apply_to_faults(event);
         self.apply_to_messages(event);
         self.apply_to_processes(event);
@@ -97,12 +109,22 @@ impl Model {
             Event::Alias { message, .. } => {
                 self.identified.insert(message.clone());
             }
+            Event::Submitting {
+                message,
+                probe: false,
+            } => {
+                self.submitting.insert(message.clone());
+            }
             Event::Accepted { message, .. } => {
+                self.submitting.remove(message);
                 self.identified.insert(message.clone());
                 self.unanswered.remove(message);
             }
-            Event::Refused { message, .. } if !self.identified.contains(message) => {
-                self.unanswered.insert(message.clone());
+            Event::Refused { message, .. } => {
+                self.submitting.remove(message);
+                if !self.identified.contains(message) {
+                    self.unanswered.insert(message.clone());
+                }
             }
             _ => {}
         }
@@ -119,12 +141,6 @@ impl Model {
                 ..
             } if signal == Signal::SIGTERM.as_str() => {
                 self.terminated.insert(incarnation.clone());
-            }
-            Event::LeftStanding { incarnation } => {
-                self.left_standing.insert(incarnation.clone());
-            }
-            Event::Exited { incarnation, .. } => {
-                self.left_standing.remove(incarnation);
             }
             Event::Connected {
                 author, dependency, ..
@@ -161,6 +177,19 @@ impl Model {
         } else if consumption.resumed.iter().any(|resumed| resumed == stage) {
             self.paused = false;
         }
+    }
+
+    pub fn calls(&self) -> &OpenCalls {
+        &self.calls
+    }
+
+    pub fn deliveries(&self) -> &Deliveries {
+        &self.deliveries
+    }
+
+    /// The messages whose client waits for its answer.
+    pub fn submitting(&self) -> &BTreeSet<MessageName> {
+        &self.submitting
     }
 
     pub fn is_paused(&self) -> bool {
@@ -212,7 +241,7 @@ impl Model {
 
     /// Whether it is stopped and never goes on.
     pub fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
-        self.left_standing.contains(incarnation)
+        self.deliveries.is_left_standing(incarnation)
     }
 
     /// Which process has connected to which dependency, ever.
@@ -231,9 +260,9 @@ impl LiveModel {
         let so_far = history.read(|entries| Model::replay(&manifest, entries));
         let live = Self(Arc::new(Mutex::new(so_far)));
         let model = Arc::clone(&live.0);
-        history.observe(move |event| {
+        history.observe(move |entry| {
             let mut model = model.lock().unwrap_or_else(PoisonError::into_inner);
-            model.apply(&manifest, event);
+            model.apply(&manifest, entry);
         });
         live
     }

@@ -159,6 +159,7 @@ impl Rehearsal {
     pub async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
         self.coordinator.history().append(Event::Submitting {
             message: posting.content.clone(),
+            probe: true,
         });
         self.send(posting).await
     }

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use super::Rehearsal;
-use super::deliveries::Delivery;
 use super::unrest::Reason;
 use crate::history::{Entry, Event};
+use crate::model::Delivery;
 
 impl Rehearsal {
     /// In how long what keeps it from being quiet is over by its queue's clock, and no longer

@@ -18,7 +18,6 @@ mod company;
 mod consumption;
 mod control;
 mod coordinator;
-mod deliveries;
 mod dependencies;
 mod doors;
 mod durable;

@@ -60,7 +60,7 @@ fn says_asked_wrongly(status: u16) -> bool {
 /// What happened since a message was submitted last.
 fn since_submitted<'e>(entries: &'e [Entry], message: &MessageName) -> &'e [Entry] {
     let begun = entries.iter().rposition(
-        |entry| matches!(&entry.event, Event::Submitting { message: of } if of == message),
+        |entry| matches!(&entry.event, Event::Submitting { message: of, .. } if of == message),
     );
     &entries[begun.unwrap_or(entries.len())..]
 }
@@ -98,6 +98,7 @@ mod tests {
         let story = Story::new()
             .then(Event::Submitting {
                 message: "M1".into(),
+                probe: false,
             })
             .then(Event::Called {
                 kind: None,
@@ -114,6 +115,7 @@ mod tests {
                 content: None,
             })
             .then(Event::Injected {
+                handling: None,
                 call: CallId(1),
                 side: Side::Before,
                 what: "answered 503".to_owned(),
@@ -148,6 +150,7 @@ mod tests {
     fn injected_nothing() -> Story {
         Story::new().then(Event::Submitting {
             message: "M1".into(),
+            probe: false,
         })
     }
 }

@@ -162,6 +162,7 @@ mod tests {
         let story = story.called(&packer(1), "DeleteMessage orders");
         let call = story.last_call();
         let story = story.then(Event::Replied {
+            transaction: None,
             call,
             summary: "400 ReceiptHandleIsInvalid".into(),
             deliverable: true,

@@ -253,6 +253,7 @@ mod tests {
                 content: None,
             })
             .then(Event::Replied {
+                transaction: None,
                 call: CallId(call),
                 summary: Text::default(),
                 status: answer.parse().ok(),

@@ -216,6 +216,7 @@ mod tests {
         let story = story.called(&packer(1), "ReceiveMessage orders");
         let call = story.last_call();
         story.then(Event::Delivered {
+            via: None,
             call,
             author: Author::Process(packer(1)),
             queue: "orders".to_owned(),

@@ -210,6 +210,7 @@ mod tests {
         assert_eq!(told(&put_aside(lost)), Vec::<String>::new());
         let (answered, _) = unseen(&one);
         let answered = answered.then(Event::Replied {
+            transaction: None,
             call,
             summary: "ROLLBACK".into(),
             status: None,

@@ -187,6 +187,7 @@ mod tests {
     fn received(story: Story, call: u64, messages: &[&str]) -> Story {
         messages.iter().fold(story, |story, message| {
             story.then(Event::Delivered {
+                via: None,
                 call: CallId(call),
                 author: Author::Process(packer(1)),
                 queue: "orders.fifo".to_owned(),

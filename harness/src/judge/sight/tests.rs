@@ -52,6 +52,7 @@ fn wrote_unnamed(story: Story, actions: &[&str]) -> Story {
             content: None,
         })
         .then(Event::Replied {
+            transaction: None,
             call,
             summary: Text::default(),
             status: None,

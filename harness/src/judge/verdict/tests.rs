@@ -146,6 +146,7 @@ fn an_announced_death_must_be_a_death_with_that_message_in_hand() {
         .declared("M2", Some("packer"))
         .then(Event::Submitting {
             message: "M2".into(),
+            probe: false,
         });
     assert_eq!(verdict(&announced), Verdict::Unproven);
     let of_another = announced.clone().exited(DeathCause::Announced, &["M1"]);
@@ -186,6 +187,7 @@ fn a_message_that_never_came_in_proves_nothing() {
 fn submitted(story: Story) -> Story {
     story.then(Event::Submitting {
         message: "M1".into(),
+        probe: false,
     })
 }
 

@@ -11,9 +11,8 @@ use super::Coordinator;
 use super::fate::Fate;
 use super::matching::{Matched, Spot};
 use crate::call::{QueueEffect, text_with_telling_ids};
-use crate::checkpoint;
 use crate::fault::inject;
-use crate::history::{Event, Shared, hex};
+use crate::history::{Event, Handling, Shared, hex};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
 use crate::protocol::http::HttpReply;
 use crate::stage;
@@ -76,9 +75,6 @@ impl Director for Coordinator {
             let mut state = self.state();
             state.sockets.remove(&connection);
             state.used.remove(&connection);
-            state.writing.remove(&connection);
-            state.transactions.remove(&connection);
-            state.open.retain(|_, (of, _)| *of != connection);
         }
         self.0.history.append(Event::Disconnected {
             connection,
@@ -96,10 +92,6 @@ impl Director for Coordinator {
     }
 
     fn forwarded(&self, call: &Call, extent: Extent) {
-        // An announcement has no reply that would end it.
-        if call.dependency.as_str() == checkpoint::DEPENDENCY {
-            self.state().open.remove(&call.id);
-        }
         if extent != Extent::Whole {
             self.0.history.append(Event::NotForwarded {
                 call: call.id,
@@ -183,10 +175,7 @@ impl Director for Coordinator {
     }
 
     fn abandoned(&self, call: &Call, side: Side) {
-        let mut state = self.state();
-        state.open.remove(&call.id);
-        state.late.remove(&call.id);
-        drop(state);
+        self.state().late.remove(&call.id);
         self.0.history.append(Event::Abandoned {
             call: call.id,
             side,
@@ -207,7 +196,8 @@ impl Coordinator {
     /// then, if those let it go on as it is, by the outages that are on by that time.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> Before {
         if self.is_ending(&call.author) {
-            self.note_injection(call, Side::Before, "dropped: its author is ending", None);
+            let what = "dropped: its author is ending";
+            self.note_injection(call, Side::Before, Handling::Dropped, what, None);
             return Before::Discard(Discard::Close);
         }
         if let Some(job) = self.job_served(call) {
@@ -218,14 +208,19 @@ impl Coordinator {
             Ok(announced) => matched.hits.extend(announced),
             Err(reason) => {
                 self.doubt_once(&reason);
-                self.note_injection(call, Side::Before, "answered 404", None);
+                self.note_injection(call, Side::Before, Handling::Answered, "answered 404", None);
                 return Before::Answer(no_such_stage(&reason));
             }
         }
         if let Some(fate) = self.hold(call, Side::Before, matched).await {
             let verdict = fate.injection.verdict;
             let what = inject::describe(&verdict);
-            self.note_injection(call, Side::Before, &what, Some(fate.fault));
+            let handling = match verdict {
+                Before::Answer(_) => Handling::Answered,
+                Before::Discard(_) => Handling::Dropped,
+                _ => Handling::Pending,
+            };
+            self.note_injection(call, Side::Before, handling, &what, Some(fate.fault));
             return verdict;
         }
         match self.through_outages(call, messages).await {
@@ -248,10 +243,12 @@ impl Coordinator {
         let fault = fate.as_ref().map(|fate| fate.fault);
         let mut verdict = fate.map_or(After::Deliver, |it| inject::at_reply(it.injection.verdict));
         match &verdict {
-            After::Discard(_) => self.note_injection(call, Side::After, "reply dropped", fault),
+            After::Discard(_) => {
+                self.note_injection(call, Side::After, Handling::Dropped, "reply dropped", fault);
+            }
             After::Replace(instead) => {
                 let what = format!("replaced by {}", instead.describe());
-                self.note_injection(call, Side::After, &what, fault);
+                self.note_injection(call, Side::After, Handling::Answered, &what, fault);
             }
             After::Deliver => match self.with_refused_entries(call, reply) {
                 Some(whole) => return After::Replace(whole),
@@ -296,7 +293,8 @@ impl HeldGuard {
             call.request.asks().describe(),
             call.author
         );
-        coordinator.state().held.insert(call.id, what);
+        let held = (call.author.clone(), what);
+        coordinator.state().held.insert(call.id, held);
         Self {
             coordinator,
             call: call.id,

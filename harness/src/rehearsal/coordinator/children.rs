@@ -87,15 +87,13 @@ impl Coordinator {
             );
             self.0.history.append(Event::Trouble { reason });
         }
-        let mut state = self.state();
-        let died_with_it = |delivery: &&Delivery| {
+        let state = self.state();
+        let died_with_it = |delivery: &Delivery| {
             connections.contains(&delivery.connection) && (!reads || delivery.call == call.id)
         };
-        let unsettled = state.deliveries.unsettled_of(&owner).into_iter();
-        let orphans: Vec<Delivery> = unsettled.filter(died_with_it).cloned().collect();
-        for orphan in &orphans {
-            state.deliveries.end(&orphan.receipt);
-        }
+        let mut orphans = state.hand(Some(&owner));
+        orphans.retain(died_with_it);
+        self.note_orphans(&orphans);
         drop(state);
         self.give_back(orphans);
     }

@@ -3,15 +3,16 @@
 use super::Coordinator;
 use super::state::State;
 use crate::call::ProvenEffect;
+use crate::history::Event;
 use crate::ids::MessageName;
+use crate::model::Delivery;
 use crate::rehearsal::Unended;
-use crate::rehearsal::deliveries::Delivery;
 use crate::tap::{Call, Reply};
 
 impl Coordinator {
     /// The deliveries of a message that its receivers have not settled.
     pub(in crate::rehearsal) fn in_flight(&self, message: &MessageName) -> Vec<Delivery> {
-        self.state().deliveries.unsettled_for(message)
+        self.state().deliveries(|all| all.unsettled_for(message))
     }
 
     /// Makes deliveries visible and returns once they are.
@@ -42,12 +43,7 @@ impl Coordinator {
             None => 0,
         };
         // Its receiver may still be at work; the queue counts on it no longer.
-        let mut state = self.state();
-        for receipt in &receipts {
-            state.deliveries.touch(receipt);
-        }
-        drop(state);
-        self.0.history.nudge();
+        self.0.history.append(Event::Revoked { receipts });
         if visible == 0 {
             Err(Unended::Kept)
         } else {
@@ -57,7 +53,7 @@ impl Coordinator {
 
     /// What a lost reply would have handed over: nobody has it.
     pub(super) fn forget_delivered(&self, call: &Call, reply: &Reply) -> Vec<Delivery> {
-        let mut state = self.state();
+        let state = self.state();
         let living = call
             .author
             .incarnation()
@@ -71,12 +67,18 @@ impl Coordinator {
             let ProvenEffect::Delivered { receipt, .. } = fact else {
                 continue;
             };
-            forgotten.extend(state.deliveries.get(&receipt).cloned());
-            state.deliveries.end(&receipt);
+            forgotten.extend(state.deliveries(|all| all.get(&receipt).cloned()));
         }
-        drop(state);
-        self.0.history.nudge();
+        self.note_orphans(&forgotten);
         forgotten
+    }
+
+    /// Deliveries of a process that lives are nobody's.
+    pub(super) fn note_orphans(&self, orphans: &[Delivery]) {
+        if !orphans.is_empty() {
+            let receipts = orphans.iter().map(|it| it.receipt.clone()).collect();
+            self.0.history.append(Event::Orphaned { receipts });
+        }
     }
 }
 
@@ -90,7 +92,7 @@ pub(super) fn in_flight(
     let Some(message) = message else {
         return Vec::new();
     };
-    let all = state.deliveries.unsettled_for(message);
+    let all = state.deliveries(|all| all.unsettled_for(message));
     let own: Vec<_> = all
         .iter()
         .filter(|delivery| call.author.incarnation() == Some(&delivery.owner))

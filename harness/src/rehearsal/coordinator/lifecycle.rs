@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::ExpectedDeath;
-use super::super::deliveries::Delivery;
 use super::deferred::About;
 use super::{Coordinator, Lifecycle};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
+use crate::model::Delivery;
 use crate::tap::Gate;
 
 /// How long after the end of its connections a process that died by itself may be reaped.
@@ -103,11 +103,12 @@ impl Coordinator {
     /// A process that is stopped never goes on: what it had in hand is nobody's, and is
     /// given back here.
     pub(in crate::rehearsal) fn leave_standing(&self, incarnation: &Incarnation) -> Vec<Delivery> {
-        let mut state = self.state();
+        let state = self.state();
+        let orphans = state.hand(Some(incarnation));
         self.0.history.append(Event::LeftStanding {
             incarnation: incarnation.clone(),
         });
-        state.orphan(incarnation)
+        orphans
     }
 
     /// Whether all that run of a role never go on.
@@ -137,7 +138,7 @@ impl Coordinator {
         let mut state = self.state();
         let (cause, in_hand, unnamed) = {
             state.forget(incarnation);
-            let hand = state.deliveries.unsettled_of(incarnation);
+            let hand = state.hand(Some(incarnation));
             let unnamed: Vec<String> = hand
                 .iter()
                 .filter(|delivery| delivery.message.is_none())
@@ -145,7 +146,7 @@ impl Coordinator {
                 .collect();
             let unsettled: BTreeSet<MessageName> = hand
                 .into_iter()
-                .filter_map(|delivery| delivery.message.clone())
+                .filter_map(|delivery| delivery.message)
                 .collect();
             let announced = state.model.read(|model| {
                 let kills = |message| model.kills(message, &incarnation.role);
@@ -173,11 +174,11 @@ impl Coordinator {
 
     /// All connections of an ended incarnation have ended: what it held is nobody's.
     pub(in crate::rehearsal) fn drained(&self, incarnation: &Incarnation) -> Vec<Delivery> {
+        let state = self.state();
+        let orphans = state.hand(Some(incarnation));
         self.0.history.append(Event::Drained {
             incarnation: incarnation.clone(),
         });
-        let orphans = self.state().orphan(incarnation);
-        self.0.history.nudge();
         orphans
     }
 

@@ -182,7 +182,10 @@ impl Coordinator {
         // An API that dies in a request never tells the id that it made for it.
         let author = call.author.incarnation().map(|author| &author.role);
         let serves = author.is_some() && author == self.0.manifest.messages.submit.role();
-        let is_submitted = |one: &MessageName| self.state().submitting.contains(one);
+        let is_submitted = |one: &MessageName| {
+            let state = self.state();
+            state.model.read(|model| model.submitting().contains(one))
+        };
         let is_served = serves && whose.presumed.as_ref().is_some_and(is_submitted);
         let presumed = message.is_none() && !is_served;
         let Some(message) = message.or(whose.presumed.clone()) else {

@@ -79,9 +79,9 @@ impl Coordinator {
     }
 
     pub(in crate::rehearsal) fn submitting(&self, message: &MessageName) {
-        self.state().submitting.insert(message.clone());
         self.0.history.append(Event::Submitting {
             message: message.clone(),
+            probe: false,
         });
     }
 
@@ -95,8 +95,6 @@ impl Coordinator {
         state.learn(job, message);
         state.effects.note(&Author::Client, seq);
         self.resolve(&mut state);
-        state.submitting.remove(message);
-
         drop(state);
         self.0.history.nudge();
     }
@@ -107,7 +105,6 @@ impl Coordinator {
             message: message.clone(),
             reason: reason.to_owned(),
         });
-        state.submitting.remove(message);
         self.adopt_copies(&mut state);
         drop(state);
         self.0.history.nudge();
@@ -241,7 +238,10 @@ impl Coordinator {
         let mut named = named.into_iter();
         match (named.next(), named.next()) {
             (Some(one), None) => Some(one),
-            (None, _) if state.submitting.len() == 1 => state.submitting.first().cloned(),
+            (None, _) => state.model.read(|model| {
+                let all = model.submitting();
+                all.first().filter(|_| all.len() == 1).cloned()
+            }),
             _ => None,
         }
     }

@@ -48,13 +48,13 @@ pub use self::calls::Site;
 pub use self::recording::Passed;
 pub(super) use self::state::Lifecycle;
 use self::state::State;
-use super::deliveries::Delivery;
 use crate::dependency::stub::Witnessed;
 use crate::deployment::Child;
 use crate::history::History;
 use crate::ids::{DependencyName, FaultId, Incarnation};
 use crate::judge::Count;
 use crate::manifest::Manifest;
+use crate::model::Delivery;
 use crate::model::LiveModel;
 use crate::tap::Call;
 

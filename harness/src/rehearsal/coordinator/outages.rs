@@ -12,7 +12,7 @@ use super::state::State;
 use crate::dependency::ManagedServer;
 use crate::fault::armed::Phase;
 use crate::fault::{Calls, Effect, Fault, inject};
-use crate::history::Event;
+use crate::history::{Event, Handling};
 use crate::ids::{DependencyName, FaultId, Incarnation, MessageName};
 use crate::tap::{After, Before, Call, Discard, Line, Side};
 
@@ -212,7 +212,7 @@ impl Coordinator {
                 Effect::Hang => self.hang(id, call, Side::Before).await,
                 Effect::Swallow => {
                     self.state().swallowed.insert(call.id);
-                    self.treated(id, call, Side::Before, "swallowed");
+                    self.treated(id, call, Side::Before, Handling::Pending, "swallowed");
                     let _held = HeldGuard::new(self.clone(), call, Side::Before);
                     return std::future::pending().await;
                 }
@@ -221,11 +221,9 @@ impl Coordinator {
                     match verdict {
                         Before::Forward => {}
                         Before::Answer(_) => {
-                            self.treated(id, call, Side::Before, "answered");
-                            // What was open there is aborted with it.
-                            self.state().writing.remove(&call.connection);
+                            self.treated(id, call, Side::Before, Handling::Answered, "answered");
                         }
-                        _ => self.treated(id, call, Side::Before, "reset"),
+                        _ => self.treated(id, call, Side::Before, Handling::Dropped, "reset"),
                     }
                     return verdict;
                 }
@@ -249,8 +247,12 @@ impl Coordinator {
         let verdict = inject::at_reply(self.verdict(id, &effect, call));
         match verdict {
             After::Deliver => {}
-            After::Replace(_) => self.treated(id, call, Side::After, "reply replaced"),
-            After::Discard(_) => self.treated(id, call, Side::After, "reply dropped"),
+            After::Replace(_) => {
+                self.treated(id, call, Side::After, Handling::Answered, "reply replaced");
+            }
+            After::Discard(_) => {
+                self.treated(id, call, Side::After, Handling::Dropped, "reply dropped");
+            }
         }
         verdict
     }
@@ -267,20 +269,15 @@ impl Coordinator {
 
     /// Holds a call until an outage is over.
     async fn hang(&self, id: FaultId, call: &Call, side: Side) {
-        self.treated(id, call, side, "held");
+        self.treated(id, call, side, Handling::Pending, "held");
         let _held = HeldGuard::new(self.clone(), call, side);
         let is_over = || self.state().faults.get(id).is_over();
         self.until(|| is_over().then_some(())).await;
     }
 
     /// Records what an outage did to a call; that may have been its last.
-    fn treated(&self, id: FaultId, call: &Call, side: Side, what: &str) {
-        self.0.history.append(Event::Injected {
-            call: call.id,
-            side,
-            what: what.to_owned(),
-            fault: Some(id),
-        });
+    fn treated(&self, id: FaultId, call: &Call, side: Side, handling: Handling, what: &str) {
+        self.note_injection(call, side, handling, what, Some(id));
         self.land(id, format!("{} was {what}", call.id));
         self.start_clock(id);
         let was_last = self.state().faults.get(id).count_call();

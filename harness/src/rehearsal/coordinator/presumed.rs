@@ -16,7 +16,7 @@ impl State {
     /// Messages whose job's id nobody was told yet.
     pub(super) fn untold(&self) -> BTreeSet<MessageName> {
         self.model
-            .read(|model| &self.submitting | model.unanswered())
+            .read(|model| model.submitting() | model.unanswered())
     }
 
     /// The one message that these ids can mean.
@@ -29,10 +29,7 @@ impl State {
         if by_company.is_some() {
             return by_company;
         }
-        let hand = author
-            .incarnation()
-            .map(|owner| self.deliveries.unsettled_of(owner))
-            .unwrap_or_default();
+        let hand = self.hand(author.incarnation());
         let copy = match hand.as_slice() {
             [] => None,
             [one] if one.message.is_none() => Some(&one.message_id),
@@ -49,9 +46,7 @@ impl State {
 
     /// The messages that somebody has in hand, and those that it may have without a name.
     pub(super) fn may_have_in_hand(&self, author: &Author) -> BTreeSet<MessageName> {
-        let owner = author.incarnation();
-        let hand = owner.map(|owner| self.deliveries.unsettled_of(owner));
-        let hand = hand.unwrap_or_default();
+        let hand = self.hand(author.incarnation());
         let mut messages: BTreeSet<_> = hand.iter().filter_map(|one| one.message.clone()).collect();
         if hand.iter().any(|one| one.message.is_none()) {
             messages.extend(self.untold());
@@ -79,9 +74,7 @@ impl Coordinator {
         let mut instead = Vec::new();
         if messages.is_empty() {
             instead = unknown(&subject.inherited);
-            let owner = call.author.incarnation();
-            let hand = owner.map(|owner| state.deliveries.unsettled_of(owner));
-            if let Some([one]) = hand.as_deref() {
+            if let [one] = state.hand(call.author.incarnation()).as_slice() {
                 instead.push(one.message_id.clone());
             }
         }
@@ -132,7 +125,7 @@ impl Coordinator {
 
     /// Values that stand together in a call, while somebody waits for an id.
     pub(super) fn note_company(&self, state: &mut State, call: &Call) {
-        if state.submitting.is_empty() {
+        if !state.is_submitting() {
             return;
         }
         let State {
@@ -214,7 +207,7 @@ impl Coordinator {
 
     /// Resolves once it can be told whose job it is, or nobody is going to be told.
     pub(super) async fn until_told(&self, job: &str) {
-        let nobody_is_told = || self.state().submitting.is_empty();
+        let nobody_is_told = || !self.state().is_submitting();
         self.until(|| (self.job_can_only_be(job).is_some() || nobody_is_told()).then_some(()))
             .await;
     }

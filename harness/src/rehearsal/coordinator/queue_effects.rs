@@ -1,12 +1,12 @@
 //! What a queue's answers prove: deliveries, aliases, effects.
 
-use super::super::deliveries::{Delivery, DeliveryState, Known};
 use super::super::unattributed::Kind;
 use super::Coordinator;
 use super::deferred::About;
 use super::state::{DeliveredMessage, State};
 use crate::call::{ProvenEffect, WITHIN};
 use crate::history::Event;
+use crate::model::{DeliveredCopy, Delivery};
 use crate::place;
 use crate::tap::Call;
 
@@ -30,7 +30,6 @@ impl Coordinator {
         deliverable: bool,
     ) -> Option<Delivery> {
         let state = &mut *self.state();
-        let mut orphan = None;
         let (event, unnamed) = match effect {
             ProvenEffect::Sent {
                 queue,
@@ -78,9 +77,7 @@ impl Coordinator {
                     ids,
                     item,
                 };
-                let entry = self.delivered(state, call, copy, &receipt, deliverable);
-                orphan = state.lose_if_untaken(call, &receipt, deliverable);
-                entry
+                self.delivered(state, call, copy, &receipt, deliverable)
             }
             ProvenEffect::Unseen { queue, command } => {
                 self.doubt_unseen(state, call, &queue, &command);
@@ -95,6 +92,10 @@ impl Coordinator {
                 state.visibility_changed(call, receipt, seconds)
             }
         };
+        let orphan = Delivery::of(&event).and_then(|(delivery, deliverable)| {
+            let is_lost = state.deliveries(|all| all.is_lost(&delivery.owner, deliverable));
+            is_lost.then_some(delivery)
+        });
         let seq = self.0.history.append(event);
         state.effects.note(&call.author, seq);
         if let Some((ids, about)) = unnamed {
@@ -193,27 +194,15 @@ impl Coordinator {
             };
             Some((ids, about))
         };
-        if let Some(owner) = call.author.incarnation() {
-            let mut receives = state.receives.iter_mut();
-            let receive =
-                receives.find(|((_, _, at), receive)| receive.call == call.id && *at == queue);
-            if let Some((_, receive)) = receive {
-                receive.empty_handed = false;
-            }
-            state.deliveries.deliver(Delivery {
-                dependency: call.dependency.clone(),
-                queue: queue.clone(),
-                message_id: message_id.clone(),
-                receipt: receipt.to_owned(),
-                message: message.clone(),
-                owner: owner.clone(),
-                call: call.id,
-                connection: call.connection,
-                state: DeliveryState::Held,
-            });
+        let mut receives = state.receives.iter_mut();
+        let receive =
+            receives.find(|((_, _, at), receive)| receive.call == call.id && *at == queue);
+        if let Some((_, receive)) = receive {
+            receive.empty_handed = false;
         }
         let event = Event::Delivered {
             call: call.id,
+            via: Some((call.connection, call.dependency.clone())),
             author: call.author.clone(),
             queue,
             message_id,
@@ -233,40 +222,21 @@ impl Coordinator {
 }
 
 impl State {
-    /// A caller that lives and went away has lost a delivery now, and one that never goes on
-    /// will never take it. What a dead one had is expired with its death.
-    fn lose_if_untaken(
-        &mut self,
-        call: &Call,
-        receipt: &str,
-        deliverable: bool,
-    ) -> Option<Delivery> {
-        let owner = call.author.incarnation()?;
-        let lost = !deliverable || self.is_left_standing(owner);
-        if !lost || !self.living.contains_key(owner) {
-            return None;
-        }
-        let orphan = self.deliveries.get(receipt).cloned();
-        self.deliveries.end(receipt);
-        orphan
-    }
-
     fn deleted(
-        &mut self,
+        &self,
         call: &Call,
         receipt: String,
         message_id: Option<String>,
         kept: Option<bool>,
     ) -> (Event, Unnamed) {
-        let known = self.deliveries.known(&receipt).or_else(|| {
+        let known = self.deliveries(|all| all.known(&receipt)).or_else(|| {
             let message_id = message_id?;
             let message = self.aliases.get(&message_id).cloned();
-            Some(Known {
+            Some(DeliveredCopy {
                 message_id,
                 message,
             })
         });
-        self.deliveries.end(&receipt);
         let unnamed = of_copy(known.as_ref());
         let event = Event::Deleted {
             call: call.id,
@@ -279,18 +249,8 @@ impl State {
         (event, unnamed)
     }
 
-    fn visibility_changed(
-        &mut self,
-        call: &Call,
-        receipt: String,
-        seconds: i64,
-    ) -> (Event, Unnamed) {
-        let known = self.deliveries.known(&receipt);
-        if seconds == 0 {
-            self.deliveries.end(&receipt);
-        } else {
-            self.deliveries.touch(&receipt);
-        }
+    fn visibility_changed(&self, call: &Call, receipt: String, seconds: i64) -> (Event, Unnamed) {
+        let known = self.deliveries(|all| all.known(&receipt));
         let unnamed = of_copy(known.as_ref());
         let event = Event::VisibilityChanged {
             call: call.id,
@@ -303,7 +263,7 @@ impl State {
 }
 
 /// What is told of a copy whose message nobody knows yet.
-fn of_copy(known: Option<&Known>) -> Unnamed {
+fn of_copy(known: Option<&DeliveredCopy>) -> Unnamed {
     let known = known.filter(|known| known.message.is_none())?;
     Some((vec![known.message_id.clone()], About::Entry))
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::super::deliveries::Delivery;
 use super::super::quiet::{LONG_REST, REST};
 use super::super::unrest::Reason;
 use super::state::{Receive, State};
 use super::{Coordinator, Lifecycle};
 use crate::fault::Times;
+use crate::model::{Deliveries, Delivery};
 
-use crate::ids::{Author, DependencyName, Incarnation, RoleName};
+use crate::ids::{Author, CallId, DependencyName, Incarnation, RoleName};
 use crate::protocol::Receiving;
 
 impl Coordinator {
@@ -31,11 +31,11 @@ impl Coordinator {
         reasons.extend(starting.iter().map(|process| Reason::Starting {
             process: process.clone(),
         }));
-        reasons.extend(state.submitting.iter().map(|message| Reason::Submitting {
-            message: message.clone(),
-        }));
-        let held = state.held.iter();
-        let held = held.filter(|(call, _)| !state.is_of_left_standing(**call));
+        let submitting = state.model.read(|model| model.submitting().clone());
+        let submitting = submitting.into_iter();
+        reasons.extend(submitting.map(|message| Reason::Submitting { message }));
+        let held = state.held.values();
+        let held = held.filter(|(author, _)| !state.is_by_left_standing(author));
         reasons.extend(held.map(|(_, what)| Reason::Held { what: what.clone() }));
         let outages = state.faults.passing().into_iter();
         reasons.extend(outages.map(|outage| Reason::Outage { outage }));
@@ -48,27 +48,21 @@ impl Coordinator {
             fault: armed.fault.to_string(),
             landed: landings.landed,
         }));
-        for delivery in state.deliveries.held() {
-            if state.living.contains_key(&delivery.owner) {
-                let message = delivery
-                    .message
-                    .as_ref()
-                    .map_or_else(|| delivery.message_id.clone(), ToString::to_string);
-                reasons.push(Reason::InHand {
-                    owner: delivery.owner.clone(),
-                    message,
-                    receipt: delivery.receipt.clone(),
-                });
-            }
-        }
+        state.deliveries(|all| {
+            let held = all.held();
+            let held = held.filter(|delivery| state.living.contains_key(&delivery.owner));
+            reasons.extend(held.map(|delivery| Reason::InHand {
+                owner: delivery.owner.clone(),
+                message: delivery.describe(),
+                receipt: delivery.receipt.clone(),
+            }));
+        });
         if !rests {
             self.unasked(&state, &mut reasons);
         }
-        let writing = state.writing.values();
-        let writing = writing.filter(|author| !state.is_by_left_standing(author));
-        reasons.extend(writing.map(|author| Reason::Writing {
-            author: author.clone(),
-        }));
+        let mut writers: Vec<Author> = state.open_calls(|open| open.writers().cloned().collect());
+        writers.retain(|author| !state.is_by_left_standing(author));
+        reasons.extend(writers.into_iter().map(|author| Reason::Writing { author }));
         self.unticked(&state, &mut reasons);
         reasons
     }
@@ -78,14 +72,14 @@ impl Coordinator {
         let state = self.state();
         match reason {
             Reason::InHand { receipt, .. } => {
-                state.deliveries.get(receipt).cloned().into_iter().collect()
+                state.deliveries(|all| all.get(receipt).cloned().into_iter().collect())
             }
             Reason::Queue {
                 dependency, queue, ..
             } => {
                 let at = (dependency.clone(), queue.clone());
                 let served = self.0.queues.get(&at).unwrap_or(queue);
-                let mut hidden = state.deliveries.touched();
+                let mut hidden = state.deliveries(Deliveries::touched);
                 hidden.retain(|one| one.dependency == *dependency && one.queue == *served);
                 hidden
             }
@@ -145,7 +139,7 @@ impl Coordinator {
             for (dependency, queue) in process.into_iter().flat_map(|process| &process.consumes) {
                 let latest = self.latest_receive(&state, incarnation, dependency, queue);
                 let waits = latest.is_some_and(|receive| {
-                    receive.began <= effect && state.open.contains_key(&receive.call)
+                    receive.began <= effect && state.open_calls(|open| open.contains(receive.call))
                 });
                 if waits {
                     polls.insert((dependency.clone(), queue.clone(), effect));
@@ -207,12 +201,17 @@ impl Coordinator {
 
     fn rests(state: &State, incarnation: &Incarnation, so_long: Duration) -> bool {
         let author = Author::Process(incarnation.clone());
-        let receives = |call| state.receives.values().any(|receive| receive.call == call);
-        let mut open = state.open.iter();
-        let works = open.any(|(call, (_, by))| *by == author && !receives(*call));
-        let transaction = state.transactions.values().any(|by| *by == author);
         let last = state.last_calls.get(&author);
-        !works && !transaction && last.is_none_or(|last| last.elapsed() >= so_long)
+        !Self::works(state, &author) && last.is_none_or(|last| last.elapsed() >= so_long)
+    }
+
+    /// Whether an author has a transaction open, or a call that is no receive.
+    fn works(state: &State, author: &Author) -> bool {
+        let receives = |call| state.receives.values().any(|receive| receive.call == call);
+        let is_work = |(call, by): (CallId, &Author)| by == author && !receives(call);
+        let mut held = state.held.iter().map(|(call, (by, _))| (*call, by));
+        held.any(is_work)
+            || state.open_calls(|open| open.has_transaction(author) || open.all().any(is_work))
     }
 
     /// Whether a timer has looked since the last effect of anybody, was answered, and does
@@ -222,12 +221,9 @@ impl Coordinator {
         let author = Author::Process(incarnation.clone());
         let tick = state.ticks.get(&(timer, incarnation.clone()));
         let looked = tick.is_some_and(|tick| {
-            tick.began > state.effects.last() && !state.open.contains_key(&tick.call)
+            tick.began > state.effects.last() && !state.open_calls(|open| open.contains(tick.call))
         });
-        let receives = |call| state.receives.values().any(|receive| receive.call == call);
-        let mut open = state.open.iter();
-        let works = open.any(|(call, (_, by))| *by == author && !receives(*call));
-        looked && !works && !state.transactions.values().any(|by| *by == author)
+        looked && !Self::works(&state, &author)
     }
 
     /// Whether a process of a role is held at a stage, or stopped.

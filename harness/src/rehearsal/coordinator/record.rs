@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use super::super::deliveries::Delivery;
 use super::Coordinator;
 use super::state::{Receive, State, Tick};
 use crate::call::Answers;
 use crate::checkpoint::{self, Announcement};
-use crate::history::{Attribution, Event, Shared};
+use crate::history::{Attribution, Event, Handling, Shared, Transaction};
 use crate::ids::{FaultId, MessageName};
 use crate::manifest::Ready;
+use crate::model::Delivery;
 use crate::protocol::Receiving;
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::shape::Shape;
@@ -38,8 +38,6 @@ impl Coordinator {
         };
         let began = self.0.history.append_call(called, asks.said());
         let mut state = self.state();
-        let opened = (call.connection, call.author.clone());
-        state.open.insert(call.id, opened);
         self.note_rounds(&mut state, call, began);
         if !self.is_receive(&state, call) {
             state.last_calls.insert(call.author.clone(), Instant::now());
@@ -155,6 +153,16 @@ impl Coordinator {
     ) -> Vec<Delivery> {
         let answers = reply.answers();
         let (ok, wrote) = (reply.is_success(), call.wrote(reply));
+        let transaction = {
+            let mut state = self.state();
+            // Before its call is over: between the two its author would seem to rest.
+            if !self.is_receive(&state, call) {
+                state.last_calls.insert(call.author.clone(), Instant::now());
+            }
+            let before = state.open_calls(|open| open.transaction(call.connection));
+            let now = answers.map(|answers| transaction_after(before, answers));
+            now.filter(|now| *now != before)
+        };
         self.0.history.append(Event::Replied {
             call: call.id,
             summary: reply.describe().into(),
@@ -162,31 +170,13 @@ impl Coordinator {
             wrote,
             deliverable,
             ok,
+            transaction,
             content: self
                 .0
                 .history
                 .content(&answers.map(Answers::content).unwrap_or_default()),
         });
         let mut orphans = Vec::new();
-        {
-            let mut state = self.state();
-            state.open.remove(&call.id);
-            if !self.is_receive(&state, call) {
-                state.last_calls.insert(call.author.clone(), Instant::now());
-            }
-            match answers.and_then(Answers::is_in_transaction) {
-                Some(true) => state
-                    .transactions
-                    .insert(call.connection, call.author.clone()),
-                Some(false) => state.transactions.remove(&call.connection),
-                None => None,
-            };
-            match answers.and_then(Answers::writes_on) {
-                Some(true) => state.writing.insert(call.connection, call.author.clone()),
-                Some(false) => state.writing.remove(&call.connection),
-                None => None,
-            };
-        }
         self.note_performed(call, reply);
         for fact in call.proves(&self.0.manifest, reply) {
             orphans.extend(self.apply_queue_effect(call, fact, deliverable));
@@ -233,18 +223,26 @@ impl Coordinator {
         &self,
         call: &Call,
         side: Side,
+        handling: Handling,
         what: &str,
         fault: Option<FaultId>,
     ) {
-        let what = what.to_owned();
-        if side == Side::Before {
-            self.state().open.remove(&call.id);
-        }
         self.0.history.append(Event::Injected {
             call: call.id,
             side,
-            what,
+            what: what.to_owned(),
+            handling: Some(handling),
             fault,
         });
+    }
+}
+
+fn transaction_after(before: Transaction, answers: &dyn Answers) -> Transaction {
+    match (answers.is_in_transaction(), answers.writes_on()) {
+        (None, _) => before,
+        (Some(false), _) => Transaction::Over,
+        (Some(true), Some(true)) => Transaction::Writing,
+        (Some(true), None) if before == Transaction::Writing => before,
+        (Some(true), _) => Transaction::Open,
     }
 }

@@ -145,7 +145,6 @@ impl Coordinator {
                 receipt,
                 body,
             } => {
-                state.deliveries.name(&message_id, message);
                 state.learn(&message_id, message);
                 if let Some(receipt) = receipt {
                     state.learn(&receipt, message);

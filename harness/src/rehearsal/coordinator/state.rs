@@ -12,7 +12,6 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use super::super::aliases::Aliases;
-use super::super::deliveries::{Deliveries, Delivery};
 use super::super::unattributed::Unattributed;
 use super::deferred::Deferrals;
 use crate::dependency::ManagedServer;
@@ -23,7 +22,7 @@ use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
 };
-use crate::model::LiveModel;
+use crate::model::{Deliveries, Delivery, LiveModel, OpenCalls};
 use crate::tap::{Gate, Line};
 
 #[derive(Default)]
@@ -65,11 +64,10 @@ pub(super) struct State {
     pub(super) aliases: Aliases,
     /// What passed and could not be named so far.
     pub(super) unattributed: Unattributed,
-    pub(super) deliveries: Deliveries,
-    pub(super) submitting: BTreeSet<MessageName>,
     /// What passed and may be named later.
     pub(super) deferred: Deferrals,
-    pub(super) held: BTreeMap<CallId, String>,
+    /// Calls that stand at a boundary: whose, and in words.
+    pub(super) held: BTreeMap<CallId, (Author, String)>,
     pub(super) living: BTreeMap<Incarnation, Lifecycle>,
     /// The gates of those that live.
     pub(super) gates: BTreeMap<Incarnation, Arc<Gate>>,
@@ -85,12 +83,6 @@ pub(super) struct State {
     pub(super) called: BTreeSet<Incarnation>,
     /// By the timer's place in the manifest.
     pub(super) ticks: BTreeMap<(usize, Incarnation), Tick>,
-    /// Connections with a transaction that wrote something and is still open.
-    pub(super) writing: BTreeMap<ConnectionId, Author>,
-    /// Connections with a transaction that is open, whether it wrote something or not.
-    pub(super) transactions: BTreeMap<ConnectionId, Author>,
-    /// Calls that were not answered yet, with their connections.
-    pub(super) open: BTreeMap<CallId, (ConnectionId, Author)>,
     /// When each author made a call last, or was answered: receives do not count.
     pub(super) last_calls: BTreeMap<Author, Instant>,
     pub(super) effects: Effects,
@@ -210,10 +202,17 @@ impl State {
             .remove(&Author::Process(incarnation.clone()));
     }
 
-    /// Whether a call was made by somebody who never goes on.
-    pub(super) fn is_of_left_standing(&self, call: CallId) -> bool {
-        let open = self.open.get(&call);
-        open.is_some_and(|(_, author)| self.is_by_left_standing(author))
+    pub(super) fn deliveries<T>(&self, look: impl FnOnce(&Deliveries) -> T) -> T {
+        self.model.read(|model| look(model.deliveries()))
+    }
+
+    pub(super) fn open_calls<T>(&self, look: impl FnOnce(&OpenCalls) -> T) -> T {
+        self.model.read(|model| look(model.calls()))
+    }
+
+    /// Whether any client waits for its answer.
+    pub(super) fn is_submitting(&self) -> bool {
+        self.model.read(|model| !model.submitting().is_empty())
     }
 
     pub(super) fn is_by_left_standing(&self, author: &Author) -> bool {
@@ -226,14 +225,11 @@ impl State {
         self.model.read(|model| model.is_left_standing(incarnation))
     }
 
-    /// Ends what an incarnation has, or gave back for a while.
-    pub(super) fn orphan(&mut self, incarnation: &Incarnation) -> Vec<Delivery> {
-        let unsettled = self.deliveries.unsettled_of(incarnation).into_iter();
-        let orphans: Vec<Delivery> = unsettled.cloned().collect();
-        for orphan in &orphans {
-            self.deliveries.end(&orphan.receipt);
-        }
-        orphans
+    /// What an incarnation has, or gave back for a while.
+    pub(super) fn hand(&self, owner: Option<&Incarnation>) -> Vec<Delivery> {
+        let of =
+            |owner| self.deliveries(|all| all.unsettled_of(owner).into_iter().cloned().collect());
+        owner.map(of).unwrap_or_default()
     }
 
     /// The message that the harness puts on a queue with this body, delivered for the
@@ -246,11 +242,12 @@ impl State {
     /// The one message that an author has in hand, if it is one.
     pub(super) fn sole_in_hand(&self, author: &Author) -> Option<MessageName> {
         let incarnation = author.incarnation()?;
-        let held = self.deliveries.held_by(incarnation);
-        let unsettled = self.deliveries.unsettled_of(incarnation);
-        match (held.as_slice(), unsettled.as_slice()) {
-            ([one], _) | ([], [one]) => one.message.clone(),
-            _ => None,
-        }
+        self.deliveries(|all| {
+            let (held, unsettled) = (all.held_by(incarnation), all.unsettled_of(incarnation));
+            match (held.as_slice(), unsettled.as_slice()) {
+                ([one], _) | ([], [one]) => one.message.clone(),
+                _ => None,
+            }
+        })
     }
 }

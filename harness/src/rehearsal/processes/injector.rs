@@ -7,11 +7,11 @@ use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
 
 use super::super::coordinator::{Injector, Lifecycle};
-use super::super::deliveries::Delivery;
 use super::Processes;
 use crate::deployment::{Child, ProcessState};
 use crate::history::DeathCause;
 use crate::ids::{FaultId, Incarnation};
+use crate::model::Delivery;
 use crate::protocol::http::HttpRequest;
 use crate::tap::Call;
 

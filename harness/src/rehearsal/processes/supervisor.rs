@@ -8,7 +8,6 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
-use super::super::deliveries::Delivery;
 use super::super::wiring::Wiring;
 use super::slot::{Current, Now, Running, Slot};
 use super::{ProcessError, Processes, locked, signal_name};
@@ -17,6 +16,7 @@ use crate::deployment::{Child, ExitOutcome, Logs, Start, sockets};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, Incarnation};
 use crate::manifest::{Address, Process, Ready, Restart};
+use crate::model::Delivery;
 use crate::protocol::Receiving;
 use crate::protocol::redis::Expiry;
 use crate::tap::Tap;

@@ -94,6 +94,16 @@ pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 *call,
             )
         }
+        Event::Orphaned { receipts } => Draft::new(
+            Kind::Visible,
+            Weight::Noise,
+            format!("deliveries that nobody has any more: {}", receipts.len()),
+        ),
+        Event::Revoked { receipts } => Draft::new(
+            Kind::Visible,
+            Weight::Noise,
+            format!("deliveries taken from their receivers: {}", receipts.len()),
+        ),
         Event::Expired { message, owner, .. } => Draft::new(
             Kind::Visible,
             Notable,

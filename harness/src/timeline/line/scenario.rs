@@ -18,7 +18,7 @@ pub(super) fn of_client(event: &Event) -> Option<Draft> {
                 .map_or_else(String::new, |role| format!(", and kills the {role}"));
             Draft::new(Kind::Client, Noise, format!("is {kind}{kills}")).about([message])
         }
-        Event::Submitting { message } => Draft::new(Kind::Client, Noise, "submits it")
+        Event::Submitting { message, .. } => Draft::new(Kind::Client, Noise, "submits it")
             .by("client")
             .about([message]),
         Event::Accepted { message, job } => {

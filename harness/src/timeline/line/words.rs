@@ -209,6 +209,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
             side,
             what,
             fault,
+            ..
         } => {
             let side = match side {
                 Side::Before => "before the call arrived",

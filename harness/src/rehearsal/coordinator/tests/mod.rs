@@ -32,10 +32,10 @@ use crate::fault::{Effect, Fault, Point, Times, Whose};
 use crate::history::{DeathCause, Entry, Event, History};
 use crate::ids::{Author, ConnectionId, FaultId, Incarnation};
 use crate::manifest::Manifest;
+use crate::model::Delivery;
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::protocol::postgres::{Bind, PgReply, PgRequest, Statement, TransactionStatus};
 use crate::protocol::sqs::{SqsReply, SqsRequest};
-use crate::rehearsal::deliveries::Delivery;
 use crate::tap::{After, Before, Call, Director as _, Reply, Request};
 
 /// A coordinator with a packer that runs, and everything that was done in its name.

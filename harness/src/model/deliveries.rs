@@ -2,26 +2,65 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use crate::history::{Entry, Event};
 use crate::ids::{CallId, ConnectionId, DependencyName, Incarnation, MessageName};
 
 /// One receive of one copy.
-#[derive(Clone, Debug)]
-pub(super) struct Delivery {
-    pub(super) dependency: DependencyName,
-    pub(super) queue: String,
-    pub(super) message_id: String,
-    pub(super) receipt: String,
-    pub(super) message: Option<MessageName>,
-    pub(super) owner: Incarnation,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Delivery {
+    pub dependency: DependencyName,
+    pub queue: String,
+    pub message_id: String,
+    pub receipt: String,
+    pub message: Option<MessageName>,
+    pub owner: Incarnation,
     /// The call that handed it over, and its connection.
-    pub(super) call: CallId,
-    pub(super) connection: ConnectionId,
-    pub(super) state: DeliveryState,
+    pub call: CallId,
+    pub connection: ConnectionId,
+    pub state: DeliveryState,
+}
+
+impl Delivery {
+    /// What an entry tells of a delivery to a process, and whether a caller was there to get it.
+    pub fn of(event: &Event) -> Option<(Self, bool)> {
+        let Event::Delivered {
+            call,
+            via: Some((connection, dependency)),
+            author,
+            queue,
+            message_id,
+            receipt,
+            message,
+            deliverable,
+            ..
+        } = event
+        else {
+            return None;
+        };
+        let delivery = Self {
+            dependency: dependency.clone(),
+            queue: queue.clone(),
+            message_id: message_id.clone(),
+            receipt: receipt.clone(),
+            message: message.clone(),
+            owner: author.incarnation()?.clone(),
+            call: *call,
+            connection: *connection,
+            state: DeliveryState::Held,
+        };
+        Some((delivery, *deliverable))
+    }
+
+    /// Its message, or the id of its copy where nobody knows the message.
+    pub fn describe(&self) -> String {
+        let message = self.message.as_ref();
+        message.map_or_else(|| self.message_id.clone(), ToString::to_string)
+    }
 }
 
 /// What has become of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DeliveryState {
+pub enum DeliveryState {
     /// Its owner has it in hand.
     Held,
     /// Its owner set its visibility: an extension, or a release with back-off. It
@@ -31,28 +70,83 @@ pub(super) enum DeliveryState {
 
 /// All deliveries of a rehearsal. Only those that are not over are ever searched, each by
 /// its owner or its copy: a call costs the same however many came before it.
-#[derive(Debug, Default)]
-pub(super) struct Deliveries {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Deliveries {
     /// By receipt.
     open: BTreeMap<String, Delivery>,
     of_owner: BTreeMap<Incarnation, BTreeSet<String>>,
     of_copy: HashMap<String, String>,
     /// What a receiver may still say of a delivery that is over.
-    over: HashMap<String, Known>,
-    /// Receipts by their copy, while nobody knows whose it is.
-    unnamed: HashMap<String, Vec<String>>,
+    over: HashMap<String, DeliveredCopy>,
+    /// Receipts by the entry of their delivery, while nobody knows whose it is.
+    unnamed: HashMap<u64, String>,
+    /// Those that were reaped: what they had is settled when they are drained.
+    exited: BTreeSet<Incarnation>,
+    /// Those that are stopped and never go on.
+    left_standing: BTreeSet<Incarnation>,
 }
 
 /// What is known of a delivery for good.
-#[derive(Clone, Debug)]
-pub(super) struct Known {
-    pub(super) message_id: String,
-    pub(super) message: Option<MessageName>,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeliveredCopy {
+    pub message_id: String,
+    pub message: Option<MessageName>,
 }
 
 impl Deliveries {
+    pub(super) fn apply(&mut self, entry: &Entry) {
+        match &entry.event {
+            Event::Delivered { .. } => self.apply_delivered(entry),
+            Event::Named { entry, message } => self.name(*entry, message),
+            Event::Deleted { receipt, .. }
+            | Event::VisibilityChanged {
+                receipt,
+                seconds: 0,
+                ..
+            } => self.end(receipt),
+            Event::VisibilityChanged { receipt, .. } => self.touch(receipt),
+            Event::Orphaned { receipts } => receipts.iter().for_each(|it| self.end(it)),
+            Event::Revoked { receipts } => receipts.iter().for_each(|it| self.touch(it)),
+            Event::LeftStanding { incarnation } => {
+                self.left_standing.insert(incarnation.clone());
+                self.end_all_of(incarnation);
+            }
+            Event::Exited { incarnation, .. } => {
+                self.left_standing.remove(incarnation);
+                self.exited.insert(incarnation.clone());
+            }
+            Event::Drained { incarnation } => self.end_all_of(incarnation),
+            _ => {}
+        }
+    }
+
+    fn apply_delivered(&mut self, entry: &Entry) {
+        let Some((delivery, deliverable)) = Delivery::of(&entry.event) else {
+            return;
+        };
+        let receipt = delivery.receipt.clone();
+        if delivery.message.is_none() {
+            self.unnamed.insert(entry.seq, receipt.clone());
+        }
+        let is_lost = self.is_lost(&delivery.owner, deliverable);
+        self.deliver(delivery);
+        if is_lost {
+            self.end(&receipt);
+        }
+    }
+
+    /// Whether what is handed over now is nobody's at once: its caller lives and went away, or
+    /// never goes on. What a dead one had is settled with its death.
+    pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
+        (!deliverable || self.is_left_standing(owner)) && !self.exited.contains(owner)
+    }
+
+    pub(super) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
+        self.left_standing.contains(incarnation)
+    }
+
     /// A copy was handed over; an earlier delivery of the same copy is over.
-    pub(super) fn deliver(&mut self, delivery: Delivery) {
+    fn deliver(&mut self, delivery: Delivery) {
         if let Some(earlier) = self.of_copy.get(&delivery.message_id).cloned() {
             self.end(&earlier);
         }
@@ -63,37 +157,34 @@ impl Deliveries {
         let of_owner = self.of_owner.entry(delivery.owner.clone()).or_default();
         of_owner.insert(receipt.clone());
         self.over.remove(&receipt);
-        if delivery.message.is_none() {
-            let of_copy = self.unnamed.entry(delivery.message_id.clone()).or_default();
-            of_copy.push(receipt.clone());
-        }
         self.open.insert(receipt, delivery);
     }
 
     /// A delivery that is not over.
-    pub(super) fn get(&self, receipt: &str) -> Option<&Delivery> {
+    pub fn get(&self, receipt: &str) -> Option<&Delivery> {
         self.open.get(receipt)
     }
 
     /// What is known of a delivery, also if it is over.
-    pub(super) fn known(&self, receipt: &str) -> Option<Known> {
-        let open = self.open.get(receipt).map(Known::of);
+    pub fn known(&self, receipt: &str) -> Option<DeliveredCopy> {
+        let open = self.open.get(receipt).map(DeliveredCopy::of);
         open.or_else(|| self.over.get(receipt).cloned())
     }
 
-    /// Whose copy it is became known.
-    pub(super) fn name(&mut self, message_id: &str, message: &MessageName) {
-        for receipt in self.unnamed.remove(message_id).unwrap_or_default() {
-            let open = self.open.get_mut(&receipt).map(|open| &mut open.message);
-            let over = self.over.get_mut(&receipt).map(|over| &mut over.message);
-            if let Some(whose) = open.or(over) {
-                whose.get_or_insert_with(|| message.clone());
-            }
+    /// It became known whose delivery an entry told of.
+    fn name(&mut self, entry: u64, message: &MessageName) {
+        let Some(receipt) = self.unnamed.remove(&entry) else {
+            return;
+        };
+        let open = self.open.get_mut(&receipt).map(|open| &mut open.message);
+        let over = self.over.get_mut(&receipt).map(|over| &mut over.message);
+        if let Some(whose) = open.or(over) {
+            whose.get_or_insert_with(|| message.clone());
         }
     }
 
     /// Deleted, or given back at once.
-    pub(super) fn end(&mut self, receipt: &str) {
+    fn end(&mut self, receipt: &str) {
         let Some(delivery) = self.open.remove(receipt) else {
             return;
         };
@@ -104,18 +195,25 @@ impl Deliveries {
             }
         }
         self.of_copy.remove(&delivery.message_id);
-        self.over.insert(receipt.to_owned(), Known::of(&delivery));
+        self.over
+            .insert(receipt.to_owned(), DeliveredCopy::of(&delivery));
+    }
+
+    fn end_all_of(&mut self, owner: &Incarnation) {
+        for receipt in self.of_owner.remove(owner).unwrap_or_default() {
+            self.end(&receipt);
+        }
     }
 
     /// Its owner changed its visibility.
-    pub(super) fn touch(&mut self, receipt: &str) {
+    fn touch(&mut self, receipt: &str) {
         if let Some(delivery) = self.open.get_mut(receipt) {
             delivery.state = DeliveryState::Touched;
         }
     }
 
     /// What an incarnation surely has in hand.
-    pub(super) fn held_by(&self, owner: &Incarnation) -> Vec<&Delivery> {
+    pub fn held_by(&self, owner: &Incarnation) -> Vec<&Delivery> {
         let mut held = self.unsettled_of(owner);
         held.retain(|delivery| delivery.state == DeliveryState::Held);
         held
@@ -123,7 +221,7 @@ impl Deliveries {
 
     /// What an incarnation has, or gave back for a while: what would stay invisible
     /// after its death.
-    pub(super) fn unsettled_of(&self, owner: &Incarnation) -> Vec<&Delivery> {
+    pub fn unsettled_of(&self, owner: &Incarnation) -> Vec<&Delivery> {
         let receipts = self.of_owner.get(owner).into_iter().flatten();
         receipts
             .filter_map(|receipt| self.open.get(receipt))
@@ -131,25 +229,25 @@ impl Deliveries {
     }
 
     /// The latest delivery of each copy of a message that was not settled.
-    pub(super) fn unsettled_for(&self, message: &MessageName) -> Vec<Delivery> {
+    pub fn unsettled_for(&self, message: &MessageName) -> Vec<Delivery> {
         let of_message = |delivery: &&Delivery| delivery.message.as_ref() == Some(message);
         self.open.values().filter(of_message).cloned().collect()
     }
 
     /// What was given back for a while.
-    pub(super) fn touched(&self) -> Vec<Delivery> {
+    pub fn touched(&self) -> Vec<Delivery> {
         let touched = |delivery: &&Delivery| delivery.state == DeliveryState::Touched;
         self.open.values().filter(touched).cloned().collect()
     }
 
     /// Everything that somebody holds for sure.
-    pub(super) fn held(&self) -> impl Iterator<Item = &Delivery> {
+    pub fn held(&self) -> impl Iterator<Item = &Delivery> {
         let held = |delivery: &&Delivery| delivery.state == DeliveryState::Held;
         self.open.values().filter(held)
     }
 }
 
-impl Known {
+impl DeliveredCopy {
     fn of(delivery: &Delivery) -> Self {
         Self {
             message_id: delivery.message_id.clone(),
