@@ -24,7 +24,7 @@ use crate::ids::{Author, DependencyName};
 use crate::manifest::PathStep;
 use crate::place::lookup_body;
 use crate::protocol::http::client::{Client, Incoming};
-use crate::protocol::http::connection::Ending;
+use crate::protocol::http::connection::HttpEnding;
 use crate::protocol::http::message::{RequestMessage, ResponseMessage};
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::tap::{
@@ -147,18 +147,22 @@ async fn serve(stream: Stream, context: ConnectionContext, token: Arc<str>) -> S
     ending.reason
 }
 
-async fn announcements(client: &mut Client, context: &ConnectionContext, token: &str) -> Ending {
+async fn announcements(
+    client: &mut Client,
+    context: &ConnectionContext,
+    token: &str,
+) -> HttpEnding {
     loop {
         let request = match client.request().await {
             Incoming::Request(request, _) => request,
-            Incoming::Left => return Ending::left(),
+            Incoming::Left => return HttpEnding::left(),
             Incoming::Refused(malformed) => {
                 client.refuse(&malformed).await;
-                return Ending::close(format!("no announcement: {malformed}"));
+                return HttpEnding::close(format!("no announcement: {malformed}"));
             }
         };
         if context.tap.gate.is_closed() {
-            return Ending::gate_closed();
+            return HttpEnding::gate_closed();
         }
         let announcement = match announcement(&request, token) {
             Ok(announcement) => announcement,
@@ -167,7 +171,7 @@ async fn announcements(client: &mut Client, context: &ConnectionContext, token: 
                 director.misannounced(&context.tap.author, &reason);
                 let refusal = ResponseMessage::refusal(status, &reason);
                 client.send(&refusal, &request, false).await;
-                return Ending::close(reason);
+                return HttpEnding::close(reason);
             }
         };
         if let Break(ending) = pass(client, context, &request, announcement).await {
@@ -218,7 +222,7 @@ async fn pass(
     context: &ConnectionContext,
     request: &RequestMessage,
     announcement: HttpRequest,
-) -> ControlFlow<Ending> {
+) -> ControlFlow<HttpEnding> {
     let director = &context.tap.director;
     let call = Arc::new(Call {
         id: director.next_call(),
@@ -230,13 +234,13 @@ async fn pass(
     let answer = match client.hold(director.before(Arc::clone(&call))).await {
         None => {
             director.abandoned(&call, Side::Before);
-            return Break(Ending::left());
+            return Break(HttpEnding::left());
         }
-        Some(Before::Discard(how)) => return Break(Ending::discarded(how)),
+        Some(Before::Discard(how)) => return Break(HttpEnding::discarded(how)),
         Some(Before::Answer(ref reply)) if let Some(reply) = reply.get() => {
             ResponseMessage::from_recorded(reply)
         }
-        Some(Before::Answer(_)) => return Break(Ending::discarded(Discard::Close)),
+        Some(Before::Answer(_)) => return Break(HttpEnding::discarded(Discard::Close)),
         Some(
             Before::Forward
             | Before::ForwardTwice
@@ -250,7 +254,7 @@ async fn pass(
             let extent = passed.unwrap_or(Extent::Nothing);
             director.forwarded(&call, extent);
             if extent != Extent::Whole {
-                return Break(Ending::gate_closed());
+                return Break(HttpEnding::gate_closed());
             }
             let nothing = HttpReply {
                 status: 204,
@@ -262,12 +266,14 @@ async fn pass(
     };
     let keeps_alive = request.keeps_alive();
     if !client.send(&answer, request, keeps_alive).await {
-        return Break(Ending::left());
+        return Break(HttpEnding::left());
     }
     if keeps_alive {
         Continue(())
     } else {
-        Break(Ending::close("the client asked to close after its request"))
+        Break(HttpEnding::close(
+            "the client asked to close after its request",
+        ))
     }
 }
 

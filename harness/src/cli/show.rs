@@ -197,7 +197,7 @@ fn choose<'l>(
         )));
     }
     let is_wanted = |line: &&Line| {
-        let is_step = line.kind == timeline::Kind::Step;
+        let is_step = line.kind == timeline::LineKind::Step;
         let of_message = arguments.message.as_ref().is_none_or(|message| {
             is_step || line.messages.iter().any(|name| name.as_str() == message)
         });

@@ -15,7 +15,7 @@ use crate::ids::{Author, DependencyName};
 use crate::manifest::{Dependency, Manifest, Provide};
 use crate::protocol;
 use crate::protocol::amqp::AmqpConfig;
-use crate::protocol::sqs::{Names, SQS, Signer};
+use crate::protocol::sqs::{QueueNames, SQS, Signer};
 use crate::tap::{Tap, TapContext, Unwatched};
 use crate::tls::{Authority, Remote, Tls, Verification};
 
@@ -194,7 +194,7 @@ impl Secured {
         let context = unwatched(name, address, tls);
         let relay = if dependency.protocol == SQS {
             // Like a tap of the system, it leads to the queues of this run only.
-            let names = Arc::new(Names::beginning_with(registry.run().as_str()));
+            let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
             protocol::sqs::open_signing(context, names, signer.clone()).await
         } else {
             dependency.protocol.open(context).await

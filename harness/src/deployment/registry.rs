@@ -74,10 +74,10 @@ pub enum RegistryError {
 
 /// What a run leaves behind. Clones write to the same record.
 #[derive(Clone, Debug)]
-pub struct Registry(Arc<Inner>);
+pub struct Registry(Arc<RegistryInner>);
 
 #[derive(Debug)]
-struct Inner {
+struct RegistryInner {
     run: RunId,
     directory: PathBuf,
     ambient: Variables,
@@ -94,7 +94,7 @@ impl Registry {
         let path = directory.join(LEFTOVERS);
         let open = OpenOptions::new().create(true).append(true).open(&path);
         let leftovers = Mutex::new(open.map_err(|source| RegistryError::Write { path, source })?);
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(RegistryInner {
             run,
             directory,
             ambient,

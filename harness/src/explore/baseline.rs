@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::difference::{Difference, Place};
+use super::difference::{Difference, DurableAt};
 use super::mask::Mask;
 use super::survey::Written;
 use crate::ids::MessageName;
@@ -22,7 +22,7 @@ pub(super) struct Baseline {
     durable: Durable,
     /// The columns of each table that are compared.
     columns: BTreeMap<String, Mask>,
-    left_out: BTreeSet<Place>,
+    left_out: BTreeSet<DurableAt>,
     ignored: BTreeSet<String>,
     /// Tables of which the rows that name no message are compared too.
     whole: BTreeSet<String>,
@@ -59,7 +59,7 @@ impl Baseline {
             let whole = baseline.is_whole(table);
             let (one, other) = (rows(&first, table, whole), rows(second, table, whole));
             if one.len() != other.len() {
-                baseline.left_out.insert(Place::Table(table.clone()));
+                baseline.left_out.insert(DurableAt::Table(table.clone()));
                 continue;
             }
             // Rows that name nobody may come to be compared under a fault.
@@ -76,12 +76,12 @@ impl Baseline {
             .collect();
         for service in services {
             if writes(&first, &service, &[]) != writes(second, &service, &[]) {
-                baseline.left_out.insert(Place::Service(service));
+                baseline.left_out.insert(DurableAt::Service(service));
             }
         }
         for queue in first.queues.keys() {
             if first.queues.get(queue) != second.queues.get(queue) {
-                baseline.left_out.insert(Place::Queue(queue.clone()));
+                baseline.left_out.insert(DurableAt::Queue(queue.clone()));
             }
         }
         baseline.durable = first;
@@ -110,7 +110,9 @@ impl Baseline {
         let written = Written::of(survey.iter());
         let mut differences = self.differences(seen, &[]);
         differences.retain(|difference| match &difference.place {
-            Place::Table(table) if self.is_whole(table) => written.repeats(&self.written, table),
+            DurableAt::Table(table) if self.is_whole(table) => {
+                written.repeats(&self.written, table)
+            }
             place => self
                 .expected(place)
                 .iter()
@@ -178,7 +180,7 @@ impl Baseline {
     pub(super) fn differences(&self, seen: &Durable, excused: &[MessageName]) -> Vec<Difference> {
         let mut differences = Vec::new();
         for table in self.durable.tables.union(&seen.tables) {
-            let place = Place::Table(table.clone());
+            let place = DurableAt::Table(table.clone());
             if self.left_out.contains(&place) || self.ignored.contains(table) {
                 continue;
             }
@@ -194,7 +196,7 @@ impl Baseline {
             .map(|write| write.service.to_string())
             .collect();
         for service in services {
-            let place = Place::Service(service.clone());
+            let place = DurableAt::Service(service.clone());
             if self.left_out.contains(&place) || self.ignored.contains(&service) {
                 continue;
             }
@@ -203,7 +205,7 @@ impl Baseline {
             differences.extend(Difference::between(place, &expected, &found));
         }
         for (queue, found) in &seen.queues {
-            let place = Place::Queue(queue.clone());
+            let place = DurableAt::Queue(queue.clone());
             if self.left_out.contains(&place) || self.ignored.contains(queue) || !excused.is_empty()
             {
                 continue;
@@ -221,11 +223,11 @@ impl Baseline {
     }
 
     /// What is durable at a place without faults, as lines of what is compared.
-    pub(super) fn expected(&self, place: &Place) -> Vec<String> {
+    pub(super) fn expected(&self, place: &DurableAt) -> Vec<String> {
         match place {
-            Place::Table(table) => self.lines(&self.durable, table, &[]),
-            Place::Service(service) => writes(&self.durable, service, &[]),
-            Place::Queue(queue) => {
+            DurableAt::Table(table) => self.lines(&self.durable, table, &[]),
+            DurableAt::Service(service) => writes(&self.durable, service, &[]),
+            DurableAt::Queue(queue) => {
                 let count = self.durable.queues.get(queue).copied().unwrap_or_default();
                 vec![count.to_string()]
             }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::baseline::Baseline;
-use super::difference::{Difference, Place};
+use super::difference::{Difference, DurableAt};
 use super::point::Point;
 use super::results::Outcome;
 use crate::gherkin::{Exit, RunResult};
@@ -27,10 +27,12 @@ impl Expected {
         places
             .map(|place| Self {
                 place: match place {
-                    Place::Table(name) if baseline.is_whole(name) => format!("whole table {name}"),
-                    Place::Table(name) => format!("table {name}"),
-                    Place::Service(name) => format!("service {name}"),
-                    Place::Queue(name) => format!("queue {name}"),
+                    DurableAt::Table(name) if baseline.is_whole(name) => {
+                        format!("whole table {name}")
+                    }
+                    DurableAt::Table(name) => format!("table {name}"),
+                    DurableAt::Service(name) => format!("service {name}"),
+                    DurableAt::Queue(name) => format!("queue {name}"),
                 },
                 lines: baseline.expected(place),
             })

@@ -10,7 +10,7 @@ use crate::history::Event;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     /// A table, a service, or a queue.
-    pub place: Place,
+    pub place: DurableAt,
     /// What is there without faults and is missing.
     pub missing: Vec<String>,
     /// What is there and should not be.
@@ -19,7 +19,7 @@ pub struct Difference {
 
 /// Where something is durable.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum DurableAt {
     /// Rows of a table.
     Table(String),
     /// Writes of a service.
@@ -30,7 +30,7 @@ pub enum Place {
 
 impl Difference {
     /// What differs between two collections, each thing as often as it is there.
-    pub(super) fn between(place: Place, expected: &[String], seen: &[String]) -> Option<Self> {
+    pub(super) fn between(place: DurableAt, expected: &[String], seen: &[String]) -> Option<Self> {
         let mut counts: BTreeMap<&String, i64> = BTreeMap::new();
         for thing in expected {
             *counts.entry(thing).or_default() += 1;
@@ -60,7 +60,7 @@ impl Difference {
     pub(super) fn is_shown_by(&self, event: &Event) -> bool {
         match (&self.place, event) {
             (
-                Place::Table(table),
+                DurableAt::Table(table),
                 Event::Called {
                     shape: Some(shape),
                     messages,
@@ -68,14 +68,14 @@ impl Difference {
                 },
             ) => !messages.is_empty() && shape.writes_to(table),
             (
-                Place::Service(service),
+                DurableAt::Service(service),
                 Event::Performed {
                     dependency,
                     write: true,
                     ..
                 },
             ) => dependency.as_str() == service,
-            (Place::Queue(_), Event::Sent { .. }) => true,
+            (DurableAt::Queue(_), Event::Sent { .. }) => true,
             // The excerpt ends with the last line that it cites.
             (_, Event::Deleted { .. } | Event::Landed { .. }) => self.surplus.is_empty(),
             _ => false,
@@ -89,7 +89,7 @@ impl Difference {
             self.missing.is_empty(),
             self.surplus.is_empty(),
         ) {
-            (Place::Queue(_), _, false) => Mark::Stuck,
+            (DurableAt::Queue(_), _, false) => Mark::Stuck,
             (_, false, true) => Mark::Lost,
             (_, true, _) => Mark::Twice,
             (_, false, false) => Mark::WrongEnd,
@@ -110,7 +110,7 @@ impl fmt::Display for Difference {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for DurableAt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Table(name) => write!(f, "table {name}"),
@@ -128,7 +128,11 @@ mod tests {
         let owned = |things: &[&str]| -> Vec<String> {
             things.iter().map(|thing| (*thing).to_owned()).collect()
         };
-        Difference::between(Place::Table("t".to_owned()), &owned(expected), &owned(seen))
+        Difference::between(
+            DurableAt::Table("t".to_owned()),
+            &owned(expected),
+            &owned(seen),
+        )
     }
 
     fn mark(expected: &[&str], seen: &[&str]) -> Option<Mark> {
@@ -154,7 +158,7 @@ mod tests {
     #[test]
     fn what_lies_in_a_queue_is_stuck_unless_something_is_lost_too() {
         let queue = Difference {
-            place: Place::Queue("queue/jobs".to_owned()),
+            place: DurableAt::Queue("queue/jobs".to_owned()),
             missing: Vec::new(),
             surplus: vec!["1 message".to_owned()],
         };

@@ -12,12 +12,12 @@ use crate::rehearsal::Durable;
 /// All that should be durable at one place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Durability {
-    place: Place,
+    place: Store,
     lines: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+enum Store {
     /// Rows of a table, by these columns.
     Table(String, BTreeSet<String>),
     /// The same, with the rows that name no message.
@@ -33,12 +33,12 @@ impl Durability {
     /// When it is no place, or the line is nothing that could be there.
     pub fn new(place: &str, line: Option<&str>) -> Result<Self, String> {
         let place = match place.split_once(' ') {
-            Some(("table", name)) => Place::Table(name.trim().to_owned(), BTreeSet::new()),
+            Some(("table", name)) => Store::Table(name.trim().to_owned(), BTreeSet::new()),
             Some(("whole", rest)) if let Some(name) = rest.strip_prefix("table ") => {
-                Place::WholeTable(name.trim().to_owned(), BTreeSet::new())
+                Store::WholeTable(name.trim().to_owned(), BTreeSet::new())
             }
-            Some(("service", name)) => Place::Service(name.trim().to_owned()),
-            Some(("queue", name)) => Place::Queue(name.trim().to_owned()),
+            Some(("service", name)) => Store::Service(name.trim().to_owned()),
+            Some(("queue", name)) => Store::Queue(name.trim().to_owned()),
             _ => {
                 return Err(format!(
                     "`{place}` is no place; write `table NAME`, `whole table NAME`, `service NAME` or `queue DEPENDENCY/QUEUE`"
@@ -59,8 +59,8 @@ impl Durability {
     /// When it has not.
     pub fn check(&self, manifest: &Manifest) -> Result<(), String> {
         let (what, name, known): (_, _, Vec<String>) = match &self.place {
-            Place::Table(..) | Place::WholeTable(..) => return Ok(()),
-            Place::Service(name) => {
+            Store::Table(..) | Store::WholeTable(..) => return Ok(()),
+            Store::Service(name) => {
                 let services = manifest
                     .dependencies
                     .iter()
@@ -71,7 +71,7 @@ impl Durability {
                     services.map(|(name, _)| name.to_string()).collect(),
                 )
             }
-            Place::Queue(name) => (
+            Store::Queue(name) => (
                 "queue",
                 name,
                 manifest
@@ -99,7 +99,7 @@ impl Durability {
     pub fn add(&mut self, line: Option<&str>) -> Result<(), String> {
         let Some(line) = line else { return Ok(()) };
         let line = match &mut self.place {
-            Place::Table(_, columns) | Place::WholeTable(_, columns) => {
+            Store::Table(_, columns) | Store::WholeTable(_, columns) => {
                 let row: Map<String, Value> = serde_json::from_str(line)
                     .map_err(|error| format!("`{line}` is no row in JSON: {error}"))?;
                 let own: BTreeSet<String> = row.keys().cloned().collect();
@@ -109,13 +109,13 @@ impl Durability {
                 *columns = own;
                 Value::Object(row).to_string()
             }
-            Place::Queue(_) => {
+            Store::Queue(_) => {
                 let count: u32 = line
                     .parse()
                     .map_err(|_| format!("`{line}` is no number of messages"))?;
                 count.to_string()
             }
-            Place::Service(_) => line.to_owned(),
+            Store::Service(_) => line.to_owned(),
         };
         self.lines.push(line);
         Ok(())
@@ -124,10 +124,10 @@ impl Durability {
     /// The place as it is written.
     pub fn place(&self) -> String {
         match &self.place {
-            Place::Table(name, _) => format!("table {name}"),
-            Place::WholeTable(name, _) => format!("whole table {name}"),
-            Place::Service(name) => format!("service {name}"),
-            Place::Queue(name) => format!("queue {name}"),
+            Store::Table(name, _) => format!("table {name}"),
+            Store::WholeTable(name, _) => format!("whole table {name}"),
+            Store::Service(name) => format!("service {name}"),
+            Store::Queue(name) => format!("queue {name}"),
         }
     }
 
@@ -142,7 +142,7 @@ impl Durability {
     /// When there is no such place.
     pub fn seen(&self, durable: &Durable) -> Result<String, String> {
         match &self.place {
-            Place::Table(name, columns) | Place::WholeTable(name, columns) => {
+            Store::Table(name, columns) | Store::WholeTable(name, columns) => {
                 if !durable.tables.contains(name) {
                     return Err(unknown("table", name, durable.tables.iter()));
                 }
@@ -152,7 +152,7 @@ impl Durability {
                 {
                     return Err(unknown("column", column, known.keys()));
                 }
-                let rows = rows(durable, name, matches!(self.place, Place::WholeTable(..)));
+                let rows = rows(durable, name, matches!(self.place, Store::WholeTable(..)));
                 let written = self
                     .lines
                     .iter()
@@ -164,8 +164,8 @@ impl Durability {
                 };
                 Ok(told(mask.lines(&values(&rows))))
             }
-            Place::Service(name) => Ok(told(writes(durable, name, &[]))),
-            Place::Queue(name) => match durable.queues.get(name) {
+            Store::Service(name) => Ok(told(writes(durable, name, &[]))),
+            Store::Queue(name) => match durable.queues.get(name) {
                 Some(count) => Ok(count.to_string()),
                 None => Err(unknown("queue", name, durable.queues.keys())),
             },

@@ -7,7 +7,7 @@ use crate::shape::Shape;
 
 /// What the calls of one kind have in common.
 #[derive(Debug)]
-struct Kind {
+struct CallKind {
     number: u64,
     shape: Shared<Shape>,
     actions: Words,
@@ -18,7 +18,7 @@ struct Kind {
 /// The kinds of a history that is being written.
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
-    known: HashMap<Shape, Vec<Kind>>,
+    known: HashMap<Shape, Vec<CallKind>>,
     count: u64,
 }
 
@@ -53,7 +53,7 @@ impl Kinds {
         let place = of_shape.iter().position(|known| known.actions == *actions);
         let place = place.unwrap_or_else(|| {
             self.count += 1;
-            let known = Kind {
+            let known = CallKind {
                 number: self.count,
                 shape: shape.clone(),
                 actions: actions.clone(),
@@ -80,7 +80,7 @@ impl Kinds {
     }
 }
 
-impl Kind {
+impl CallKind {
     fn entry(&self) -> Event {
         Event::Kind {
             kind: self.number,

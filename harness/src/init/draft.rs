@@ -28,7 +28,7 @@ pub(super) struct Program {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Dependency {
     pub(super) name: String,
-    pub(super) kind: Kind,
+    pub(super) kind: DependencyKind,
     /// The image that it runs in; none: the harness's own.
     pub(super) image: Option<String>,
     /// Why it is provided so.
@@ -36,7 +36,7 @@ pub(super) struct Dependency {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum DependencyKind {
     Postgres,
     /// With its queues.
     Sqs(Vec<String>),
@@ -152,11 +152,11 @@ impl Dependency {
             None => "provide: embedded".to_owned(),
         };
         match &self.kind {
-            Kind::Postgres => format!("{{ protocol: postgres, {provide} }}"),
-            Kind::Redis(queues) if queues.is_empty() => {
+            DependencyKind::Postgres => format!("{{ protocol: postgres, {provide} }}"),
+            DependencyKind::Redis(queues) if queues.is_empty() => {
                 format!("{{ protocol: redis, {provide} }}")
             }
-            Kind::Redis(queues) => {
+            DependencyKind::Redis(queues) => {
                 let queues = queues.iter();
                 let queues: Vec<String> = queues
                     .map(|queue| format!("{}: {}", queue.name(), queue.value()))
@@ -166,9 +166,11 @@ impl Dependency {
                     queues.join(", ")
                 )
             }
-            Kind::Amqp(queues) if queues.is_empty() => format!("{{ protocol: amqp, {provide} }}"),
-            Kind::Sqs(queues) | Kind::Amqp(queues) => {
-                let protocol = if matches!(self.kind, Kind::Sqs(_)) {
+            DependencyKind::Amqp(queues) if queues.is_empty() => {
+                format!("{{ protocol: amqp, {provide} }}")
+            }
+            DependencyKind::Sqs(queues) | DependencyKind::Amqp(queues) => {
+                let protocol = if matches!(self.kind, DependencyKind::Sqs(_)) {
                     "sqs"
                 } else {
                     "amqp"
@@ -182,7 +184,7 @@ impl Dependency {
                     queues.join(", ")
                 )
             }
-            Kind::Outside => "{ protocol: http, provide: stub, routes: [] }".to_owned(),
+            DependencyKind::Outside => "{ protocol: http, provide: stub, routes: [] }".to_owned(),
         }
     }
 }

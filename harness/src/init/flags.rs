@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::draft::{Dependency, Draft, Kind, Process, Program, RedisQueue};
+use super::draft::{Dependency, DependencyKind, Draft, Process, Program, RedisQueue};
 use super::values::{note, outside_name};
 use super::{Refused, scan, submit};
 use crate::manifest::split_command;
@@ -80,7 +80,7 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
         ));
     }
     let default_queue = |dependency: &mut Dependency| {
-        if let Kind::Sqs(queues) = &mut dependency.kind
+        if let DependencyKind::Sqs(queues) = &mut dependency.kind
             && queues.is_empty()
         {
             queues.push("jobs".to_owned());
@@ -106,11 +106,11 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
 /// tells it only once somebody waits for it.
 fn name_consumers(draft: &mut Draft) {
     let named = |one: &Dependency| match &one.kind {
-        Kind::Amqp(queues) => queues
+        DependencyKind::Amqp(queues) => queues
             .iter()
             .map(|it| format!("{}/{it}", one.name))
             .collect(),
-        Kind::Redis(queues) => {
+        DependencyKind::Redis(queues) => {
             let names = queues
                 .iter()
                 .map(|queue| format!("{}/{}", one.name, queue.name()));
@@ -165,7 +165,7 @@ fn usual(draft: &Draft, environment: &mut Vec<(String, String)>) {
     let has_one = draft
         .dependencies
         .iter()
-        .any(|one| one.kind == Kind::Postgres);
+        .any(|one| one.kind == DependencyKind::Postgres);
     let named = environment
         .iter()
         .any(|(_, value)| value.contains("${database."));
@@ -175,7 +175,7 @@ fn usual(draft: &Draft, environment: &mut Vec<(String, String)>) {
 }
 
 fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
-    let dependency = |name: &str, kind: Kind| Dependency {
+    let dependency = |name: &str, kind: DependencyKind| Dependency {
         name: name.to_owned(),
         kind,
         image: None,
@@ -186,7 +186,7 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
         Some("postgres" | "postgresql") => {
             draft
                 .dependencies
-                .push(dependency("database", Kind::Postgres));
+                .push(dependency("database", DependencyKind::Postgres));
         }
         Some(other) => {
             return Err(Refused::new(
@@ -202,15 +202,15 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
         match kind {
             "sqs" => draft
                 .dependencies
-                .push(dependency("queue", Kind::Sqs(names))),
+                .push(dependency("queue", DependencyKind::Sqs(names))),
             "amqp" | "rabbitmq" => draft
                 .dependencies
-                .push(dependency("broker", Kind::Amqp(names))),
+                .push(dependency("broker", DependencyKind::Amqp(names))),
             "redis" => {
                 let queues = names.iter().map(|name| RedisQueue::read(name)).collect();
                 draft
                     .dependencies
-                    .push(dependency("redis", Kind::Redis(queues)));
+                    .push(dependency("redis", DependencyKind::Redis(queues)));
             }
             other => {
                 return Err(Refused::new(
@@ -221,7 +221,9 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
         }
     }
     for name in &flags.outside {
-        draft.dependencies.push(dependency(name, Kind::Outside));
+        draft
+            .dependencies
+            .push(dependency(name, DependencyKind::Outside));
     }
     Ok(())
 }
@@ -287,7 +289,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let database = draft
         .dependencies
         .iter()
-        .any(|one| one.kind == Kind::Postgres);
+        .any(|one| one.kind == DependencyKind::Postgres);
     if database
         && (has(&["DATABASE", "POSTGRES", "POSTGRESQL", "PG", "DB", "DSN"])
             || upper.starts_with("PG"))
@@ -305,7 +307,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     if draft
         .dependencies
         .iter()
-        .any(|one| matches!(one.kind, Kind::Amqp(_)))
+        .any(|one| matches!(one.kind, DependencyKind::Amqp(_)))
         && let Some(part) = super::values::part_of_broker(&upper)
     {
         return Some(format!("${{broker.{part}}}"));
@@ -313,7 +315,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let redis = draft
         .dependencies
         .iter()
-        .any(|one| matches!(one.kind, Kind::Redis(_)));
+        .any(|one| matches!(one.kind, DependencyKind::Redis(_)));
     if redis && has(&["REDIS", "VALKEY", "BROKER"]) {
         let part = match words.last().copied().unwrap_or_default() {
             "HOST" => "host",
@@ -332,7 +334,8 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     }
     let name = outside_name(variable, "");
     let declared = draft.dependencies.iter().any(|one| {
-        one.kind == Kind::Outside && (one.name == name || one.name.to_uppercase() == upper)
+        one.kind == DependencyKind::Outside
+            && (one.name == name || one.name.to_uppercase() == upper)
     });
     if declared {
         let known = draft.dependencies.iter();
@@ -342,7 +345,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     if is_address && may_add && !upper.starts_with("AWS") {
         draft.dependencies.push(Dependency {
             name: name.clone(),
-            kind: Kind::Outside,
+            kind: DependencyKind::Outside,
             image: None,
             why: Some(format!(
                 "played by the harness: ${variable} names a service"
@@ -359,7 +362,7 @@ fn of_queue(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
         .dependencies
         .iter_mut()
         .find_map(|one| match &mut one.kind {
-            Kind::Sqs(queues) => Some((one.name.clone(), queues)),
+            DependencyKind::Sqs(queues) => Some((one.name.clone(), queues)),
             _ => None,
         });
     let (name, queues) = found?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use super::compose::{Build, Compose, Service};
-use super::draft::{Dependency, Draft, Kind, Process, Program};
+use super::draft::{Dependency, DependencyKind, Draft, Process, Program};
 use super::image::{Start, inspected, of_dockerfile};
 use super::values::{Address, Became, Known};
 use super::{Refused, submit};
@@ -15,7 +15,7 @@ const FIRST_START: &str = "/docker-entrypoint-initdb.d";
 
 /// What a service is to a rehearsal.
 enum Part {
-    Dependency(Kind),
+    Dependency(DependencyKind),
     /// It runs once, before everything else.
     Preparation,
     Process,
@@ -42,13 +42,13 @@ pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused
     } = making;
     draft.dependencies = known.hosts.into_values().collect();
     for dependency in &draft.dependencies {
-        if matches!(&dependency.kind, Kind::Amqp(queues) if queues.is_empty()) {
+        if matches!(&dependency.kind, DependencyKind::Amqp(queues) if queues.is_empty()) {
             draft.notes.push(format!(
                 "no variable names a queue of `{}`: list them under its `queues`",
                 dependency.name
             ));
         }
-        if matches!(&dependency.kind, Kind::Sqs(queues) if queues.is_empty()) {
+        if matches!(&dependency.kind, DependencyKind::Sqs(queues) if queues.is_empty()) {
             return Err(Refused::new(
                 format!(
                     "no variable of any service names a queue of `{}`",
@@ -152,7 +152,8 @@ impl<'c> Making<'c> {
         for (variable, value) in &service.environment {
             let value = self.value(variable, value);
             let of_other = self.known.hosts.values().any(|one| {
-                !matches!(one.kind, Kind::Postgres) && value.contains(&format!("${{{}", one.name))
+                !matches!(one.kind, DependencyKind::Postgres)
+                    && value.contains(&format!("${{{}", one.name))
             });
             if !of_other && !value.contains("${process.") {
                 environment.push((variable.clone(), value));
@@ -192,7 +193,7 @@ impl<'c> Making<'c> {
                     host.to_owned(),
                     Dependency {
                         name,
-                        kind: Kind::Outside,
+                        kind: DependencyKind::Outside,
                         image: None,
                         why: Some(format!("played by the harness in the place of {host}")),
                     },
@@ -311,8 +312,8 @@ fn build_command(build: &Build, image: &str) -> Vec<String> {
 }
 
 /// What an image of PostgreSQL would run at its first start.
-fn first_start(name: &str, kind: &Kind, service: &Service) -> Vec<Program> {
-    if !matches!(kind, Kind::Postgres) {
+fn first_start(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Program> {
+    if !matches!(kind, DependencyKind::Postgres) {
         return Vec::new();
     }
     let mut files = BTreeSet::new();
@@ -341,11 +342,13 @@ fn first_start(name: &str, kind: &Kind, service: &Service) -> Vec<Program> {
     programs.collect()
 }
 
-fn dependency(name: &str, kind: Kind, service: &Service) -> Dependency {
+fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency {
     let image = service.image.clone();
     let (image, why) = match &kind {
-        Kind::Postgres | Kind::Redis(_) | Kind::Amqp(_) => (image, None),
-        Kind::Sqs(_) => (
+        DependencyKind::Postgres | DependencyKind::Redis(_) | DependencyKind::Amqp(_) => {
+            (image, None)
+        }
+        DependencyKind::Sqs(_) => (
             None,
             Some(format!(
                 "embedded in the place of {}, which stands for SQS itself: it starts at once and \
@@ -353,7 +356,7 @@ fn dependency(name: &str, kind: Kind, service: &Service) -> Dependency {
                 image.unwrap_or_default()
             )),
         ),
-        Kind::Outside => (
+        DependencyKind::Outside => (
             None,
             Some(format!(
                 "played by the harness in the place of {}",
@@ -380,11 +383,11 @@ fn part_of(service: &Service) -> Part {
     let is = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
     if service.build.is_some() {
     } else if is(&["postgres", "postgis", "timescaledb", "pgvector"]) {
-        return Part::Dependency(Kind::Postgres);
+        return Part::Dependency(DependencyKind::Postgres);
     } else if is(&["redis", "valkey"]) {
-        return Part::Dependency(Kind::Redis(Vec::new()));
+        return Part::Dependency(DependencyKind::Redis(Vec::new()));
     } else if is(&["localstack", "elasticmq", "goaws", "moto"]) {
-        return Part::Dependency(Kind::Sqs(Vec::new()));
+        return Part::Dependency(DependencyKind::Sqs(Vec::new()));
     } else if is(&[
         "wiremock",
         "mockserver",
@@ -394,9 +397,9 @@ fn part_of(service: &Service) -> Part {
         "prism",
         "caddy",
     ]) {
-        return Part::Dependency(Kind::Outside);
+        return Part::Dependency(DependencyKind::Outside);
     } else if is(&["rabbitmq"]) {
-        return Part::Dependency(Kind::Amqp(Vec::new()));
+        return Part::Dependency(DependencyKind::Amqp(Vec::new()));
     } else if is(&["kafka", "cp-kafka", "redpanda"]) {
         return Part::Unknown("Kafka");
     } else if is(&["mysql", "mariadb"]) {

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::Refused;
-use super::draft::{Draft, Kind, RedisQueue, quoted};
+use super::draft::{DependencyKind, Draft, RedisQueue, quoted};
 
 const HOW: &str = "say how a message comes in: --submit 'POST /orders {\"item\": \"${message.name}\"}' \
     for a process that listens, or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
@@ -121,8 +121,8 @@ fn queues(draft: &Draft) -> Vec<(String, String)> {
     let mut queues = Vec::new();
     for dependency in &draft.dependencies {
         let names: Vec<String> = match &dependency.kind {
-            Kind::Sqs(names) | Kind::Amqp(names) => names.clone(),
-            Kind::Redis(queues) => queues.iter().map(RedisQueue::name).collect(),
+            DependencyKind::Sqs(names) | DependencyKind::Amqp(names) => names.clone(),
+            DependencyKind::Redis(queues) => queues.iter().map(RedisQueue::name).collect(),
             _ => Vec::new(),
         };
         let own = names.into_iter();

@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 
-use super::draft::{Dependency, Kind};
+use super::draft::{Dependency, DependencyKind};
 
 /// What is known of the system by the names that its addresses have.
 #[derive(Default)]
@@ -62,7 +62,7 @@ impl Known {
                 return Some(Became::Value(at));
             };
             // The scheme chooses the driver, and SQLAlchemy knows no `postgres://`.
-            if dependency.kind == Kind::Postgres && scheme != "postgres" {
+            if dependency.kind == DependencyKind::Postgres && scheme != "postgres" {
                 let login = format!("${{{name}.user}}:${{{name}.password}}@");
                 let login = if value.contains('@') {
                     login.as_str()
@@ -73,7 +73,7 @@ impl Known {
                     "{scheme}://{login}{at}/${{{name}.name}}"
                 )));
             }
-            if let Kind::Sqs(queues) = &mut dependency.kind {
+            if let DependencyKind::Sqs(queues) = &mut dependency.kind {
                 let queue = url.path.rsplit('/').next().unwrap_or_default();
                 if queue.is_empty() {
                     return Some(Became::Value(format!("${{{name}.url}}")));
@@ -82,7 +82,7 @@ impl Known {
                 return Some(Became::Value(format!("${{{name}.{queue}.url}}")));
             }
             let rest = match dependency.kind {
-                Kind::Outside => url.path.trim_end_matches('/'),
+                DependencyKind::Outside => url.path.trim_end_matches('/'),
                 _ => "",
             };
             return Some(Became::Value(format!("${{{name}.url}}{rest}")));
@@ -100,7 +100,7 @@ impl Known {
         if amazon && url.host.contains("sqs") {
             let queue = url.path.rsplit('/').next().unwrap_or_default().to_owned();
             let found = self.hosts.values_mut().find_map(|one| match &mut one.kind {
-                Kind::Sqs(queues) => Some((one.name.clone(), queues)),
+                DependencyKind::Sqs(queues) => Some((one.name.clone(), queues)),
                 _ => None,
             });
             let (name, queues) = found?;
@@ -117,12 +117,12 @@ impl Known {
         let is_database = ["PG", "POSTGRES", "DB_", "DATABASE_"]
             .iter()
             .any(|word| variable.contains(word));
-        let of = |kind: fn(&Kind) -> bool| {
+        let of = |kind: fn(&DependencyKind) -> bool| {
             let mut found = self.hosts.values().filter(|one| kind(&one.kind));
             found.next().map(|one| one.name.clone())
         };
         if is_database {
-            let database = of(|kind| matches!(kind, Kind::Postgres))?;
+            let database = of(|kind| matches!(kind, DependencyKind::Postgres))?;
             let part = match variable {
                 _ if variable.ends_with("HOST") => "host",
                 _ if variable.ends_with("PORT") => "port",
@@ -139,10 +139,10 @@ impl Known {
             return Some(Became::Value(format!("${{{database}.{part}}}")));
         }
         if variable.contains("REDIS") && variable.ends_with("PORT") {
-            let redis = of(|kind| matches!(kind, Kind::Redis(_)))?;
+            let redis = of(|kind| matches!(kind, DependencyKind::Redis(_)))?;
             return Some(Became::Value(format!("${{{redis}.port}}")));
         }
-        if let Some(broker) = of(|kind| matches!(kind, Kind::Amqp(_)))
+        if let Some(broker) = of(|kind| matches!(kind, DependencyKind::Amqp(_)))
             && let Some(part) = part_of_broker(variable).filter(|part| *part != "url")
         {
             return Some(Became::Value(format!("${{{broker}.{part}}}")));
@@ -154,12 +154,12 @@ impl Known {
             && value.starts_with(|c: char| c.is_ascii_alphabetic());
         if queue && is_name && (variable.ends_with("NAME") || variable.ends_with("QUEUE")) {
             for dependency in self.hosts.values_mut() {
-                if let Kind::Amqp(queues) = &mut dependency.kind {
+                if let DependencyKind::Amqp(queues) = &mut dependency.kind {
                     note(queues, value);
                 }
             }
             let found = self.hosts.values_mut().find_map(|one| match &mut one.kind {
-                Kind::Sqs(queues) => Some((one.name.clone(), queues)),
+                DependencyKind::Sqs(queues) => Some((one.name.clone(), queues)),
                 _ => None,
             });
             let (name, queues) = found?;
@@ -272,11 +272,14 @@ mod tests {
         };
         Known {
             hosts: IndexMap::from([
-                ("db".to_owned(), dependency("db", Kind::Postgres)),
-                ("aws".to_owned(), dependency("queue", Kind::Sqs(Vec::new()))),
+                ("db".to_owned(), dependency("db", DependencyKind::Postgres)),
+                (
+                    "aws".to_owned(),
+                    dependency("queue", DependencyKind::Sqs(Vec::new())),
+                ),
                 (
                     "cache".to_owned(),
-                    dependency("cache", Kind::Redis(Vec::new())),
+                    dependency("cache", DependencyKind::Redis(Vec::new())),
                 ),
             ]),
             processes: vec!["api".to_owned()],
@@ -321,7 +324,7 @@ mod tests {
         assert_eq!(known.argument("db"), "db");
         let outside = known.value("PARTNER_URL", "https://api.partner.example/v2");
         assert!(matches!(outside, Became::Outside(name) if name == "partner"));
-        let Kind::Sqs(queues) = &known.hosts["aws"].kind else {
+        let DependencyKind::Sqs(queues) = &known.hosts["aws"].kind else {
             panic!()
         };
         assert_eq!(queues, &["orders"]);

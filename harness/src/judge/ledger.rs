@@ -6,7 +6,7 @@ mod entering;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use self::entering::{Happened, Write};
-use super::names::Names;
+use super::names::IdMeanings;
 use super::{Account, Deletion, Evidence, work};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, MessageName, StageName};
@@ -23,7 +23,7 @@ pub struct Ledger {
     pub strange_writes: BTreeSet<(u64, Option<String>)>,
     /// The last entry that was read.
     read: u64,
-    names: Names,
+    names: IdMeanings,
     /// All copies that a queue took or handed over, foreign ones too.
     copies: HashMap<String, Copy>,
     /// Copies by the ids in them that no client knows yet.
@@ -83,7 +83,7 @@ impl Ledger {
         // was entered so far may stand in the wrong account.
         if self.names.are_settled() || self.names.are_contradicted() {
             *self = Self {
-                names: Names::settled(evidence),
+                names: IdMeanings::settled(evidence),
                 ..Self::default()
             };
             self.feed_from(evidence);

@@ -9,7 +9,7 @@ use crate::ids::MessageName;
 /// What ids mean. A system may send, receive or write before its client knows what for,
 /// so a name may come after what it names.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
+pub(super) struct IdMeanings {
     jobs: HashMap<String, MessageName>,
     copies: HashMap<String, MessageName>,
     /// Whether one id was said to mean two messages.
@@ -18,7 +18,7 @@ pub(super) struct Names {
     settled: bool,
 }
 
-impl Names {
+impl IdMeanings {
     /// From a whole history in which an id means several messages: the last one counts.
     pub(super) fn settled(evidence: Evidence<'_>) -> Self {
         let mut names = Self::default();

@@ -30,12 +30,12 @@ pub struct Messages {
     /// applies to message bodies; for PostgreSQL see [`Recognise`].
     pub recognise: IndexMap<DependencyName, Recognise>,
     /// What a message may carry, by name. The first is the default.
-    pub kinds: IndexMap<String, Kind>,
+    pub kinds: IndexMap<String, MessageKind>,
 }
 
 /// What a message may carry.
 #[derive(Clone, Debug)]
-pub struct Kind {
+pub struct MessageKind {
     /// The file with the content, relative to the manifest; none: the message's name.
     pub content: Option<PathBuf>,
     pub media_type: String,
@@ -66,8 +66,8 @@ pub(super) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
 /// The one kind where the manifest names none.
 const PLAIN: &str = "plain";
 
-fn plain() -> Kind {
-    Kind {
+fn plain() -> MessageKind {
+    MessageKind {
         content: None,
         media_type: "text/plain".to_owned(),
         kills: None,
@@ -313,7 +313,7 @@ fn check_segments(
     Some(recognise)
 }
 
-fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, Kind>> {
+fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, MessageKind>> {
     let entries = named_things(cx, node, "`kinds`", Noun::Kind, &[])?;
     if entries.is_empty() {
         cx.report(
@@ -331,7 +331,7 @@ fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<Strin
     kinds.into_iter().collect()
 }
 
-fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Kind> {
+fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<MessageKind> {
     let table = Table::read(cx, node, keys::KIND, format!("kind `{name}`"))?;
     let what = table.what("content");
     let content = table.need(cx, "content").and_then(|node| {
@@ -363,7 +363,7 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Kin
         Some(None) => Some(None),
         Some(Some((role, span))) => cx.process(span, role).map(|_| Some(RoleName::new(role))),
     };
-    Some(Kind {
+    Some(MessageKind {
         content: Some(content?),
         media_type: media_type?,
         kills: kills?,

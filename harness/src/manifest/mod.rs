@@ -90,7 +90,7 @@ pub use findings::Findings;
 pub use findings::Level;
 pub use json_path::{JsonPathFault, PathStep, show_json_path};
 pub use limits::Limits;
-pub use messages::{Kind, Messages};
+pub use messages::{MessageKind, Messages};
 pub use noun::Noun;
 pub use operator::{OPERATOR, Observation, OperatorCommand};
 pub use pattern::{Pattern, RowChange};

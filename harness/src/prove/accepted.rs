@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::fingerprint::fingerprint;
 use super::found::Seen;
 use super::results::{Results, VariantResult};
-use super::variant::{Kind, Mark, Variant};
+use super::variant::{Mark, Variant, VariantKind};
 use super::wire;
 use crate::accepted::{self, AcceptedError};
 use crate::gherkin::Scenario;
@@ -55,7 +55,7 @@ impl Accepted {
     /// What is known once these kinds were tried in whole: theirs is as it was found now, and
     /// all others are as they were. Of a part of a kind, those that were not tried stay too.
     #[must_use]
-    pub fn updated(mut self, found: Self, whole: &[Kind], took: Duration) -> Self {
+    pub fn updated(mut self, found: Self, whole: &[VariantKind], took: Duration) -> Self {
         self.forget(|name| is_of(name, whole) || found.variants.contains_key(name));
         self.variants.extend(found.variants);
         self.by.extend(found.by);
@@ -73,7 +73,7 @@ impl Accepted {
     }
 
     /// Drops the variants of these kinds that are not among the `known` any more.
-    pub fn drop_gone(&mut self, kinds: &[Kind], known: &BTreeSet<String>) {
+    pub fn drop_gone(&mut self, kinds: &[VariantKind], known: &BTreeSet<String>) {
         self.forget(|name| is_of(name, kinds) && !known.contains(name));
     }
 
@@ -95,13 +95,13 @@ impl Accepted {
     pub fn stale(&self, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
         let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
         current.insert(fingerprint(&wire::plain()));
-        let is_listed = |kind: Kind| self.variants.keys().any(|name| is_of(name, &[kind]));
+        let is_listed = |kind: VariantKind| self.variants.keys().any(|name| is_of(name, &[kind]));
         let known = known.iter().filter(|variant| is_listed(variant.kind));
         let known: BTreeSet<String> = known.map(Variant::key).collect();
         let new = known.iter().filter(|it| !self.variants.contains_key(*it));
         let mut stale: Vec<String> = new.map(|name| format!("{name}: is new")).collect();
         for name in self.variants.keys() {
-            if !known.contains(name) && !is_of(name, &[Kind::Wire]) {
+            if !known.contains(name) && !is_of(name, &[VariantKind::Wire]) {
                 stale.push(format!("{name}: is gone"));
             } else if !self.is_current(name, &current) {
                 stale.push(format!("{name}: its scenario has changed"));
@@ -128,7 +128,7 @@ impl Accepted {
 
     /// What is worse than what was accepted: gaps that are new, variants that could not be
     /// tried, and what is gone of the kinds that were tried in whole.
-    pub fn regressions(&self, found: &Self, whole: &[Kind]) -> Vec<String> {
+    pub fn regressions(&self, found: &Self, whole: &[VariantKind]) -> Vec<String> {
         let mut regressions = Vec::new();
         for (variant, mark) in &found.variants {
             let accepted = self.variants.get(variant);
@@ -149,7 +149,7 @@ impl Accepted {
     }
 }
 
-fn is_of(variant: &str, kinds: &[Kind]) -> bool {
+fn is_of(variant: &str, kinds: &[VariantKind]) -> bool {
     let mut starts = kinds.iter().map(|kind| format!("{kind}: "));
     starts.any(|start| variant.starts_with(&start))
 }
@@ -181,11 +181,11 @@ mod tests {
         assert_eq!(part.variants.len(), 3);
         assert_eq!(part.variants["defect: a"], Mark::SeenByRule);
         assert!(part.seconds.is_empty());
-        let whole = known.updated(found.clone(), &[Kind::Defect], minute);
+        let whole = known.updated(found.clone(), &[VariantKind::Defect], minute);
         let names: Vec<&String> = whole.variants.keys().collect();
         assert_eq!(names, ["defect: a", "wire: b"]);
         assert!(whole.figures().ends_with("\nIt took: defects 60 s.\n"));
-        let again = whole.updated(found, &[Kind::Defect, Kind::Wire], 2 * minute);
+        let again = whole.updated(found, &[VariantKind::Defect, VariantKind::Wire], 2 * minute);
         let took: Vec<(&str, u64)> = again
             .seconds
             .iter()
@@ -197,14 +197,18 @@ mod tests {
     #[test]
     fn a_new_gap_is_a_regression_and_a_known_one_is_not() {
         let accepted = list(&[("a", Mark::Seen), ("b", Mark::Unseen)]);
-        assert!(accepted.regressions(&accepted, &Kind::ALL).is_empty());
+        assert!(
+            accepted
+                .regressions(&accepted, &VariantKind::ALL)
+                .is_empty()
+        );
         let found = list(&[
             ("a", Mark::Late),
             ("b", Mark::SeenByRule),
             ("c", Mark::DecidesNothing),
         ]);
         assert_eq!(
-            accepted.regressions(&found, &Kind::ALL),
+            accepted.regressions(&found, &VariantKind::ALL),
             [
                 "a: late, accepted as seen",
                 "c: decides nothing, which is new"
@@ -224,15 +228,15 @@ mod tests {
             let current = fingerprint(&wire::plain());
             accepted.fingerprints.insert(name.to_owned(), current);
         }
-        let variant = |(kind, name): (Kind, &str)| Variant {
+        let variant = |(kind, name): (VariantKind, &str)| Variant {
             name: name.to_owned(),
             ..Variant::of(kind)
         };
         let known = [
-            (Kind::Defect, "same"),
-            (Kind::Defect, "changed"),
-            (Kind::Defect, "new"),
-            (Kind::Setting, "of a kind that is not listed"),
+            (VariantKind::Defect, "same"),
+            (VariantKind::Defect, "changed"),
+            (VariantKind::Defect, "new"),
+            (VariantKind::Setting, "of a kind that is not listed"),
         ]
         .map(variant);
         assert_eq!(
@@ -243,7 +247,10 @@ mod tests {
                 "defect: gone: is gone"
             ]
         );
-        accepted.drop_gone(&[Kind::Defect], &known.iter().map(Variant::key).collect());
+        accepted.drop_gone(
+            &[VariantKind::Defect],
+            &known.iter().map(Variant::key).collect(),
+        );
         let left: Vec<&String> = accepted.variants.keys().collect();
         assert_eq!(left, ["defect: changed", "defect: same", "wire: w"]);
     }
@@ -270,9 +277,9 @@ mod tests {
     fn what_is_gone_is_missed_only_where_all_was_tried() {
         let accepted = list(&[("wire: a", Mark::Seen)]);
         let none = Accepted::default();
-        let gone = accepted.regressions(&none, &[Kind::Wire]);
+        let gone = accepted.regressions(&none, &[VariantKind::Wire]);
         assert_eq!(gone, ["wire: a: is gone"]);
-        let others = accepted.regressions(&none, &[Kind::Defect]);
+        let others = accepted.regressions(&none, &[VariantKind::Defect]);
         assert!(others.is_empty());
     }
 }

@@ -7,7 +7,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 
 use super::results::{Results, VariantResult};
-use super::variant::{Kind, Mark};
+use super::variant::{Mark, VariantKind};
 use crate::gherkin::Exit;
 
 /// A verdict that takes longer is named.
@@ -20,7 +20,7 @@ pub struct Answer<'a> {
 }
 
 impl Answer<'_> {
-    fn of(&self, kind: Kind) -> impl Iterator<Item = &VariantResult> {
+    fn of(&self, kind: VariantKind) -> impl Iterator<Item = &VariantResult> {
         let variants = self.results.variants.iter();
         variants.filter(move |one| one.kind == kind)
     }
@@ -38,7 +38,7 @@ impl Answer<'_> {
             "gaps",
             "not told",
         ]);
-        for kind in Kind::ALL {
+        for kind in VariantKind::ALL {
             let count = |marks: &[Mark]| {
                 let of_these = self.of(kind).filter(|one| marks.contains(&one.mark));
                 of_these.count()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::variant::{Kind, Made, Variant};
+use super::variant::{Made, Variant, VariantKind};
 use crate::gherkin::{Scenario, StepText};
 use crate::manifest::{Claim, Manifest};
 
@@ -41,7 +41,7 @@ fn variant(name: &str, is_judged_unasked: bool, scenarios: &[Arc<Scenario>]) -> 
         meant: others.drain(..others.len().min(1)).collect(),
         others,
         made: Some(Made::Claim(name.to_owned())),
-        ..Variant::of(Kind::Claim)
+        ..Variant::of(VariantKind::Claim)
     }
 }
 

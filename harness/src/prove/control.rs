@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::variant::{Kind, Variant};
+use super::variant::{Variant, VariantKind};
 use crate::gherkin::{Compiled, Deed, Scenario, StepText};
 
 /// A scenario with this tag is meant to hold with and without its faults.
@@ -31,7 +31,7 @@ pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>)
         };
         let at = format!("{}:{}", scenario.text.path, scenario.line);
         let what = format!("{at} without its faults");
-        variants.push(variant(Kind::Control, of.clone(), what, whole));
+        variants.push(variant(VariantKind::Control, of.clone(), what, whole));
         if lines.faults.len() < 2 {
             continue;
         }
@@ -40,7 +40,7 @@ pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>)
             let what = format!("{at} without its line {}", step.line);
             let name = format!("{of}: {} {}", step.keyword.trim(), step.text);
             let left_out = lines.without(&[*fault]).unwrap_or_default();
-            variants.push(variant(Kind::Line, name, what, left_out));
+            variants.push(variant(VariantKind::Line, name, what, left_out));
         }
     }
     variants
@@ -119,7 +119,7 @@ mod tests {
         Vocabulary::new(names).with(steps).compile().unwrap()
     }
 
-    fn left_out(scenario: &str) -> Vec<(Kind, Vec<usize>)> {
+    fn left_out(scenario: &str) -> Vec<(VariantKind, Vec<usize>)> {
         let text = format!("Feature: f\n\n{scenario}");
         let feature = read(&FeatureText::new("a.feature", &text)).unwrap();
         let variants = controls(&feature.scenarios, &vocabulary());
@@ -135,21 +135,25 @@ mod tests {
         assert_eq!(
             found,
             [
-                (Kind::Control, vec![0, 1, 3, 4]),
-                (Kind::Line, vec![0, 3]),
-                (Kind::Line, vec![1, 4]),
+                (VariantKind::Control, vec![0, 1, 3, 4]),
+                (VariantKind::Line, vec![0, 3]),
+                (VariantKind::Line, vec![1, 4]),
             ]
         );
         let twice = left_out(
             "  Scenario: s\n    Given the worker is held\n    And the worker is held\n    When the worker goes on\n",
         );
-        assert_eq!(twice[1], (Kind::Line, vec![0]), "the other is still held");
+        assert_eq!(
+            twice[1],
+            (VariantKind::Line, vec![0]),
+            "the other is still held"
+        );
     }
 
     #[test]
     fn one_fault_has_one_control_and_none_has_none() {
         let one = left_out("  Scenario: s\n    Given the worker is held\n    When it runs\n");
-        assert_eq!(one, [(Kind::Control, vec![0])]);
+        assert_eq!(one, [(VariantKind::Control, vec![0])]);
         assert!(
             left_out("  Scenario: s\n    When it runs\n    And the worker goes on\n").is_empty()
         );

@@ -14,7 +14,7 @@ use super::results::VariantResult;
 use super::runner::Runner;
 use super::setting::settings;
 use super::tries::try_all;
-use super::variant::{Kind, Mark, Variant};
+use super::variant::{Mark, Variant, VariantKind};
 use crate::gherkin::{Compiled, Exit, Interrupt, Project as _, RunInfo, Scenario, Shard};
 use crate::manifest::{Manifest, ManifestError};
 use crate::steps::ScenarioWorld;
@@ -22,7 +22,7 @@ use crate::suite::Suite;
 
 /// What is asked for.
 pub struct Request {
-    pub kinds: Vec<Kind>,
+    pub kinds: Vec<VariantKind>,
     /// Only variants whose name has this in it; all if there is none.
     pub names: Vec<String>,
     /// How many scenarios run side by side.
@@ -136,7 +136,7 @@ pub fn prove(
         runs: 0,
         baseline: BTreeMap::new(),
     };
-    if request.kinds.contains(&Kind::Wire) {
+    if request.kinds.contains(&VariantKind::Wire) {
         let (scenario, of_wires) = runner.wires()?;
         variants.extend(of_wires);
         runner.scenarios.push(scenario);
@@ -168,7 +168,10 @@ pub fn prove(
 /// not every shard has to run the whole suite as it is; wire mutants all begin with one.
 fn share(variants: Vec<Variant>, shard: Shard) -> Vec<Variant> {
     let is_mine = |(place, variant): &(usize, Variant)| {
-        let first = variant.meant.first().filter(|_| variant.kind != Kind::Wire);
+        let first = variant
+            .meant
+            .first()
+            .filter(|_| variant.kind != VariantKind::Wire);
         first.unwrap_or(place) % shard.of == shard.number - 1
     };
     let numbered = variants.into_iter().enumerate();
@@ -183,7 +186,7 @@ fn share(variants: Vec<Variant>, shard: Shard) -> Vec<Variant> {
 pub fn known(suite: &Suite, scenarios: &[Arc<Scenario>]) -> Result<Vec<Variant>, ProveError> {
     let vocabulary = suite.vocabulary().compile();
     let vocabulary = vocabulary.map_err(|errors| ProveError::Invalid(errors.to_string()))?;
-    found(suite.manifest(), scenarios, &vocabulary, &Kind::ALL)
+    found(suite.manifest(), scenarios, &vocabulary, &VariantKind::ALL)
 }
 
 /// All variants of these kinds.
@@ -191,15 +194,15 @@ fn found(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
     vocabulary: &Compiled<ScenarioWorld>,
-    kinds: &[Kind],
+    kinds: &[VariantKind],
 ) -> Result<Vec<Variant>, ProveError> {
     let wants = |kind| kinds.contains(&kind);
     let mut variants = Vec::new();
-    if wants(Kind::Control) || wants(Kind::Line) {
+    if wants(VariantKind::Control) || wants(VariantKind::Line) {
         let controls = controls(scenarios, vocabulary).into_iter();
         variants.extend(controls.filter(|variant| wants(variant.kind)));
     }
-    if wants(Kind::Defect) {
+    if wants(VariantKind::Defect) {
         let defects = manifest
             .all_defects()
             .map_err(|error| ProveError::Defects(Box::new(error)))?;
@@ -207,10 +210,10 @@ fn found(
             variants.push(own(manifest, scenarios, name, defect)?);
         }
     }
-    if wants(Kind::Setting) {
+    if wants(VariantKind::Setting) {
         variants.extend(settings(manifest, scenarios));
     }
-    if wants(Kind::Claim) {
+    if wants(VariantKind::Claim) {
         variants.extend(claims(manifest, scenarios));
     }
     Ok(variants)
@@ -230,11 +233,12 @@ mod tests {
 
     #[test]
     fn each_variant_is_in_one_shard_with_those_of_its_scenario() {
-        let variant = |(kind, scenario): (Kind, usize)| Variant {
+        let variant = |(kind, scenario): (VariantKind, usize)| Variant {
             meant: vec![scenario],
             ..Variant::of(kind)
         };
-        let (defect, control, wire) = (Kind::Defect, Kind::Control, Kind::Wire);
+        let (defect, control, wire) =
+            (VariantKind::Defect, VariantKind::Control, VariantKind::Wire);
         let all = [(defect, 4), (control, 4), (wire, 9), (wire, 9), (defect, 7)].map(variant);
         let of = |number| -> Vec<usize> {
             let share = share(all.to_vec(), Shard { number, of: 2 });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::course::ProveError;
 use super::meant::meant;
-use super::variant::{Kind, Made, Variant};
+use super::variant::{Made, Variant, VariantKind};
 use crate::gherkin::Scenario;
 use crate::manifest::{Manifest, OwnDefect};
 
@@ -42,7 +42,7 @@ pub(super) fn own(
         .map(|(variable, value)| format!("the variable {variable} of every process is \"{value}\""))
         .collect();
     Ok(Variant {
-        kind: Kind::Defect,
+        kind: VariantKind::Defect,
         name: name.to_owned(),
         what: defect.what.clone().unwrap_or_default(),
         given,

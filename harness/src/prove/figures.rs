@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::accepted::Accepted;
-use super::variant::{Kind, Mark};
+use super::variant::{Mark, VariantKind};
 
 const END: &str = "<!-- end of figures -->";
 
@@ -13,7 +13,7 @@ impl Accepted {
         let mut table = "| kind | tried | by a rule | by the suite | decide | late | not seen, or decides nothing | not told |\n\
                          |---|---|---|---|---|---|---|---|\n"
             .to_owned();
-        for kind in Kind::ALL {
+        for kind in VariantKind::ALL {
             let start = format!("{kind}: ");
             let of: Vec<Mark> = self
                 .variants

@@ -112,7 +112,7 @@ fn complete(shares: &[Option<(u32, u32)>]) -> Result<(), MergeError> {
 mod tests {
     use std::time::Duration;
 
-    use super::super::{Kind, Mark, VariantResult};
+    use super::super::{Mark, VariantKind, VariantResult};
     use super::*;
 
     fn results(shard: (u32, u32), variants: &[&str]) -> Results {
@@ -124,7 +124,7 @@ mod tests {
             variants: variants
                 .iter()
                 .map(|name| VariantResult {
-                    kind: Kind::Defect,
+                    kind: VariantKind::Defect,
                     name: (*name).to_owned(),
                     what: String::new(),
                     mark: Mark::Seen,

@@ -40,4 +40,4 @@ pub use found::{Found, Seen};
 pub use merge::{MergeError, merge};
 pub use results::{Results, Tried, VariantResult};
 pub use unused::unused;
-pub use variant::{Kind, Made, Mark, Variant};
+pub use variant::{Made, Mark, Variant, VariantKind};

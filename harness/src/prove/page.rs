@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use super::answer::Answer;
 use super::results::{Results, VariantResult};
-use super::variant::{Kind, Mark};
+use super::variant::{Mark, VariantKind};
 
 const STYLE: &str = "\
 :root{color-scheme:light dark;font:14px/1.4 system-ui,sans-serif}\
@@ -43,7 +43,7 @@ pub(super) fn page(results: &Results) -> String {
     let columns = columns(results);
     score(&mut page, results);
     worth(&mut page, results, &columns);
-    for kind in Kind::ALL {
+    for kind in VariantKind::ALL {
         matrix(&mut page, results, kind, &columns);
     }
     if !results.unused.is_empty() {
@@ -89,7 +89,7 @@ fn columns(results: &Results) -> BTreeMap<&str, &str> {
 fn score(page: &mut String, results: &Results) {
     *page += "<h2>Score</h2><table><tr><th><th>tried<th>by a rule<th>by the suite<th>late<th>gaps\
               <th>not told<th>seconds</tr>";
-    for kind in Kind::ALL {
+    for kind in VariantKind::ALL {
         let of: Vec<&VariantResult> = of(results, kind).collect();
         if of.is_empty() {
             continue;
@@ -149,7 +149,7 @@ fn worth(page: &mut String, results: &Results, columns: &BTreeMap<&str, &str>) {
     *page += "</table>";
 }
 
-fn matrix(page: &mut String, results: &Results, kind: Kind, columns: &BTreeMap<&str, &str>) {
+fn matrix(page: &mut String, results: &Results, kind: VariantKind, columns: &BTreeMap<&str, &str>) {
     let of: Vec<&VariantResult> = of(results, kind).collect();
     if of.is_empty() {
         return;
@@ -221,7 +221,7 @@ fn matrix(page: &mut String, results: &Results, kind: Kind, columns: &BTreeMap<&
     *page += "</table>";
 }
 
-fn of(results: &Results, kind: Kind) -> impl Iterator<Item = &VariantResult> {
+fn of(results: &Results, kind: VariantKind) -> impl Iterator<Item = &VariantResult> {
     let variants = results.variants.iter();
     variants.filter(move |one| one.kind == kind)
 }
@@ -271,7 +271,7 @@ mod tests {
             scenarios: 2,
             shard: None,
             variants: vec![VariantResult {
-                kind: Kind::Wire,
+                kind: VariantKind::Wire,
                 name: "the worker repeats".to_owned(),
                 what: "twice".to_owned(),
                 mark: Mark::Seen,

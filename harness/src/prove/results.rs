@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::found::Seen;
 use super::page;
-use super::variant::{Kind, Mark, Variant};
+use super::variant::{Mark, Variant, VariantKind};
 
 pub(super) const FILE: &str = "prove.json";
 const PAGE: &str = "report.html";
@@ -42,7 +42,7 @@ pub struct Tried {
 /// What became of a variant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct VariantResult {
-    pub kind: Kind,
+    pub kind: VariantKind,
     /// What it is called.
     pub name: String,
     /// What it means.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::variant::{Kind, Variant};
+use super::variant::{Variant, VariantKind};
 
 /// Each round gives a variant so many times the scenarios of the round before.
 const GROWTH: usize = 4;
@@ -72,7 +72,7 @@ impl<'a> Schedule<'a> {
             let is_first = waiting.last == 0;
             waiting.last = match (is_first, variant.kind) {
                 // Whoever names scenarios for a defect wants to know of each.
-                (true, Kind::Defect) => variant.meant.len().max(1),
+                (true, VariantKind::Defect) => variant.meant.len().max(1),
                 (true, _) => 1,
                 (false, _) => waiting.last.saturating_mul(GROWTH),
             };
@@ -110,7 +110,7 @@ mod tests {
     fn setting(changes: &str) -> Variant {
         Variant {
             changes: vec![changes.to_owned()],
-            ..Variant::of(Kind::Setting)
+            ..Variant::of(VariantKind::Setting)
         }
     }
 
@@ -141,7 +141,7 @@ mod tests {
     fn a_defect_meets_all_that_is_meant_for_it_at_once() {
         let variants = [Variant {
             meant: vec![0, 1, 2],
-            ..Variant::of(Kind::Defect)
+            ..Variant::of(VariantKind::Defect)
         }];
         assert_eq!(schedule(&variants, 3).round(|_| true).len(), 3);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::variant::{Kind, Variant};
+use super::variant::{Variant, VariantKind};
 use crate::gherkin::{Scenario, StepText};
 use crate::ids::RoleName;
 use crate::manifest::Manifest;
@@ -53,7 +53,7 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
                 let given = roles.iter();
                 let given = given.map(|role| format!("the {setting} of the {role} is {moved}"));
                 variants.push(Variant {
-                    kind: Kind::Setting,
+                    kind: VariantKind::Setting,
                     name: format!("{setting} {value} is {moved}"),
                     what: format!("what gets the {setting} {value} gets {moved}"),
                     given: given.collect(),

@@ -9,7 +9,7 @@ use super::found::Found;
 use super::results::{Tried, VariantResult};
 use super::runner::Runner;
 use super::schedule::{Batch, Schedule};
-use super::variant::{Kind, Made, Mark, Variant};
+use super::variant::{Made, Mark, Variant, VariantKind};
 use super::wire;
 use crate::gherkin::{Exit, Scenario, ScenarioOutcome};
 
@@ -118,7 +118,8 @@ impl Tries<'_, '_> {
                         });
                         // Its call is made there: what did not misbehave then never can.
                         let Variant { kind, meant, .. } = &variants[variant];
-                        let is_plain = *kind == Kind::Wire && meant.contains(&batch.scenario);
+                        let is_plain =
+                            *kind == VariantKind::Wire && meant.contains(&batch.scenario);
                         if is_plain && tried.mark == Mark::Untold {
                             results[variant].untold("this call cannot be made to misbehave so");
                         }
@@ -151,7 +152,7 @@ fn judged(
     outcome: &ScenarioOutcome,
 ) -> Vec<(usize, Tried)> {
     let kind = variants[batch.variants[0]].kind;
-    let landed = (kind == Kind::Wire).then(|| wire::landed(outcome.history.as_deref()));
+    let landed = (kind == VariantKind::Wire).then(|| wire::landed(outcome.history.as_deref()));
     let of_one = |(position, variant): (usize, &usize)| {
         let mut found = Found::of(outcome);
         let never_landed = |landed: &Vec<bool>| landed.get(position) != Some(&true);

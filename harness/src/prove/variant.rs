@@ -10,7 +10,7 @@ use crate::gherkin::Exit;
 /// Which kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum VariantKind {
     /// A scenario without all its faults.
     Control,
     /// A scenario without one line of them.
@@ -25,7 +25,7 @@ pub enum Kind {
     Claim,
 }
 
-impl Kind {
+impl VariantKind {
     /// All, in the order in which they are told.
     pub const ALL: [Self; 6] = [
         Self::Control,
@@ -57,7 +57,7 @@ impl Kind {
 /// One change, to be tried with scenarios.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Variant {
-    pub kind: Kind,
+    pub kind: VariantKind,
     /// What it is called: the same from run to run.
     pub name: String,
     /// What it means, in a sentence.
@@ -92,7 +92,7 @@ pub enum Made {
 
 impl Variant {
     /// One of this kind that has no name and changes nothing.
-    pub(super) fn of(kind: Kind) -> Self {
+    pub(super) fn of(kind: VariantKind) -> Self {
         Self {
             kind,
             name: String::new(),
@@ -184,7 +184,7 @@ impl fmt::Display for Mark {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for VariantKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Control => "control",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::variant::{Kind, Variant};
+use super::variant::{Variant, VariantKind};
 use crate::gherkin::{FeatureText, Scenario, read};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, RoleName, StageName};
@@ -99,7 +99,7 @@ pub(super) fn wire(
             // Without faults nobody is told to end, and nothing pauses.
             let is_plain = misdeed != ASKS_ON;
             variants.push(Variant {
-                kind: Kind::Wire,
+                kind: VariantKind::Wire,
                 name: format!("the {role} {what} {shape}"),
                 what: given.clone(),
                 given: vec![given],

@@ -9,7 +9,7 @@ use crate::manifest::{Holder, Manifest};
 use crate::protocol::http::HttpRequest;
 use crate::protocol::postgres::{PgRequest, Statement};
 use crate::protocol::sqs;
-use crate::rehearsal::search::{self, Find, Known};
+use crate::rehearsal::search::{self, Find, KnownIds};
 use crate::url::match_path;
 
 /// What is proposed for one wire.
@@ -225,7 +225,7 @@ pub(super) fn unrecognised(dependency: &DependencyName, runs: &[Seen]) -> Option
             let unknown = messages.find(|message| run.finds_in_message(message).is_empty());
             if let Some(message) = unknown {
                 let body = crate::place::message_body(message).unwrap_or_default();
-                let shape = search::shape(&Known::new(), body.as_bytes());
+                let shape = search::shape(&KnownIds::new(), body.as_bytes());
                 return Some(format!(
                     "{dependency} handed over what holds no known id: {shape}; have it carry the \
                      id that the client was told, or the request key"

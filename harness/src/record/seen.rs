@@ -12,7 +12,7 @@ use crate::protocol::http::HttpRequest;
 use crate::protocol::postgres::{Bind, PgRequest, Statement};
 use crate::protocol::sqs::{SqsReply, SqsRequest};
 use crate::rehearsal::Passed;
-use crate::rehearsal::search::{self, Find, Known, Root};
+use crate::rehearsal::search::{self, Find, KnownIds, Root};
 use crate::sql::{Lexer, Token};
 use crate::tap::Reply;
 use crate::url::decode;
@@ -20,7 +20,7 @@ use crate::url::decode;
 /// What one rehearsal without faults showed.
 pub struct Seen {
     /// Every id, and whose it is.
-    pub(super) known: Known,
+    pub(super) known: KnownIds,
     pub(super) calls: Vec<Passed>,
     /// Whose each receipt is.
     receipts: BTreeMap<String, BTreeSet<MessageName>>,
@@ -55,7 +55,12 @@ pub(super) struct Sighting {
 }
 
 impl Seen {
-    pub(super) fn new(calls: Vec<Passed>, known: Known, mark: Mark, reasons: Vec<String>) -> Self {
+    pub(super) fn new(
+        calls: Vec<Passed>,
+        known: KnownIds,
+        mark: Mark,
+        reasons: Vec<String>,
+    ) -> Self {
         let mut seen = Self {
             known,
             calls,

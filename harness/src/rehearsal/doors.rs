@@ -18,7 +18,7 @@ use crate::manifest::{Backlog, Command, Manifest, Provide};
 pub(super) struct Doors(Vec<(RoleName, TcpListener)>);
 
 /// Doors that are open; they close when this is dropped.
-pub(super) struct Open(#[expect(dead_code, reason = "held for its drop")] JoinSet<()>);
+pub(super) struct OpenDoors(#[expect(dead_code, reason = "held for its drop")] JoinSet<()>);
 
 impl Doors {
     /// One for each process whose address the manifest gives to somebody.
@@ -47,7 +47,7 @@ impl Doors {
 
     /// Lets callers through to the process that is there, from its first readiness on:
     /// who comes earlier waits, who comes while it is down is turned away.
-    pub(super) fn open(self, processes: &Processes) -> Open {
+    pub(super) fn open(self, processes: &Processes) -> OpenDoors {
         let mut doors = JoinSet::new();
         for (role, listener) in self.0 {
             let processes = processes.clone();
@@ -68,7 +68,7 @@ impl Doors {
                 }
             });
         }
-        Open(doors)
+        OpenDoors(doors)
     }
 }
 

@@ -74,7 +74,7 @@ impl Rehearsal {
     /// # Errors
     /// When a dependency cannot be asked.
     pub async fn durable(&self) -> Result<Durable, RehearsalError> {
-        let names = Names::new(self.coordinator.ids());
+        let names = IdsByLength::new(self.coordinator.ids());
         let mut durable = Durable {
             writes: self.outside_writes(),
             ..Durable::default()
@@ -108,7 +108,7 @@ impl Rehearsal {
     }
 
     fn outside_writes(&self) -> Vec<Write> {
-        let names = Names::new(self.coordinator.ids());
+        let names = IdsByLength::new(self.coordinator.ids());
         let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
             let performed = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Performed {
@@ -136,9 +136,9 @@ impl Rehearsal {
 }
 
 /// Which ids mean which message, longest first.
-struct Names(Vec<(String, MessageName)>);
+struct IdsByLength(Vec<(String, MessageName)>);
 
-impl Names {
+impl IdsByLength {
     fn new(mut ids: Vec<(String, MessageName)>) -> Self {
         ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         Self(ids)
@@ -238,7 +238,7 @@ mod tests {
             ("700001", "M1"),
             ("3", "M2"),
         ];
-        let names = Names::new(
+        let names = IdsByLength::new(
             ids.iter()
                 .map(|(id, message)| ((*id).to_owned(), MessageName::new(*message)))
                 .collect(),

@@ -11,7 +11,7 @@ use uuid::Builder;
 use super::coordinator::Late;
 use super::plan::PlannedMessage;
 use super::{Rehearsal, RehearsalError};
-use crate::dependency::stub::{self, Content};
+use crate::dependency::stub::{self, StubContent};
 use crate::history::Event;
 use crate::ids::MessageName;
 
@@ -21,7 +21,7 @@ pub(super) struct Contents(Mutex<Known>);
 
 struct Carried {
     kind: String,
-    content: Content,
+    content: StubContent,
 }
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Contents {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn declare(&self, message: &MessageName, kind: &str, content: Content) {
+    pub(super) fn declare(&self, message: &MessageName, kind: &str, content: StubContent) {
         let carried = Carried {
             kind: kind.to_owned(),
             content,
@@ -57,7 +57,7 @@ impl Contents {
         self.known().jobs.insert(job.to_owned(), message.clone());
     }
 
-    pub(super) fn get(&self, message: &MessageName) -> Option<Content> {
+    pub(super) fn get(&self, message: &MessageName) -> Option<StubContent> {
         self.known()
             .by_name
             .get(message.as_str())
@@ -81,11 +81,11 @@ impl Served {
 }
 
 impl stub::Contents for Served {
-    fn of_message(&self, name: &str) -> Option<Content> {
+    fn of_message(&self, name: &str) -> Option<StubContent> {
         self.contents.get(&name.into())
     }
 
-    fn of_job(&self, job: &str) -> Option<Content> {
+    fn of_job(&self, job: &str) -> Option<StubContent> {
         // Its client may not be told yet what the system works on already.
         let told = self.contents.known().jobs.get(job).cloned();
         let message = told.or_else(|| self.coordinator.get()?.job_can_only_be(job))?;
@@ -118,7 +118,7 @@ impl Rehearsal {
             kills: kind.kills.as_ref().map(ToString::to_string),
             content: history.blob(&bytes),
         });
-        let content = Content {
+        let content = StubContent {
             bytes,
             media_type: kind.media_type.clone(),
         };

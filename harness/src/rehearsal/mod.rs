@@ -140,7 +140,7 @@ pub struct Rehearsal {
     dependencies: Arc<Dependencies>,
     processes: Processes,
     /// Where processes reach each other.
-    _doors: doors::Open,
+    _doors: doors::OpenDoors,
     /// What was counted when it last was quiet, and where in the history that was.
     snapshot: Option<(u64, Snapshot)>,
     /// Of all that happened, as far as it was read.

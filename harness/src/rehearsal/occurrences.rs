@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::search::Known;
+use super::search::KnownIds;
 use crate::ids::MessageName;
 
 /// Looking one place of a text up costs about as much as searching so many bytes for one id.
@@ -11,7 +11,7 @@ const LOOKUP: usize = 1_000;
 
 /// The known ids that occur anywhere in `content`.
 pub(super) fn occurrences<'k>(
-    known: &'k Known,
+    known: &'k KnownIds,
     content: &[u8],
 ) -> BTreeMap<&'k String, &'k MessageName> {
     let mut found = BTreeMap::new();
@@ -29,7 +29,7 @@ pub(super) fn occurrences<'k>(
 
 /// The known ids with which a text begins. Each of them sorts at or before the text, and is a
 /// prefix also of whatever sorts between the two.
-fn prefixes<'k>(known: &'k Known, mut text: &str) -> Vec<(&'k String, &'k MessageName)> {
+fn prefixes<'k>(known: &'k KnownIds, mut text: &str) -> Vec<(&'k String, &'k MessageName)> {
     let mut found = Vec::new();
     while !text.is_empty() {
         let up_to = (Bound::Unbounded, Bound::Included(text));
@@ -66,7 +66,7 @@ mod tests {
             text in words(12),
             broken in 0..12_usize,
         ) {
-            let known: Known = ids.into_iter().map(|id| (id, "M1".into())).collect();
+            let known: KnownIds = ids.into_iter().map(|id| (id, "M1".into())).collect();
             let mut content = text.into_bytes();
             content.insert(broken.min(content.len()), 0xff);
             let occurs = |id: &&String| content.windows(id.len()).any(|part| part == id.as_bytes());

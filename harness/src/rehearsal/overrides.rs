@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use crate::ids::{Incarnation, RoleName};
 
 /// A role, and one instance of it or all.
-type Whom = (RoleName, Option<u32>);
+type Instances = (RoleName, Option<u32>);
 
 /// Settings and environment variables of single processes.
 #[derive(Clone, Debug, Default)]
 pub struct Overrides {
-    settings: BTreeMap<Whom, BTreeMap<String, String>>,
-    environment: BTreeMap<Whom, BTreeMap<String, String>>,
+    settings: BTreeMap<Instances, BTreeMap<String, String>>,
+    environment: BTreeMap<Instances, BTreeMap<String, String>>,
 }
 
 impl Overrides {
@@ -46,7 +46,7 @@ impl Overrides {
 
 /// What was said of the role, then what was said of the instance: the later outweighs.
 fn of<'a>(
-    values: &'a BTreeMap<Whom, BTreeMap<String, String>>,
+    values: &'a BTreeMap<Instances, BTreeMap<String, String>>,
     incarnation: &Incarnation,
 ) -> impl Iterator<Item = (&'a String, &'a String)> {
     let role = incarnation.role.clone();

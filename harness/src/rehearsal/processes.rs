@@ -32,9 +32,9 @@ use crate::manifest::Process;
 
 /// All processes of one rehearsal.
 #[derive(Clone)]
-pub(super) struct Processes(Arc<Inner>);
+pub(super) struct Processes(Arc<ProcessesInner>);
 
-struct Inner {
+struct ProcessesInner {
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
     driver: Arc<dyn Driver>,
@@ -59,7 +59,7 @@ impl Processes {
         overrides: Overrides,
     ) -> Self {
         let slots = Mutex::default();
-        Self(Arc::new(Inner {
+        Self(Arc::new(ProcessesInner {
             coordinator,
             dependencies,
             driver,

@@ -21,7 +21,7 @@ const MOST_VALUES: usize = 20_000;
 const SHORTEST_WITHIN: usize = 6;
 
 /// What ids mean which message.
-pub(crate) type Known = BTreeMap<String, MessageName>;
+pub(crate) type KnownIds = BTreeMap<String, MessageName>;
 
 /// Where something stands that is looked into.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) struct Find {
 }
 
 /// Everything that is found in a content.
-pub(crate) fn find(known: &Known, root: &Root, content: &[u8]) -> Vec<Find> {
+pub(crate) fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<Find> {
     let mut search = Search {
         known,
         root,
@@ -80,7 +80,7 @@ pub(crate) fn ranked(finds: Vec<Find>) -> Vec<Find> {
 }
 
 struct Search<'k> {
-    known: &'k Known,
+    known: &'k KnownIds,
     root: &'k Root,
     budget: usize,
     finds: Vec<Find>,
@@ -259,7 +259,7 @@ fn as_form(text: &str) -> Option<Value> {
 }
 
 /// What a content looks like, without what it holds: known ids alone are told.
-pub(crate) fn shape(known: &Known, content: &[u8]) -> String {
+pub(crate) fn shape(known: &KnownIds, content: &[u8]) -> String {
     let mut shape = shape_of(known, content, 0);
     if let Some((end, _)) = shape.char_indices().nth(300) {
         shape.truncate(end);
@@ -268,7 +268,7 @@ pub(crate) fn shape(known: &Known, content: &[u8]) -> String {
     shape
 }
 
-fn shape_of(known: &Known, bytes: &[u8], depth: usize) -> String {
+fn shape_of(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
     let text = std::str::from_utf8(bytes).ok().map(str::trim);
     if let Some(text) = text
         && let Some(message) = known.get(text)
@@ -306,7 +306,7 @@ fn shape_of(known: &Known, bytes: &[u8], depth: usize) -> String {
     }
 }
 
-fn shape_of_json(known: &Known, value: &Value, depth: usize) -> String {
+fn shape_of_json(known: &KnownIds, value: &Value, depth: usize) -> String {
     const MOST: usize = 12;
     if depth >= DEEPEST {
         return "…".to_owned();

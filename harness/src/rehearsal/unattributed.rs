@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::aliases::meanings;
-use super::search::{self, Find, Known, Root};
+use super::search::{self, Find, KnownIds, Root};
 use crate::ids::DependencyName;
 use crate::place;
 use crate::protocol::http::HttpRequest;
@@ -15,7 +15,7 @@ const MOST_SAMPLES: usize = 8;
 
 /// Of what kind something is that could not be named.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum Sighting {
     /// Handed over by a queue.
     Delivered { queue: String },
     /// Taken by a queue.
@@ -52,7 +52,7 @@ pub(super) struct Group {
 /// Everything that could not be named.
 #[derive(Debug, Default)]
 pub(super) struct Unattributed {
-    groups: BTreeMap<(DependencyName, Kind), Group>,
+    groups: BTreeMap<(DependencyName, Sighting), Group>,
     /// Wires on which some call was named.
     named: BTreeSet<DependencyName>,
 }
@@ -60,11 +60,11 @@ pub(super) struct Unattributed {
 impl Unattributed {
     pub(super) fn note(
         &mut self,
-        (dependency, kind): (DependencyName, Kind),
+        (dependency, kind): (DependencyName, Sighting),
         who: String,
         ids: Vec<String>,
         content: impl FnOnce() -> Content,
-        known: &Known,
+        known: &KnownIds,
     ) {
         let group = self.groups.entry((dependency, kind)).or_default();
         group.all.push(ids.clone());
@@ -88,7 +88,7 @@ impl Unattributed {
     }
 
     /// What nobody can name to this day, and what is told of it.
-    pub(super) fn told(&self, known: &Known) -> Vec<Telling> {
+    pub(super) fn told(&self, known: &KnownIds) -> Vec<Telling> {
         let mut told = Vec::new();
         for ((dependency, kind), group) in &self.groups {
             let count = group
@@ -96,7 +96,7 @@ impl Unattributed {
                 .iter()
                 .filter(|ids| is_unnamed(ids, known))
                 .count();
-            if count == 0 || (*kind == Kind::Called && self.named.contains(dependency)) {
+            if count == 0 || (*kind == Sighting::Called && self.named.contains(dependency)) {
                 continue;
             }
             let open = group
@@ -122,12 +122,12 @@ impl Unattributed {
         let delivered: BTreeSet<(DependencyName, String)> = told
             .iter()
             .filter_map(|telling| match &telling.kind {
-                Kind::Delivered { queue } => Some((telling.dependency.clone(), queue.clone())),
+                Sighting::Delivered { queue } => Some((telling.dependency.clone(), queue.clone())),
                 _ => None,
             })
             .collect();
         told.retain(|telling| match &telling.kind {
-            Kind::Sent { queue } => {
+            Sighting::Sent { queue } => {
                 !delivered.contains(&(telling.dependency.clone(), queue.clone()))
             }
             _ => true,
@@ -136,7 +136,7 @@ impl Unattributed {
     }
 }
 
-fn is_unnamed(ids: &[String], known: &Known) -> bool {
+fn is_unnamed(ids: &[String], known: &KnownIds) -> bool {
     ids.iter().all(|id| meanings(known, id).is_empty())
 }
 
@@ -144,7 +144,7 @@ fn is_unnamed(ids: &[String], known: &Known) -> bool {
 #[derive(Clone, Debug)]
 pub(super) struct Telling {
     pub(super) dependency: DependencyName,
-    pub(super) kind: Kind,
+    pub(super) kind: Sighting,
     pub(super) count: usize,
     pub(super) who: Vec<String>,
     pub(super) shape: Option<String>,
@@ -159,15 +159,15 @@ impl Telling {
     /// better where to look.
     pub(super) fn is_doubt(&self) -> bool {
         match self.kind {
-            Kind::Delivered { .. } => true,
-            Kind::Written { .. } => self.unread || !self.finds.is_empty(),
-            Kind::Sent { .. } | Kind::Called => !self.finds.is_empty(),
+            Sighting::Delivered { .. } => true,
+            Sighting::Written { .. } => self.unread || !self.finds.is_empty(),
+            Sighting::Sent { .. } | Sighting::Called => !self.finds.is_empty(),
         }
     }
 }
 
 impl Content {
-    fn finds(&self, known: &Known) -> Vec<Find> {
+    fn finds(&self, known: &KnownIds) -> Vec<Find> {
         match self {
             Self::Message(message) => {
                 let body = place::message_body(message).unwrap_or_default();
@@ -189,7 +189,7 @@ impl Content {
         }
     }
 
-    fn shape(&self, known: &Known) -> String {
+    fn shape(&self, known: &KnownIds) -> String {
         match self {
             Self::Message(message) => {
                 let body = place::message_body(message).unwrap_or_default();

@@ -71,7 +71,7 @@ const VALUES: [&str; 20] = [
     "as",
 ];
 
-type Tokens<'a> = Peekable<IntoIter<Token<'a>>>;
+type AssignedTokens<'a> = Peekable<IntoIter<Token<'a>>>;
 
 impl Assigned {
     /// Nothing where it is another kind of statement, changes other tables too, or where a
@@ -88,7 +88,7 @@ impl Assigned {
 }
 
 /// `update [only] TABLE [*] [[as] ALIAS] set …`
-fn updated(tokens: &mut Tokens<'_>) -> Option<Assigned> {
+fn updated(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
     tokens.next_if(|token| token.is("only"));
     let table = table(tokens)?;
     loop {
@@ -104,7 +104,7 @@ fn updated(tokens: &mut Tokens<'_>) -> Option<Assigned> {
 
 /// `insert into TABLE [as ALIAS] (COLUMNS) values (ROW) on conflict (COLUMNS) do update set …`:
 /// a second one with the same row certainly meets the first.
-fn upserted(tokens: &mut Tokens<'_>) -> Option<Assigned> {
+fn upserted(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
     let table = table(tokens)?;
     if tokens.next_if(|token| token.is("as")).is_some() {
         tokens.next()?.name()?;
@@ -132,7 +132,7 @@ fn upserted(tokens: &mut Tokens<'_>) -> Option<Assigned> {
 }
 
 /// A table's name; of one in a schema the last part.
-fn table(tokens: &mut Tokens<'_>) -> Option<String> {
+fn table(tokens: &mut AssignedTokens<'_>) -> Option<String> {
     let mut name = tokens.next()?.name()?.into_owned();
     while tokens.next_if(|token| token.is_sign(".")).is_some() {
         name = tokens.next()?.name()?.into_owned();
@@ -141,7 +141,7 @@ fn table(tokens: &mut Tokens<'_>) -> Option<String> {
 }
 
 /// `(a, b)`, and nothing but names.
-fn names(tokens: &mut Tokens<'_>) -> Option<Vec<String>> {
+fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
     tokens.next()?.is_sign("(").then_some(())?;
     let mut names = Vec::new();
     loop {
@@ -156,7 +156,7 @@ fn names(tokens: &mut Tokens<'_>) -> Option<Vec<String>> {
 
 /// What follows `set`, up to where the statement goes on or ends.
 fn assignments(
-    tokens: &mut Tokens<'_>,
+    tokens: &mut AssignedTokens<'_>,
     excluded: &[(String, Vec<Piece>)],
 ) -> Option<Vec<(String, Vec<Piece>)>> {
     let mut columns = Vec::new();
@@ -179,7 +179,7 @@ fn assignments(
 
 /// A value and the token behind it.
 fn value<'a>(
-    tokens: &mut Tokens<'a>,
+    tokens: &mut AssignedTokens<'a>,
     excluded: &[(String, Vec<Piece>)],
 ) -> Option<(Vec<Piece>, Option<Token<'a>>)> {
     let mut pieces = Vec::new();

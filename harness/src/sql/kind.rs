@@ -7,7 +7,7 @@ use super::rows::{Cell, cells};
 
 /// What executing a statement does to its session, and which rows it takes away.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum StatementKind {
     Plain,
     Begin,
     Commit {
@@ -72,7 +72,7 @@ pub(crate) enum CopyFormat {
     Binary,
 }
 
-impl Kind {
+impl StatementKind {
     /// Whether it only marks a transaction and changes nothing by itself.
     pub(crate) fn is_control(&self) -> bool {
         matches!(
@@ -236,25 +236,25 @@ impl Words<'_> {
         self.skip("and") && self.skip("chain")
     }
 
-    fn commit(&mut self) -> Kind {
+    fn commit(&mut self) -> StatementKind {
         let _ = self.skip("work") || self.skip("transaction");
         if self.skip("prepared") {
-            Kind::CommitPrepared(self.content())
+            StatementKind::CommitPrepared(self.content())
         } else {
-            Kind::Commit {
+            StatementKind::Commit {
                 chain: self.chain(),
             }
         }
     }
 
-    fn rollback(&mut self) -> Kind {
+    fn rollback(&mut self) -> StatementKind {
         let _ = self.skip("work") || self.skip("transaction");
         if self.skip("prepared") {
-            Kind::RollbackPrepared(self.content())
+            StatementKind::RollbackPrepared(self.content())
         } else if self.skip("to") {
-            Kind::RollbackTo(self.savepoint())
+            StatementKind::RollbackTo(self.savepoint())
         } else {
-            Kind::Rollback {
+            StatementKind::Rollback {
                 chain: self.chain(),
             }
         }
@@ -270,59 +270,59 @@ impl Words<'_> {
     }
 
     /// SET of the search path.
-    fn set(&mut self) -> Kind {
+    fn set(&mut self) -> StatementKind {
         let until_commit = self.skip("local");
         self.skip("session");
         if self.skip("schema") {
             let schema = first_schema([self.content()]);
-            return Kind::SearchPath {
+            return StatementKind::SearchPath {
                 schema,
                 until_commit,
             };
         }
         if !(self.skip("search_path") && (self.sign("=") || self.skip("to"))) {
-            return Kind::Plain;
+            return StatementKind::Plain;
         }
         if self.skip("default") {
-            return Kind::ResetSearchPath;
+            return StatementKind::ResetSearchPath;
         }
         let names = self.0.by_ref().filter_map(|token| {
             let name = token.content().or_else(|| token.name())?;
             Some(name.into_owned())
         });
         let schema = first_schema(names);
-        Kind::SearchPath {
+        StatementKind::SearchPath {
             schema,
             until_commit,
         }
     }
 
     /// A search path that a function sets, where it is written out.
-    fn set_config(&mut self) -> Kind {
+    fn set_config(&mut self) -> StatementKind {
         if self.skip("pg_catalog") {
             self.sign(".");
         }
         if !(self.skip("set_config") && self.sign("(") && self.content() == "search_path") {
-            return Kind::Plain;
+            return StatementKind::Plain;
         }
         self.sign(",");
         let Some(path) = self.0.next().and_then(Token::content) else {
-            return Kind::Plain;
+            return StatementKind::Plain;
         };
         self.sign(",");
-        Kind::SearchPath {
+        StatementKind::SearchPath {
             schema: of_search_path(&path),
             until_commit: self.skip("true"),
         }
     }
 
     /// CREATE: of a temporary table, which only this session sees.
-    fn create(&mut self) -> Kind {
+    fn create(&mut self) -> StatementKind {
         let _ = self.skip("local") || self.skip("global");
         let temporary = self.skip("temp") || self.skip("temporary");
         let _ = self.skip("unlogged");
         if !self.skip("table") {
-            return Kind::Plain;
+            return StatementKind::Plain;
         }
         if self.skip("if") {
             self.skip("not");
@@ -331,18 +331,18 @@ impl Words<'_> {
         let table = self.table();
         let named = table.strip_prefix("pg_temp.");
         if !temporary && named.is_none() {
-            return Kind::Plain;
+            return StatementKind::Plain;
         }
         let name = named.unwrap_or(&table).to_owned();
         let rest: Vec<_> = self.0.by_ref().collect();
         let until_commit = rest
             .windows(3)
             .any(|words| words[0].is("on") && words[1].is("commit") && words[2].is("drop"));
-        Kind::CreateTemporary { name, until_commit }
+        StatementKind::CreateTemporary { name, until_commit }
     }
 
     /// A `WITH` list: what it deletes, or what the statement behind it inserts.
-    fn with(&mut self) -> Kind {
+    fn with(&mut self) -> StatementKind {
         let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
         while let Some(token) = self.0.next() {
             match token {
@@ -359,24 +359,24 @@ impl Words<'_> {
             }
         }
         match inserted {
-            Some(table) => Kind::Insert(table),
-            None if deleted.is_empty() => Kind::Plain,
-            None => Kind::Delete(deleted),
+            Some(table) => StatementKind::Insert(table),
+            None if deleted.is_empty() => StatementKind::Plain,
+            None => StatementKind::Delete(deleted),
         }
     }
 
     /// COPY FROM STDIN with its format; any other COPY is plain.
-    fn copy(&mut self) -> Kind {
+    fn copy(&mut self) -> StatementKind {
         let binary = self.skip("binary");
         if self.sign("(") {
-            return Kind::Plain;
+            return StatementKind::Plain;
         }
         self.table();
         if self.sign("(") {
             let _ = self.0.by_ref().find(|token| token.is_sign(")"));
         }
         if !(self.skip("from") && self.skip("stdin")) {
-            return Kind::Plain;
+            return StatementKind::Plain;
         }
         let options: Vec<_> = self.0.by_ref().collect();
         let has = |word: &str| options.iter().any(|token| token.is(word));
@@ -386,9 +386,9 @@ impl Words<'_> {
             after.content()?.chars().next()
         };
         if binary || has("binary") {
-            return Kind::CopyIn(CopyFormat::Binary);
+            return StatementKind::CopyIn(CopyFormat::Binary);
         }
-        Kind::CopyIn(if has("csv") {
+        StatementKind::CopyIn(if has("csv") {
             let quote = value("quote").unwrap_or('"');
             let header = options.iter().position(|token| token.is("header"));
             let off = header

@@ -16,7 +16,7 @@ pub(crate) use assigned::{Assigned, Piece};
 use canonical::Canonical;
 pub use canonical::Found;
 pub(crate) use canonical::Meanings;
-pub(crate) use kind::{CopyFormat, Kind, of_search_path};
+pub(crate) use kind::{CopyFormat, StatementKind, of_search_path};
 pub(crate) use lexer::{Lexer, Token};
 pub use rows::Cell;
 use rows::Rows;

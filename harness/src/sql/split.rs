@@ -146,7 +146,7 @@ mod tests {
         fn any_text_is_split_without_loss(sql in "[a-zE'\"$;()/*\\- \nä0-9]{0,60}", standard: bool) {
             for statement in split(&sql, standard) {
                 prop_assert!(sql.contains(statement));
-                let _ = crate::sql::Kind::of(statement);
+                let _ = crate::sql::StatementKind::of(statement);
             }
         }
     }

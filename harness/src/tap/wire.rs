@@ -11,14 +11,14 @@ use crate::tls::Stream;
 /// A socket with a read buffer. Reading and writing borrow different parts of it, so
 /// that one never has to wait for the other.
 #[derive(Debug)]
-pub(crate) struct Side {
+pub(crate) struct BufferedSocket {
     pub(crate) stream: Stream,
     pub(crate) buffer: BytesMut,
     /// How the other end went away, where something that it sent goes on without it.
     pub(crate) left: Option<String>,
 }
 
-impl Side {
+impl BufferedSocket {
     pub(crate) fn new(stream: impl Into<Stream>) -> Self {
         Self {
             stream: stream.into(),
@@ -88,7 +88,7 @@ pub(crate) enum Stopped {
 pub(crate) async fn decided(
     call: &Arc<Call>,
     context: &ConnectionContext,
-    client: &mut Side,
+    client: &mut BufferedSocket,
     ahead: usize,
 ) -> Result<Before, Stopped> {
     let director = &context.tap.director;
@@ -115,11 +115,11 @@ pub(crate) async fn decided(
 pub(crate) async fn pass(
     bytes: &[u8],
     context: &ConnectionContext,
-    upstream: &mut Side,
-    client: &mut Side,
+    upstream: &mut BufferedSocket,
+    client: &mut BufferedSocket,
     ahead: usize,
 ) -> (Extent, Option<Stopped>) {
-    let Side { stream, buffer, .. } = upstream;
+    let BufferedSocket { stream, buffer, .. } = upstream;
     let stream = &*stream;
     let forwarding = context.tap.gate.forward(stream.write(bytes));
     tokio::pin!(forwarding);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Kind, Line, Weight, lines, printed};
+use super::{Line, LineKind, Weight, lines, printed};
 use crate::history::Entry;
 use crate::ids::MessageName;
 
@@ -50,14 +50,14 @@ pub fn excerpt<'l>(lines: &'l [Line], cited: &[u64], room: usize) -> Excerpt<'l>
     let leads = |line: &&Line| {
         line.seq < until
             // The verdict on a death tells them, with more of the output.
-            && line.kind != Kind::LastWords
+            && line.kind != LineKind::LastWords
             && !cited.contains(&line.seq)
             && match line.weight {
                 Weight::Grave => {
                     line.messages.is_empty() || messages.is_empty() || is_about(line, &messages)
                 }
                 Weight::Notable => {
-                    line.kind != Kind::Step && (messages.is_empty() || is_about(line, &messages))
+                    line.kind != LineKind::Step && (messages.is_empty() || is_about(line, &messages))
                 }
                 _ => false,
             }

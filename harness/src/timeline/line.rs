@@ -27,7 +27,7 @@ pub enum Weight {
 /// What kind of thing a line tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum LineKind {
     /// The scenario's own course.
     Course,
     /// A step of the scenario.
@@ -77,7 +77,7 @@ pub struct Line {
     /// Microseconds since the rehearsal began.
     pub at_us: u64,
     /// What kind of thing happened.
-    pub kind: Kind,
+    pub kind: LineKind,
     /// How much it matters.
     pub weight: Weight,
     /// Who did it: a process, a dependency, the client, the harness.
@@ -188,7 +188,7 @@ pub(super) fn each_line(entries: &[Entry]) -> impl Iterator<Item = Line> {
 
 /// A line that is being made.
 struct Draft {
-    kind: Kind,
+    kind: LineKind,
     weight: Weight,
     who: String,
     what: String,
@@ -197,7 +197,7 @@ struct Draft {
 }
 
 impl Draft {
-    fn new(kind: Kind, weight: Weight, what: impl Into<String>) -> Self {
+    fn new(kind: LineKind, weight: Weight, what: impl Into<String>) -> Self {
         Self {
             kind,
             weight,

@@ -10,7 +10,7 @@ mod spans;
 
 pub use ended::{Part, Whereabouts};
 pub use excerpt::{Excerpt, LEGEND, excerpt, leading_to};
-pub use line::{Kind, Line, Weight, lines};
+pub use line::{Line, LineKind, Weight, lines};
 pub use printed::{Mark, printed};
 pub use record::{CountedTotal, Lane, LaneOf, Log, Moment, RECORD, Record};
 pub use spans::{Lasting, Span};

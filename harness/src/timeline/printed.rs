@@ -1,6 +1,6 @@
 //! Lines as a terminal shows them: number, time, who, which message, what.
 
-use super::{Kind, Line, Weight};
+use super::{Line, LineKind, Weight};
 use crate::ids::MessageName;
 
 /// How a part of a line stands out.
@@ -54,7 +54,7 @@ pub fn printed(
         let mark = match line.weight {
             _ if cited => Mark::Cited,
             Weight::Grave => Mark::Grave,
-            _ if line.kind == Kind::Step => Mark::Step,
+            _ if line.kind == LineKind::Step => Mark::Step,
             Weight::Notable => Mark::Notable,
             Weight::Plain | Weight::Noise => Mark::Dim,
         };

@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use super::ended::{self, Whereabouts};
-use super::line::{Kind, Line, Weight, each_line};
+use super::line::{Line, LineKind, Weight, each_line};
 use super::spans::{self, Span};
 use crate::history::Event;
 use crate::ids::MessageName;
@@ -75,7 +75,7 @@ pub struct Moment(
     pub u64,
     pub u64,
     pub usize,
-    pub Kind,
+    pub LineKind,
     pub bool,
     pub String,
     pub Vec<usize>,
@@ -141,7 +141,7 @@ impl Record {
     /// messages went is enough.
     pub fn without_calls(evidence: Evidence<'_>) -> Self {
         Self::drawn(evidence, |line| {
-            line.kind != Kind::Call || line.weight == Weight::Grave
+            line.kind != LineKind::Call || line.weight == Weight::Grave
         })
     }
 
@@ -227,7 +227,7 @@ impl Record {
             let mut lines: Vec<String> = output.lines().rev().take(LINES).map(&mask).collect();
             lines.reverse();
             let ended =
-                |mark: &&Moment| mark.3 == Kind::Exited && self.lanes[mark.2].name == lane.name;
+                |mark: &&Moment| mark.3 == LineKind::Exited && self.lanes[mark.2].name == lane.name;
             self.logs.push(Log {
                 seq: self.marks.iter().find(ended).map_or(0, |mark| mark.0),
                 process: lane.name.clone(),

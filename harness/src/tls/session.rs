@@ -21,10 +21,10 @@ pub(super) const RECORD: usize = 16 * 1024;
 
 /// An established session. Clones are the same session.
 #[derive(Clone, Debug)]
-pub(super) struct Session(Arc<Mutex<State>>);
+pub(super) struct Session(Arc<Mutex<SessionState>>);
 
 #[derive(Debug)]
-struct State {
+struct SessionState {
     connection: Connection,
     /// A record is being written, or its write was dropped: nothing can follow it.
     within_record: bool,
@@ -39,7 +39,7 @@ pub(crate) fn is_refusal(error: &io::Error) -> bool {
 
 impl Session {
     pub(super) async fn handshake(connection: Connection, socket: &TcpStream) -> io::Result<Self> {
-        let mut state = State {
+        let mut state = SessionState {
             connection,
             within_record: false,
             finished: false,
@@ -65,7 +65,7 @@ impl Session {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SessionState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -159,7 +159,7 @@ impl Session {
     }
 }
 
-impl State {
+impl SessionState {
     fn receive(&mut self, socket: &mut dyn Read) -> io::Result<usize> {
         let count = self.connection.read_tls(socket)?;
         let processed = self.connection.process_new_packets();

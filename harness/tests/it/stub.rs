@@ -8,21 +8,21 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use rehearsal::dependency::stub::{Content, Contents, Performed, PlayedRoute, Stub};
+use rehearsal::dependency::stub::{Contents, Performed, PlayedRoute, Stub, StubContent};
 use rehearsal::manifest::{PathStep, Pipeline, Place, Reading, Template};
 use rehearsal::protocol::http::{ReplyBody, Route, RouteReply};
 
 struct Library;
 
 impl Contents for Library {
-    fn of_message(&self, name: &str) -> Option<Content> {
-        (name == "M3").then(|| Content {
+    fn of_message(&self, name: &str) -> Option<StubContent> {
+        (name == "M3").then(|| StubContent {
             bytes: Bytes::from_static(b"\0\xff poison"),
             media_type: "application/x-poison".to_owned(),
         })
     }
 
-    fn of_job(&self, job: &str) -> Option<Content> {
+    fn of_job(&self, job: &str) -> Option<StubContent> {
         (job == "j-3").then(|| self.of_message("M3"))?
     }
 }

@@ -8,14 +8,14 @@ use std::path::Path;
 use super::ProveArguments;
 use crate::cli::{Halt, Surroundings};
 use crate::gherkin::Exit;
-use crate::prove::{Accepted, Answer, Kind, Results};
+use crate::prove::{Accepted, Answer, Results, VariantKind};
 
 /// What was tried.
 pub(super) struct Proved {
     /// The kinds of which all were.
-    pub(super) whole: Vec<Kind>,
+    pub(super) whole: Vec<VariantKind>,
     /// The kinds of which all variants are known, and those variants.
-    pub(super) known: Option<(Vec<Kind>, BTreeSet<String>)>,
+    pub(super) known: Option<(Vec<VariantKind>, BTreeSet<String>)>,
     pub(super) interrupted: bool,
     pub(super) results: Results,
 }

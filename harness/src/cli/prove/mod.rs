@@ -16,7 +16,7 @@ use crate::gherkin::{
 };
 use crate::manifest::Manifest;
 use crate::prove::{
-    Accepted, Kind, Progress, ProveError, Request, Results, merge, prove as run, unused,
+    Accepted, Progress, ProveError, Request, Results, VariantKind, merge, prove as run, unused,
 };
 use crate::suite::Suite;
 
@@ -42,13 +42,13 @@ enum What {
 }
 
 impl What {
-    fn kinds(self) -> &'static [Kind] {
+    fn kinds(self) -> &'static [VariantKind] {
         match self {
-            Self::Controls => &[Kind::Control, Kind::Line],
-            Self::Defects => &[Kind::Defect],
-            Self::Wire => &[Kind::Wire],
-            Self::Settings => &[Kind::Setting],
-            Self::Claims => &[Kind::Claim],
+            Self::Controls => &[VariantKind::Control, VariantKind::Line],
+            Self::Defects => &[VariantKind::Defect],
+            Self::Wire => &[VariantKind::Wire],
+            Self::Settings => &[VariantKind::Setting],
+            Self::Claims => &[VariantKind::Claim],
         }
     }
 }
@@ -218,8 +218,8 @@ pub(super) fn prove<A: Application>(
 fn merged(arguments: &ProveArguments) -> Result<Proved, Halt> {
     let results = merge(&arguments.merge);
     let results = results.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
-    let of_kind = |kind: &Kind| results.variants.iter().any(|one| one.kind == *kind);
-    let whole = Kind::ALL.into_iter().filter(of_kind).collect();
+    let of_kind = |kind: &VariantKind| results.variants.iter().any(|one| one.kind == *kind);
+    let whole = VariantKind::ALL.into_iter().filter(of_kind).collect();
     Ok(Proved {
         whole,
         known: None,

@@ -20,7 +20,9 @@ use super::{
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
 use crate::protocol::Protocol;
-use crate::protocol::amqp::{Access, AmqpQueue, Broker, MANAGEMENT_PORT, Management, open_before};
+use crate::protocol::amqp::{
+    AmqpAccess, AmqpQueue, Broker, MANAGEMENT_PORT, Management, open_before,
+};
 use crate::protocol::redis::Expiry;
 use crate::tap::{Tap, TapContext};
 
@@ -55,7 +57,7 @@ impl Provider for Brokers {
         Box::pin(async {
             (site.tell)("starting RabbitMQ");
             let (path, registry) = (site.means.search.path.as_deref(), &site.means.registry);
-            let access = Access::own(&uuid::Uuid::new_v4().simple().to_string());
+            let access = AmqpAccess::own(&uuid::Uuid::new_v4().simple().to_string());
             let shared = site.rehearsal.is_none();
             let started = RabbitServer::start(path, site.log("rabbitmq"), registry, access, shared);
             Ok(Arc::new(started.await.map_err(|error| site.failed(error))?) as _)
@@ -63,7 +65,7 @@ impl Provider for Brokers {
     }
 
     fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
-        let access = Access::own(password);
+        let access = AmqpAccess::own(password);
         ContainerSpec {
             variables: access.variables().into(),
             login: Login::new(&access.user, password),
@@ -77,7 +79,7 @@ impl Provider for Brokers {
         tenancy: Tenancy<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         let login = tenancy.server.login();
-        let access = Access {
+        let access = AmqpAccess {
             user: login.user.unwrap_or_else(|| "guest".to_owned()),
             password: login.password.unwrap_or_else(|| "guest".to_owned()),
         };

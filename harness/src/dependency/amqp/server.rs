@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use crate::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
 use crate::deployment::readiness;
 use crate::deployment::{Child, Logs, Registry, Start, Variables, free_port, procfs};
-use crate::protocol::amqp::{Access, BrokerError};
+use crate::protocol::amqp::{AmqpAccess, BrokerError};
 
 /// Where distributions keep the real script. What they put into `/usr/sbin` changes the user.
 const PACKAGED: &str = "/usr/lib/rabbitmq/bin";
@@ -39,7 +39,7 @@ struct Setup {
     home: PathBuf,
     log: PathBuf,
     registry: Registry,
-    access: Access,
+    access: AmqpAccess,
     port: u16,
     mapper_port: u16,
     distribution_port: u16,
@@ -56,7 +56,7 @@ impl RabbitServer {
         path: Option<&OsStr>,
         log: PathBuf,
         registry: &Registry,
-        access: Access,
+        access: AmqpAccess,
         shared: bool,
     ) -> Result<Self, BrokerError> {
         let (program, epmd) = (find(path, "rabbitmq-server")?, find(path, "epmd")?);
@@ -188,7 +188,7 @@ fn find(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, BrokerError
 
 impl Setup {
     fn configure(&self) -> io::Result<()> {
-        let Access { user, password } = &self.access;
+        let AmqpAccess { user, password } = &self.access;
         let (plugins, management) = match self.management_port {
             None => ("[].", String::new()),
             Some(port) => (

@@ -21,7 +21,7 @@ use crate::dependency::{
 use crate::deployment::Logs;
 use crate::ids::{DependencyName, RoleName};
 use crate::protocol::Protocol;
-use crate::protocol::postgres::{Prepared, Shared, open_before};
+use crate::protocol::postgres::{PreparedTransactions, Shared, open_before};
 use crate::protocol::redis::Expiry;
 use crate::protocol::table::{TableQueue, Watch};
 use crate::tap::{Tap, TapContext};
@@ -36,7 +36,7 @@ pub(crate) struct Database {
     on_shared_server: bool,
     pub(crate) pool: PgPool,
     /// Transactions that were prepared in it, whoever did.
-    prepared: Prepared,
+    prepared: PreparedTransactions,
     /// What becomes of rows in its tables that are queues.
     watch: Arc<Watch>,
 }
@@ -66,7 +66,7 @@ impl Database {
             on_shared_server: tenancy.shared,
             watch: Arc::new(Watch::new(queues, consumers, pool.clone())),
             pool,
-            prepared: Prepared::default(),
+            prepared: PreparedTransactions::default(),
         })
     }
 

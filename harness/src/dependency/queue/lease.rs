@@ -22,7 +22,9 @@ use crate::dependency::{
 use crate::ids::DependencyName;
 use crate::protocol::Protocol;
 use crate::protocol::redis::Expiry;
-use crate::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Names, Queue, Signer, Undeclared, open_signing};
+use crate::protocol::sqs::{
+    FIFO_NAME, FIFO_QUEUE, Queue, QueueNames, Signer, Undeclared, open_signing,
+};
 use crate::tap::{Tap, TapContext};
 
 /// How long a server may take to answer what the harness itself asks: none of it waits for
@@ -36,7 +38,7 @@ pub(crate) struct QueueService {
     /// By the name in the manifest.
     pub(crate) queues: IndexMap<String, OwnQueue>,
     /// What the system calls its queues.
-    pub(crate) names: Arc<Names>,
+    pub(crate) names: Arc<QueueNames>,
     /// Where the server wants requests signed.
     signer: Option<Arc<Signer>>,
     /// Whether the server is the harness's own, and answers what [`admin`] describes.
@@ -65,7 +67,7 @@ impl QueueService {
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
-            names: Arc::new(Names::beginning_with(&tenancy.tag)),
+            names: Arc::new(QueueNames::beginning_with(&tenancy.tag)),
             is_ours,
             on_shared_server: tenancy.shared,
         };

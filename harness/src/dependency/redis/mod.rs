@@ -19,7 +19,7 @@ use super::{
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
 use crate::protocol::Protocol;
-use crate::protocol::redis::{Access, Expiry, RedisQueue, RedisService, open_before};
+use crate::protocol::redis::{Expiry, RedisAccess, RedisQueue, RedisService, open_before};
 use crate::tap::{Tap, TapContext};
 
 pub(crate) struct RedisServices {
@@ -57,7 +57,7 @@ impl Provider for RedisServices {
         tenancy: Tenancy<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         let (address, login) = (tenancy.server.address(), tenancy.server.login());
-        let access = Access {
+        let access = RedisAccess {
             user: login.user,
             password: login.password,
             database: 0,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 /// What one message carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Content {
+pub struct StubContent {
     pub bytes: Bytes,
     pub media_type: String,
 }
@@ -12,8 +12,8 @@ pub struct Content {
 /// Knows the content of every message of a rehearsal.
 pub trait Contents: Send + Sync + 'static {
     /// The content of the message with this name.
-    fn of_message(&self, name: &str) -> Option<Content>;
+    fn of_message(&self, name: &str) -> Option<StubContent>;
 
     /// The content of the message that became this job.
-    fn of_job(&self, job: &str) -> Option<Content>;
+    fn of_job(&self, job: &str) -> Option<StubContent>;
 }

@@ -5,17 +5,22 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, PoisonError};
 
-use super::routes::{Outcome, plain};
+use super::routes::{RouteOutcome, plain};
 use crate::protocol::http::HttpRequest;
 
 /// What was performed under which key, by the services of one stub.
 #[derive(Default)]
-pub(super) struct Keys(Mutex<HashMap<String, (HttpRequest, Outcome)>>);
+pub(super) struct Keys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
 
 impl Keys {
     /// What a write leads to that carries this key. The first one is performed; the same
     /// request again is answered like it, and another one is refused.
-    pub(super) fn honour(&self, key: &str, request: &HttpRequest, outcome: Outcome) -> Outcome {
+    pub(super) fn honour(
+        &self,
+        key: &str,
+        request: &HttpRequest,
+        outcome: RouteOutcome,
+    ) -> RouteOutcome {
         // Nothing in here panics half way.
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match known.entry(key.to_owned()) {
@@ -26,14 +31,14 @@ impl Keys {
             Entry::Occupied(occupied) => {
                 let (first, answered) = occupied.get();
                 if same(first, request) {
-                    return Outcome {
+                    return RouteOutcome {
                         write: false,
                         repeated: true,
                         ..answered.clone()
                     };
                 }
                 let text = format!("`{key}` was the key of another request");
-                Outcome {
+                RouteOutcome {
                     write: false,
                     response: plain(422, &text),
                     ..outcome
@@ -43,7 +48,7 @@ impl Keys {
     }
 
     /// Forgets the keys of some of the writes, and says of how many.
-    pub(super) fn forget(&self, which: impl Fn(&Outcome) -> bool) -> usize {
+    pub(super) fn forget(&self, which: impl Fn(&RouteOutcome) -> bool) -> usize {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = known.len();
         known.retain(|_, (_, outcome)| !which(outcome));

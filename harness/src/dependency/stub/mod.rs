@@ -22,9 +22,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use self::contents::{Content, Contents};
+pub use self::contents::{Contents, StubContent};
 pub use self::performed::Performed;
-use self::performed::Record;
+use self::performed::RequestLog;
 use self::routes::Routes;
 pub use self::routes::{PlayedRoute, UnplayableRoute};
 pub(crate) use self::witnessed::Witnessed;
@@ -44,7 +44,7 @@ pub struct Stub {
 
 struct Service {
     routes: Routes,
-    record: Record,
+    record: RequestLog,
 }
 
 impl Stub {
@@ -62,7 +62,7 @@ impl Stub {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let service = Arc::new(Service {
             routes: Routes::new(routes, contents),
-            record: Record::new(on_performed),
+            record: RequestLog::new(on_performed),
         });
         let stub = Self {
             address: listener.local_addr()?,

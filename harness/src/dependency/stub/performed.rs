@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-use super::routes::Outcome;
+use super::routes::RouteOutcome;
 use crate::protocol::http::HttpRequest;
 
 /// One request that a stub got whole.
@@ -48,7 +48,7 @@ const PLAIN: [&str; 10] = [
 
 impl Performed {
     /// What came of a request that was answered with `status`.
-    pub(super) fn of(request: HttpRequest, outcome: &Outcome, status: u16) -> Self {
+    pub(super) fn of(request: HttpRequest, outcome: &RouteOutcome, status: u16) -> Self {
         Self {
             sequence: 0,
             request,
@@ -81,20 +81,20 @@ impl Performed {
 type Told = Box<dyn Fn(&Performed) + Send + Sync>;
 
 /// Counts and tells.
-pub(super) struct Record {
-    counts: Mutex<Counts>,
+pub(super) struct RequestLog {
+    counts: Mutex<RequestCounts>,
     told: Told,
 }
 
 #[derive(Default)]
-struct Counts {
+struct RequestCounts {
     requests: u64,
     writes: u64,
     by_name: BTreeMap<String, u64>,
     callers: BTreeSet<u16>,
 }
 
-impl Record {
+impl RequestLog {
     pub(super) fn new(told: impl Fn(&Performed) + Send + Sync + 'static) -> Self {
         Self {
             counts: Mutex::default(),
@@ -102,7 +102,7 @@ impl Record {
         }
     }
 
-    fn counts(&self) -> std::sync::MutexGuard<'_, Counts> {
+    fn counts(&self) -> std::sync::MutexGuard<'_, RequestCounts> {
         // Counting can't panic half way.
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -115,7 +115,7 @@ impl Record {
         self.counts().callers.clone()
     }
 
-    pub(super) fn performed(&self, request: HttpRequest, outcome: &Outcome) {
+    pub(super) fn performed(&self, request: HttpRequest, outcome: &RouteOutcome) {
         let sequence = {
             let mut counts = self.counts();
             counts.requests += 1;

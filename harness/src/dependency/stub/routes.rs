@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use reqwest::header::HeaderName;
 
-use super::contents::{Content, Contents};
+use super::contents::{Contents, StubContent};
 use super::keys::Keys;
 use super::store::{self, Store};
 use crate::manifest::{Lookup, Place, UnknownPlaceholder};
@@ -80,7 +80,7 @@ impl PlayedRoute {
 
 /// What a request leads to.
 #[derive(Clone)]
-pub(super) struct Outcome {
+pub(super) struct RouteOutcome {
     /// The route that it took, as the manifest writes it.
     pub(super) route: Option<String>,
     pub(super) job: Option<String>,
@@ -98,7 +98,7 @@ pub(super) struct Outcome {
     pub(super) response: ResponseMessage,
 }
 
-impl Outcome {
+impl RouteOutcome {
     /// Whom it is for.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         self.job.iter().chain(&self.others).chain(&self.message)
@@ -135,7 +135,7 @@ impl Routes {
         }
     }
 
-    pub(super) fn outcome(&self, request: &HttpRequest) -> Outcome {
+    pub(super) fn outcome(&self, request: &HttpRequest) -> RouteOutcome {
         let fitting = self.played.iter().find_map(|played| {
             let route = &played.route;
             let method = route.method == "*" || route.method == request.method;
@@ -156,7 +156,7 @@ impl Routes {
                     _ => outcome,
                 }
             }
-            None => Outcome {
+            None => RouteOutcome {
                 route: None,
                 job: None,
                 others: Vec::new(),
@@ -175,14 +175,19 @@ impl Routes {
     }
 
     pub(super) fn forget_keys(&self, meant: impl Fn(&str) -> bool) -> usize {
-        let for_whom = |outcome: &Outcome| {
+        let for_whom = |outcome: &RouteOutcome| {
             let mut names = outcome.names();
             names.any(|name| meant(name))
         };
         self.keys.forget(for_whom)
     }
 
-    fn take(&self, played: &PlayedRoute, captures: &Captures, request: &HttpRequest) -> Outcome {
+    fn take(
+        &self,
+        played: &PlayedRoute,
+        captures: &Captures,
+        request: &HttpRequest,
+    ) -> RouteOutcome {
         let route = &played.route;
         let at = |place: Option<&Place>| {
             place.map_or_else(Vec::new, |place| {
@@ -196,7 +201,7 @@ impl Routes {
         let group = at(route.group.as_ref()).into_iter().next();
         let message = captures.get("message").map(str::to_owned);
         let reply = played.next_reply();
-        let outcome = |write, response| Outcome {
+        let outcome = |write, response| RouteOutcome {
             route: Some(route.on()),
             job: job.clone(),
             others: others.clone(),
@@ -258,7 +263,7 @@ impl Routes {
             "GET" | "HEAD" => {
                 let first = match body {
                     _ if is_filled => None,
-                    ReplyBody::Text(text) => Some(Content {
+                    ReplyBody::Text(text) => Some(StubContent {
                         media_type: text_type(text).to_owned(),
                         bytes: text.clone().into(),
                     }),
@@ -274,7 +279,7 @@ impl Routes {
             }
             "PUT" | "POST" | "PATCH" => {
                 let media_type = lookup_header(&request.headers, "content-type");
-                let content = Content {
+                let content = StubContent {
                     bytes: request.body.clone(),
                     media_type: media_type.unwrap_or("application/octet-stream").to_owned(),
                 };
@@ -285,7 +290,7 @@ impl Routes {
         }
     }
 
-    fn content(&self, message: Option<&str>, job: Option<&str>) -> Option<Content> {
+    fn content(&self, message: Option<&str>, job: Option<&str>) -> Option<StubContent> {
         message
             .and_then(|name| self.contents.of_message(name))
             .or_else(|| job.and_then(|job| self.contents.of_job(job)))
@@ -309,8 +314,8 @@ impl Routes {
     }
 }
 
-fn of(status: u16, content: Content) -> ResponseMessage {
-    let Content { bytes, media_type } = content;
+fn of(status: u16, content: StubContent) -> ResponseMessage {
+    let StubContent { bytes, media_type } = content;
     ResponseMessage::new(status, &media_type, bytes)
 }
 

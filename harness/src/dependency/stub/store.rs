@@ -4,23 +4,23 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use super::contents::Content;
+use super::contents::StubContent;
 use crate::url::match_path;
 
 /// The content of one stub, by key. What is gone was deleted.
 #[derive(Default)]
-pub(super) struct Store(Mutex<BTreeMap<String, Option<Content>>>);
+pub(super) struct Store(Mutex<BTreeMap<String, Option<StubContent>>>);
 
 impl Store {
     /// The content of a key; `first` is what stands there before anybody touched it.
-    pub(super) fn get(&self, key: &str, first: Option<Content>) -> Option<Content> {
+    pub(super) fn get(&self, key: &str, first: Option<StubContent>) -> Option<StubContent> {
         match self.kept().get(key) {
             Some(kept) => kept.clone(),
             None => first,
         }
     }
 
-    pub(super) fn put(&self, key: String, content: Content) {
+    pub(super) fn put(&self, key: String, content: StubContent) {
         self.kept().insert(key, Some(content));
     }
 
@@ -28,7 +28,7 @@ impl Store {
         self.kept().insert(key, None);
     }
 
-    fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<Content>>> {
+    fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<StubContent>>> {
         // Nothing panics while it is locked.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

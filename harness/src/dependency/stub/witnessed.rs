@@ -48,11 +48,11 @@ mod tests {
     struct Nobody;
 
     impl Contents for Nobody {
-        fn of_message(&self, _: &str) -> Option<super::super::Content> {
+        fn of_message(&self, _: &str) -> Option<super::super::StubContent> {
             None
         }
 
-        fn of_job(&self, _: &str) -> Option<super::super::Content> {
+        fn of_job(&self, _: &str) -> Option<super::super::StubContent> {
             None
         }
     }

@@ -24,10 +24,10 @@ const FIRST_PORT: u16 = 8000;
 
 /// All pause containers of one network; those that nobody uses wait for the next.
 #[derive(Clone, Debug)]
-pub(super) struct PauseContainers(Arc<Inner>);
+pub(super) struct PauseContainers(Arc<PauseInner>);
 
 #[derive(Debug)]
-struct Inner {
+struct PauseInner {
     engine: Engine,
     network: Network,
     part: String,
@@ -68,7 +68,7 @@ impl PauseContainers {
                 "its network got the range {subnet} with the gateway {gateway}, which is not IPv4"
             ))
         })?;
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(PauseInner {
             engine,
             network,
             part: part.to_owned(),
@@ -105,7 +105,7 @@ impl PauseContainers {
     }
 
     async fn make(&self) -> Result<Held, EngineError> {
-        let Inner { network, part, .. } = &*self.0;
+        let PauseInner { network, part, .. } = &*self.0;
         let number = self.0.made.fetch_add(1, Ordering::Relaxed) + 1;
         let address = self.addresses().take().ok_or_else(|| {
             no_place(&format!(
@@ -129,7 +129,7 @@ impl PauseContainers {
 
     /// Not by way of `testcontainers`, which cannot ask for an address.
     async fn start(&self, held: &Held, host_name: &str) -> Result<(), EngineError> {
-        let Inner {
+        let PauseInner {
             engine, network, ..
         } = &*self.0;
         let body = ContainerCreateBody {
@@ -231,7 +231,7 @@ impl PauseContainer {
     }
 
     pub(super) async fn cut_off(&self) -> Result<(), EngineError> {
-        let Inner {
+        let PauseInner {
             engine, network, ..
         } = &*self.pauses.0;
         let mut cut = self.cut.lock().await;
@@ -255,7 +255,7 @@ impl PauseContainer {
 
     /// Whether the engine tells of no network of it any more.
     pub(super) async fn is_cut_off(&self) -> Result<bool, EngineError> {
-        let Inner { engine, .. } = &*self.pauses.0;
+        let PauseInner { engine, .. } = &*self.pauses.0;
         let told = engine
             .docker()
             .inspect_container(self.id(), None::<InspectContainerOptions>)
@@ -266,7 +266,7 @@ impl PauseContainer {
     }
 
     pub(super) async fn join(&self) -> Result<(), EngineError> {
-        let Inner {
+        let PauseInner {
             engine, network, ..
         } = &*self.pauses.0;
         let mut cut = self.cut.lock().await;

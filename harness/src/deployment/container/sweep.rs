@@ -128,7 +128,7 @@ async fn take_all_away(
 
 fn still_there(thing: &Thing, refusal: &Refusal) -> String {
     let hint = match thing.kind {
-        Kind::Network if has_status(refusal, 403) => {
+        ResourceKind::Network if has_status(refusal, 403) => {
             "; if nothing is in it, the engine has miscounted, and counts anew when it is \
              started again: `rehearse clean` removes it then"
         }
@@ -138,7 +138,7 @@ fn still_there(thing: &Thing, refusal: &Refusal) -> String {
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum ResourceKind {
     Container,
     Network,
     Volume,
@@ -146,7 +146,7 @@ enum Kind {
 
 /// Something at the engine that bears a label of ours.
 struct Thing {
-    kind: Kind,
+    kind: ResourceKind,
     id: String,
     name: String,
     labels: HashMap<String, String>,
@@ -165,9 +165,9 @@ impl Thing {
 
     fn left_alone(&self) -> String {
         let command = match self.kind {
-            Kind::Container => "docker rm --force --volumes",
-            Kind::Network => "docker network rm",
-            Kind::Volume => "docker volume rm",
+            ResourceKind::Container => "docker rm --force --volumes",
+            ResourceKind::Network => "docker network rm",
+            ResourceKind::Volume => "docker volume rm",
         };
         let name = &self.name;
         format!(
@@ -179,9 +179,9 @@ impl Thing {
 impl fmt::Display for Thing {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {
-            Kind::Container => "container",
-            Kind::Network => "network",
-            Kind::Volume => "volume",
+            ResourceKind::Container => "container",
+            ResourceKind::Network => "network",
+            ResourceKind::Volume => "volume",
         };
         write!(out, "{kind} {}", self.name)
     }
@@ -189,15 +189,15 @@ impl fmt::Display for Thing {
 
 async fn take_away(docker: &Docker, thing: &Thing) -> Result<(), Refusal> {
     match thing.kind {
-        Kind::Container => {
+        ResourceKind::Container => {
             let options = RemoveContainerOptionsBuilder::new()
                 .force(true)
                 .v(true)
                 .build();
             docker.remove_container(&thing.id, Some(options)).await
         }
-        Kind::Network => docker.remove_network(&thing.id).await,
-        Kind::Volume => {
+        ResourceKind::Network => docker.remove_network(&thing.id).await,
+        ResourceKind::Volume => {
             let none = None::<RemoveVolumeOptions>;
             docker.remove_volume(&thing.id, none).await
         }
@@ -215,7 +215,7 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, Refusal> 
         let mut names = container.names.unwrap_or_default().into_iter();
         let own = names.find(|name| !name.trim_start_matches('/').contains('/'));
         found.push(Thing {
-            kind: Kind::Container,
+            kind: ResourceKind::Container,
             id: container.id.unwrap_or_default(),
             name: own.unwrap_or_default().trim_start_matches('/').to_owned(),
             labels: container.labels.unwrap_or_default(),
@@ -224,7 +224,7 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, Refusal> 
     let options = ListNetworksOptionsBuilder::new().filters(filters).build();
     for network in docker.list_networks(Some(options)).await? {
         found.push(Thing {
-            kind: Kind::Network,
+            kind: ResourceKind::Network,
             id: network.id.unwrap_or_default(),
             name: network.name.unwrap_or_default(),
             labels: network.labels.unwrap_or_default(),
@@ -234,7 +234,7 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, Refusal> 
     let volumes = docker.list_volumes(Some(options)).await?.volumes;
     for volume in volumes.unwrap_or_default() {
         found.push(Thing {
-            kind: Kind::Volume,
+            kind: ResourceKind::Volume,
             id: volume.name.clone(),
             name: volume.name,
             labels: volume.labels,

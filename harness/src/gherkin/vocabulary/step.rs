@@ -16,7 +16,7 @@ pub(crate) type Handler<W> = Arc<
         + Sync,
 >;
 
-type Check = Box<dyn Fn(Inputs<'_>) -> Vec<Objection> + Send + Sync>;
+type StepCheck = Box<dyn Fn(Inputs<'_>) -> Vec<Objection> + Send + Sync>;
 
 /// A phrase with what it does.
 ///
@@ -38,7 +38,7 @@ type Check = Box<dyn Fn(Inputs<'_>) -> Vec<Objection> + Send + Sync>;
 pub struct Step<W> {
     pub phrase: Phrase,
     pub(super) signatures: Vec<Signature>,
-    check: Option<Check>,
+    check: Option<StepCheck>,
     pub(crate) run: Handler<W>,
 }
 

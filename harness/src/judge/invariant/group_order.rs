@@ -13,7 +13,7 @@ use crate::judge::{Evidence, Ledger, Violation};
 pub(super) const NAME: &str = "in order within a group";
 
 /// A message in its group.
-struct Place<'e> {
+struct GroupPosition<'e> {
     sequence: u128,
     copy: &'e str,
     message: &'e MessageName,
@@ -69,7 +69,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 /// The messages of each group, in the order that the queue gave them.
-fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<Place<'_>>> {
+fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> {
     let mut messages: BTreeMap<&str, &MessageName> = BTreeMap::new();
     let mut placed = Vec::new();
     for entry in evidence.entries {
@@ -96,7 +96,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<Place<'_>>> {
             _ => {}
         }
     }
-    let mut groups: BTreeMap<(&str, &str), Vec<Place<'_>>> = BTreeMap::new();
+    let mut groups: BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (queue, group, copy, sequence) in placed {
         // Sent again within the window, it is the same message at the same place.
@@ -104,7 +104,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<Place<'_>>> {
             && let Ok(sequence) = sequence.parse()
             && seen.insert((queue, copy))
         {
-            let place = Place {
+            let place = GroupPosition {
                 sequence,
                 copy,
                 message,

@@ -8,24 +8,24 @@ use futures::FutureExt;
 use tokio::net::TcpStream;
 
 use super::field::Writer;
-use super::frame::{self, Command, Commands, GREETING};
-use super::message::Message;
+use super::frame::{self, AmqpCommand, AmqpCommands, GREETING};
+use super::message::AmqpMessage;
 use super::method::{self, Id, Method, id};
 use super::refusal::{NOT_FOUND, RESOURCE_LOCKED};
 use crate::deployment::readiness::NotReady;
 use crate::deployment::{RegistryError, StartError};
-use crate::tap::wire::Side;
+use crate::tap::wire::BufferedSocket;
 
 const CHANNEL: u16 = 1;
 
 /// How one logs in.
 #[derive(Clone)]
-pub(crate) struct Access {
+pub(crate) struct AmqpAccess {
     pub(crate) user: String,
     pub(crate) password: String,
 }
 
-impl Access {
+impl AmqpAccess {
     /// Of a broker that the harness starts.
     pub(crate) fn own(password: &str) -> Self {
         Self {
@@ -84,23 +84,23 @@ pub enum BrokerError {
     Management(SocketAddr, String),
 }
 
-pub(super) struct Client {
-    side: Side,
-    commands: Commands,
+pub(super) struct AmqpClient {
+    side: BufferedSocket,
+    commands: AmqpCommands,
     /// Whether its channel is open. An error closes it.
     open: bool,
 }
 
-impl Client {
+impl AmqpClient {
     pub(super) async fn log_in(
         stream: TcpStream,
-        access: &Access,
+        access: &AmqpAccess,
         vhost: &str,
     ) -> Result<Self, BrokerError> {
         stream.set_nodelay(true)?;
         let mut client = Self {
-            side: Side::new(stream),
-            commands: Commands::default(),
+            side: BufferedSocket::new(stream),
+            commands: AmqpCommands::default(),
             open: false,
         };
         client.write(GREETING).await?;
@@ -136,14 +136,14 @@ impl Client {
         self.side.stream.write(bytes).await
     }
 
-    async fn read(&mut self, wanted: impl Fn(Id) -> bool) -> Result<Command, BrokerError> {
+    async fn read(&mut self, wanted: impl Fn(Id) -> bool) -> Result<AmqpCommand, BrokerError> {
         loop {
             match self
                 .commands
                 .next(&mut self.side.buffer)
                 .map_err(io::Error::other)?
             {
-                Some(Command {
+                Some(AmqpCommand {
                     method: Method::Close { code, reason },
                     channel,
                     id,
@@ -210,7 +210,7 @@ impl Client {
     pub(super) async fn publish(
         &mut self,
         queue: &str,
-        message: &Message,
+        message: &AmqpMessage,
     ) -> Result<(), BrokerError> {
         let channel = self.channel().await?;
         let mandatory = frame::method(channel, id::PUBLISH, |it| {

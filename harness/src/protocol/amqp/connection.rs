@@ -13,13 +13,13 @@ use futures::future::BoxFuture;
 
 use super::call::AmqpRequest;
 use super::downward::Down;
-use super::ending::Ending;
-use super::frame::{Command, Commands, GREETING, HEARTBEAT, Malformed};
+use super::ending::AmqpEnding;
+use super::frame::{AmqpCommand, AmqpCommands, GREETING, HEARTBEAT, MalformedAmqp};
 use super::method::Method;
 use super::session::Channel;
 use super::upward::Current;
-use super::view::{Link, View};
-use crate::tap::wire::{self, Side, ended};
+use super::view::{BrokerView, Disconnector};
+use crate::tap::wire::{self, BufferedSocket, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Extent, Reply, Request, Side as Boundary,
 };
@@ -56,8 +56,8 @@ pub(super) async fn decided(slot: &mut Option<Held>) -> (Arc<Call>, Decision) {
 
 /// One end of the connection.
 pub(super) struct Peer {
-    pub(super) side: Side,
-    pub(super) commands: Commands,
+    pub(super) side: BufferedSocket,
+    pub(super) commands: AmqpCommands,
     /// Channels that the tap has closed, until this end confirms it.
     pub(super) closing: BTreeSet<u16>,
     /// When it last got any bytes.
@@ -65,10 +65,10 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    fn new(side: Side) -> Self {
+    fn new(side: BufferedSocket) -> Self {
         Self {
             side,
-            commands: Commands::default(),
+            commands: AmqpCommands::default(),
             closing: BTreeSet::new(),
             served: Instant::now(),
         }
@@ -89,17 +89,17 @@ impl Peer {
     }
 }
 
-pub(super) struct Connection {
+pub(super) struct AmqpConnection {
     pub(super) context: ConnectionContext,
-    pub(super) view: Arc<View>,
-    pub(super) link: Link,
+    pub(super) view: Arc<BrokerView>,
+    pub(super) link: Disconnector,
     pub(super) client: Peer,
     pub(super) broker: Peer,
     pub(super) channels: BTreeMap<u16, Channel>,
     /// Whether the client has asked for heartbeats.
     pub(super) beats: bool,
     /// The client's commands that wait for their turn, and their size.
-    pub(super) up: VecDeque<Command>,
+    pub(super) up: VecDeque<AmqpCommand>,
     pub(super) up_bytes: usize,
     pub(super) current: Option<Current>,
     pub(super) held_call: Option<Held>,
@@ -114,8 +114,12 @@ pub(super) struct Connection {
 }
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
-pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<View>) -> String {
-    let mut client = Side::new(client);
+pub(super) async fn serve(
+    client: Stream,
+    context: ConnectionContext,
+    view: Arc<BrokerView>,
+) -> String {
+    let mut client = BufferedSocket::new(client);
     let broker = tokio::select! {
         connected = context.tap.connect() => connected,
         reason = client.gone(LARGEST_AHEAD) => return format!("the client {reason}"),
@@ -129,12 +133,12 @@ pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<
             return format!("the dependency could not be reached: {error}");
         }
     };
-    let mut connection = Box::new(Connection {
+    let mut connection = Box::new(AmqpConnection {
         context,
         view,
-        link: Link::default(),
+        link: Disconnector::default(),
         client: Peer::new(client),
-        broker: Peer::new(Side::new(broker)),
+        broker: Peer::new(BufferedSocket::new(broker)),
         channels: BTreeMap::new(),
         beats: false,
         up: VecDeque::new(),
@@ -152,12 +156,12 @@ pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<
     ending.to_string()
 }
 
-impl Connection {
+impl AmqpConnection {
     pub(super) fn director(&self) -> &dyn Director {
         self.context.tap.director.as_ref()
     }
 
-    async fn run(&mut self) -> Result<Infallible, Ending> {
+    async fn run(&mut self) -> Result<Infallible, AmqpEnding> {
         self.greeting().await?;
         loop {
             self.catch_up().await?;
@@ -168,7 +172,7 @@ impl Connection {
             let has_room = self.down.len() < MOST_AHEAD && unwritten < LARGEST_AHEAD;
             let reads_broker = self.broker.is_there() && (has_room || self.awaits_broker());
             let swallowed = self.swallowed();
-            let Side { stream, buffer, .. } = &mut self.client.side;
+            let BufferedSocket { stream, buffer, .. } = &mut self.client.side;
             tokio::select! {
                 biased;
                 _ = stream.write_buffered(&mut self.out, &mut self.unsent), if unwritten > 0 => {
@@ -182,9 +186,9 @@ impl Connection {
                     self.go_on_with_delivery(&call, decision).await?;
                 }
                 Some(ending) = std::future::ready(over) => return Err(ending),
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
-                () = self.link.revoked.cancelled() => return Err(Ending::Revoked),
-                () = swallowed => return Err(Ending::Swallowed),
+                () = self.context.closing.cancelled() => return Err(AmqpEnding::Closing),
+                () = self.link.revoked.cancelled() => return Err(AmqpEnding::Revoked),
+                () = swallowed => return Err(AmqpEnding::Swallowed),
                 read = stream.read(buffer), if reads_client => self.client.side.left = ended(read),
                 read = self.broker.side.fill(), if reads_broker => self.broker.side.left = ended(read),
             }
@@ -210,7 +214,7 @@ impl Connection {
     }
 
     /// Takes in all that was read. A write that has to wait reads more meanwhile.
-    async fn catch_up(&mut self) -> Result<(), Ending> {
+    async fn catch_up(&mut self) -> Result<(), AmqpEnding> {
         loop {
             self.wrote = false;
             self.read_client().await?;
@@ -223,11 +227,11 @@ impl Connection {
     }
 
     /// What a client sent before it left still goes on, as it would without a tap, unless it is held.
-    fn is_over(&self) -> Option<Ending> {
+    fn is_over(&self) -> Option<AmqpEnding> {
         if let Some(reason) = &self.client.side.left {
             let is_late = |held: &Held| self.director().is_late(&held.call);
             let goes_on = self.awaits_broker() || self.held_call.as_ref().is_some_and(is_late);
-            return (!goes_on).then(|| Ending::Client(reason.clone()));
+            return (!goes_on).then(|| AmqpEnding::Client(reason.clone()));
         }
         let is_held = self.held_call.is_some() || self.held_delivery.is_some();
         self.broker
@@ -235,29 +239,32 @@ impl Connection {
             .left
             .clone()
             .filter(|_| !is_held)
-            .map(Ending::Broker)
+            .map(AmqpEnding::Broker)
     }
 
-    async fn greeting(&mut self) -> Result<(), Ending> {
+    async fn greeting(&mut self) -> Result<(), AmqpEnding> {
         while self.client.side.buffer.len() < GREETING.len() {
             tokio::select! {
                 read = self.client.side.fill() => if let Some(reason) = ended(read) {
-                    return Err(Ending::Client(reason));
+                    return Err(AmqpEnding::Client(reason));
                 },
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
+                () = self.context.closing.cancelled() => return Err(AmqpEnding::Closing),
             }
         }
         if self.client.side.buffer.split_to(GREETING.len()) != GREETING {
             self.out.extend_from_slice(GREETING);
-            return Err(Ending::Malformed(Malformed::Greeting));
+            return Err(AmqpEnding::Malformed(MalformedAmqp::Greeting));
         }
         self.forward(GREETING).await
     }
 
-    async fn read_client(&mut self) -> Result<(), Ending> {
+    async fn read_client(&mut self) -> Result<(), AmqpEnding> {
         let mut beat = false;
         let Peer { side, commands, .. } = &mut self.client;
-        while let Some(command) = commands.next(&mut side.buffer).map_err(Ending::Malformed)? {
+        while let Some(command) = commands
+            .next(&mut side.buffer)
+            .map_err(AmqpEnding::Malformed)?
+        {
             if command.method == Method::Heartbeat {
                 beat = true;
                 continue;
@@ -272,12 +279,12 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) async fn forward(&mut self, bytes: &[u8]) -> Result<(), Ending> {
+    pub(super) async fn forward(&mut self, bytes: &[u8]) -> Result<(), AmqpEnding> {
         self.pass(bytes).await.1
     }
 
     /// Writes to the broker through the gate.
-    pub(super) async fn pass(&mut self, bytes: &[u8]) -> (Extent, Result<(), Ending>) {
+    pub(super) async fn pass(&mut self, bytes: &[u8]) -> (Extent, Result<(), AmqpEnding>) {
         self.wrote = true;
         self.broker.served = Instant::now();
         let (broker, client) = (&mut self.broker.side, &mut self.client.side);

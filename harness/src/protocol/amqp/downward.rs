@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::call::{AmqpReply, AmqpRequest, Operation};
-use super::connection::{Connection, Decision, Peer};
-use super::ending::Ending;
-use super::frame::{self, Command, HEARTBEAT};
+use super::connection::{AmqpConnection, Decision, Peer};
+use super::ending::AmqpEnding;
+use super::frame::{self, AmqpCommand, HEARTBEAT};
 use super::method::{DELIVER, Method, Source, id};
 use crate::call::QueueEffect;
 use crate::tap::{After, Before, Call, Extent, Reply};
@@ -21,7 +21,7 @@ pub(super) enum Down {
 }
 
 pub(super) struct Delivery {
-    command: Command,
+    command: AmqpCommand,
     /// Set if it comes from a queue of the manifest.
     pub(super) receipt: Option<String>,
     no_ack: bool,
@@ -29,7 +29,7 @@ pub(super) struct Delivery {
 
 impl Peer {
     /// Takes a command on a channel that the tap has closed; gives the answer, if it needs one.
-    pub(super) fn while_closing(&mut self, command: &Command) -> Option<Bytes> {
+    pub(super) fn while_closing(&mut self, command: &AmqpCommand) -> Option<Bytes> {
         if command.id == id::CHANNEL_CLOSE_OK {
             self.closing.remove(&command.channel);
         }
@@ -38,14 +38,14 @@ impl Peer {
     }
 }
 
-impl Connection {
-    pub(super) async fn read_broker(&mut self) -> Result<(), Ending> {
+impl AmqpConnection {
+    pub(super) async fn read_broker(&mut self) -> Result<(), AmqpEnding> {
         if self.broker.side.buffer.is_empty() && self.broker.is_there() {
             return Ok(());
         }
         let view = Arc::clone(&self.view);
         let _in_order = view.order.lock().await;
-        let strange = |fault| Ending::Broker(format!("does not speak AMQP 0-9-1: {fault}"));
+        let strange = |fault| AmqpEnding::Broker(format!("does not speak AMQP 0-9-1: {fault}"));
         while let Some(command) = self
             .broker
             .commands
@@ -78,7 +78,7 @@ impl Connection {
         Ok(())
     }
 
-    fn take(&mut self, command: Command) {
+    fn take(&mut self, command: AmqpCommand) {
         if let Method::Close { .. } = command.method {
             self.release(command.channel);
         }
@@ -110,7 +110,7 @@ impl Connection {
     }
 
     /// A message has left its queue; gives its receipt if the manifest lists that queue.
-    pub(super) fn receive(&mut self, source: &Source, command: &Command) -> Option<String> {
+    pub(super) fn receive(&mut self, source: &Source, command: &AmqpCommand) -> Option<String> {
         let Method::Delivery {
             tag,
             redelivered,
@@ -198,13 +198,13 @@ impl Connection {
         &mut self,
         call: &Arc<Call>,
         decision: Decision,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), AmqpEnding> {
         let Some(Down::Delivery(delivery)) = self.down.front_mut() else {
             unreachable!("a held delivery is the first that waits");
         };
         match decision {
             Decision::Before(Before::Discard(how)) | Decision::After(After::Discard(how)) => {
-                return Err(Ending::Discarded(how));
+                return Err(AmqpEnding::Discarded(how));
             }
             Decision::Before(Before::Answer(reply)) | Decision::After(After::Replace(reply)) => {
                 let (channel, receipt) = (delivery.command.channel, delivery.receipt.clone());

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
-use super::connection::{Connection, decided};
+use super::connection::{AmqpConnection, decided};
 use super::downward::Down;
-use super::frame::Malformed;
+use super::frame::MalformedAmqp;
 use crate::tap::wire::{Stopped, ended};
 use crate::tap::{Discard, Side as Boundary};
 
@@ -18,7 +18,7 @@ const MISSED_HEARTBEATS: Duration = Duration::from_secs(2);
 
 /// Why a connection ends.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ending {
+pub(super) enum AmqpEnding {
     #[error("the client {0}")]
     Client(String),
     #[error("the dependency {0}")]
@@ -34,10 +34,10 @@ pub(super) enum Ending {
     #[error("the gate was closed")]
     GateClosed,
     #[error("the client was refused: {0}")]
-    Malformed(Malformed),
+    Malformed(MalformedAmqp),
 }
 
-impl From<Stopped> for Ending {
+impl From<Stopped> for AmqpEnding {
     fn from(stopped: Stopped) -> Self {
         match stopped {
             Stopped::GateClosed => Self::GateClosed,
@@ -47,16 +47,16 @@ impl From<Stopped> for Ending {
     }
 }
 
-impl Connection {
-    pub(super) async fn end(&mut self, ending: &Ending) {
+impl AmqpConnection {
+    pub(super) async fn end(&mut self, ending: &AmqpEnding) {
         let _over = self.link.over.clone().drop_guard();
-        if let Ending::Revoked = ending {
+        if let AmqpEnding::Revoked = ending {
             // The fault that asked for it may be at a call of this very connection.
             self.end_broker(false).await;
             self.finish_decisions().await;
             return self.end_client(ending).await;
         }
-        if let Ending::Swallowed = ending {
+        if let AmqpEnding::Swallowed = ending {
             // Without heartbeats neither side ever learns that nothing passes any more.
             tokio::select! {
                 () = tokio::time::sleep(MISSED_HEARTBEATS), if self.beats => {}
@@ -70,14 +70,14 @@ impl Connection {
             self.finish_decisions().await;
         }
         self.abandon();
-        if let Ending::GateClosed = ending {
+        if let AmqpEnding::GateClosed = ending {
             // A client that is about to be killed must not see its connection end before.
             tokio::select! {
                 () = self.client.side.drained() => {}
                 () = self.context.closing.cancelled() => {}
             }
         }
-        self.end_broker(is_gated || matches!(ending, Ending::Client(_)))
+        self.end_broker(is_gated || matches!(ending, AmqpEnding::Client(_)))
             .await;
         self.end_client(ending).await;
     }
@@ -146,9 +146,11 @@ impl Connection {
         }
     }
 
-    async fn end_client(&mut self, ending: &Ending) {
+    async fn end_client(&mut self, ending: &AmqpEnding) {
         self.current = None;
-        if self.context.cut.is_cancelled() || matches!(ending, Ending::Discarded(Discard::Reset)) {
+        if self.context.cut.is_cancelled()
+            || matches!(ending, AmqpEnding::Discarded(Discard::Reset))
+        {
             // Closing sends a reset when nothing may linger.
             let _ = self.client.side.stream.set_zero_linger();
             return;

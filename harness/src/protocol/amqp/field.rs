@@ -17,9 +17,9 @@ pub(super) fn get(table: &Table, name: &str) -> Option<String> {
 }
 
 /// Reads fields one after the other. Each read gives nothing when the bytes end too early.
-pub(super) struct Reader(pub(super) Bytes);
+pub(super) struct FieldReader(pub(super) Bytes);
 
-impl Reader {
+impl FieldReader {
     pub(super) fn take(&mut self, count: usize) -> Option<Bytes> {
         (count <= self.0.len()).then(|| self.0.split_to(count))
     }

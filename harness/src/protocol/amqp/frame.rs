@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::field::{Reader, Writer};
-use super::message::Message;
+use super::field::{FieldReader, Writer};
+use super::message::AmqpMessage;
 use super::method::{Id, Method, id};
 
 /// What a client begins with, and a broker answers to another version.
@@ -26,7 +26,7 @@ const BODY_FRAME: usize = 4096 - HEAD - 1;
 
 /// Bytes that are not AMQP 0-9-1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Malformed {
+pub(super) enum MalformedAmqp {
     #[error("it begins with TLS or another protocol, not with AMQP 0-9-1")]
     Greeting,
     #[error("a frame has the unknown type {0}")]
@@ -41,18 +41,18 @@ pub(super) enum Malformed {
 
 /// A method with its content, or a heartbeat.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Command {
+pub(super) struct AmqpCommand {
     pub(super) channel: u16,
     pub(super) id: Id,
     pub(super) method: Method,
-    pub(super) message: Option<Arc<Message>>,
+    pub(super) message: Option<Arc<AmqpMessage>>,
     /// Its frames as they came.
     pub(super) bytes: Bytes,
 }
 
 /// A command whose content is not whole yet.
 struct Partial {
-    command: Command,
+    command: AmqpCommand,
     bytes: BytesMut,
     /// The size of the body, and the properties.
     header: Option<(usize, Bytes)>,
@@ -61,13 +61,16 @@ struct Partial {
 
 /// Finds the commands in one direction of a connection. Channels may interleave their frames.
 #[derive(Default)]
-pub(super) struct Commands {
+pub(super) struct AmqpCommands {
     partial: HashMap<u16, Partial>,
 }
 
-impl Commands {
+impl AmqpCommands {
     /// Takes the next whole command out of the buffer.
-    pub(super) fn next(&mut self, buffer: &mut BytesMut) -> Result<Option<Command>, Malformed> {
+    pub(super) fn next(
+        &mut self,
+        buffer: &mut BytesMut,
+    ) -> Result<Option<AmqpCommand>, MalformedAmqp> {
         while let Some(frame) = next_frame(buffer)? {
             if let Some(command) = self.add(frame)? {
                 return Ok(Some(command));
@@ -76,10 +79,10 @@ impl Commands {
         Ok(None)
     }
 
-    fn add(&mut self, frame: Bytes) -> Result<Option<Command>, Malformed> {
+    fn add(&mut self, frame: Bytes) -> Result<Option<AmqpCommand>, MalformedAmqp> {
         let channel = u16::from_be_bytes([frame[1], frame[2]]);
-        let mut payload = Reader(frame.slice(HEAD..frame.len() - 1));
-        let command = |id, method, bytes| Command {
+        let mut payload = FieldReader(frame.slice(HEAD..frame.len() - 1));
+        let command = |id, method, bytes| AmqpCommand {
             channel,
             id,
             method,
@@ -91,7 +94,10 @@ impl Commands {
         }
         let mut partial = match (frame[0], self.partial.remove(&channel)) {
             (METHOD, None) => {
-                let id = payload.u16().zip(payload.u16()).ok_or(Malformed::Length)?;
+                let id = payload
+                    .u16()
+                    .zip(payload.u16())
+                    .ok_or(MalformedAmqp::Length)?;
                 let command = command(id, Method::read(id, payload), frame.clone());
                 if ![id::PUBLISH, id::RETURN, id::DELIVER, id::GET_OK].contains(&id) {
                     return Ok(Some(command));
@@ -107,22 +113,25 @@ impl Commands {
                 let size = payload
                     .take(4)
                     .and(payload.u64())
-                    .ok_or(Malformed::Length)?;
+                    .ok_or(MalformedAmqp::Length)?;
                 let size = usize::try_from(size).ok().filter(|size| *size <= LARGEST);
-                partial.header = Some((size.ok_or(Malformed::TooLarge)?, payload.0));
+                partial.header = Some((size.ok_or(MalformedAmqp::TooLarge)?, payload.0));
                 partial
             }
             (BODY, Some(mut partial)) if partial.header.is_some() => {
                 partial.body.extend_from_slice(&payload.0);
                 partial
             }
-            _ => return Err(Malformed::Order),
+            _ => return Err(MalformedAmqp::Order),
         };
         partial.bytes.extend_from_slice(&frame);
         match &partial.header {
-            Some((size, _)) if partial.body.len() > *size => Err(Malformed::Length),
-            Some((size, properties)) if partial.body.len() == *size => Ok(Some(Command {
-                message: Some(Arc::new(Message::new(properties, partial.body.freeze()))),
+            Some((size, _)) if partial.body.len() > *size => Err(MalformedAmqp::Length),
+            Some((size, properties)) if partial.body.len() == *size => Ok(Some(AmqpCommand {
+                message: Some(Arc::new(AmqpMessage::new(
+                    properties,
+                    partial.body.freeze(),
+                ))),
                 bytes: partial.bytes.freeze(),
                 ..partial.command
             })),
@@ -134,21 +143,21 @@ impl Commands {
     }
 }
 
-fn next_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, Malformed> {
+fn next_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, MalformedAmqp> {
     let Some(&[kind, _, _, size @ ..]) = buffer.first_chunk::<HEAD>() else {
         return Ok(None);
     };
     if ![METHOD, HEADER, BODY, HEARTBEAT[0]].contains(&kind) {
-        return Err(Malformed::Kind(kind));
+        return Err(MalformedAmqp::Kind(kind));
     }
     let size = u32::from_be_bytes(size) as usize;
     if size > LARGEST {
-        return Err(Malformed::TooLarge);
+        return Err(MalformedAmqp::TooLarge);
     }
     match buffer.get(HEAD + size) {
         None => Ok(None),
         Some(&END) => Ok(Some(buffer.split_to(HEAD + size + 1).freeze())),
-        Some(_) => Err(Malformed::Length),
+        Some(_) => Err(MalformedAmqp::Length),
     }
 }
 
@@ -164,7 +173,7 @@ pub(super) fn method(channel: u16, id: Id, fields: impl FnOnce(Writer) -> Writer
 }
 
 /// The frames that carry a message behind its method.
-pub(super) fn content(channel: u16, message: &Message) -> Bytes {
+pub(super) fn content(channel: u16, message: &AmqpMessage) -> Bytes {
     let header = Writer::default().u16(id::PUBLISH.0).u16(0);
     let header = header
         .u64(message.body.len() as u64)

@@ -7,14 +7,14 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::client::{Access, BrokerError};
+use super::client::{AmqpAccess, BrokerError};
 use crate::url::encode;
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
 pub(crate) struct Management {
     pub(crate) address: SocketAddr,
-    pub(crate) access: Access,
+    pub(crate) access: AmqpAccess,
 }
 
 impl Management {

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 
-use super::field::{Reader, Table, Writer};
+use super::field::{FieldReader, Table, Writer};
 use crate::call::Item;
 
 /// The properties in the order of their flags, from the highest bit.
@@ -28,7 +28,7 @@ const PROPERTIES: [&str; 13] = [
 const UNSTABLE: [&str; 4] = ["expiration", "CC", "BCC", "timestamp_in_ms"];
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Message {
+pub(super) struct AmqpMessage {
     pub(super) body: Bytes,
     /// Its headers, and its properties that are text.
     pub(super) fields: Table,
@@ -36,11 +36,11 @@ pub(super) struct Message {
     pub(super) properties: Bytes,
 }
 
-impl Message {
+impl AmqpMessage {
     pub(super) fn new(properties: &[u8], body: Bytes) -> Self {
         // A copy: a slice would keep the whole read buffer for as long as the message is known.
         let properties = Bytes::copy_from_slice(properties);
-        let fields = fields(Reader(properties.clone())).unwrap_or_default();
+        let fields = fields(FieldReader(properties.clone())).unwrap_or_default();
         Self {
             body,
             fields,
@@ -81,7 +81,7 @@ impl Message {
     }
 }
 
-fn fields(mut reader: Reader) -> Option<Table> {
+fn fields(mut reader: FieldReader) -> Option<Table> {
     let flags = reader.u16()?;
     let mut fields = Table::new();
     for (place, name) in PROPERTIES.into_iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Methods: their numbers and names, and the arguments that the harness reads.
 
-use super::field::{Reader, Table};
-use super::routing::{Binding, Change, Target};
+use super::field::{FieldReader, Table};
+use super::routing::{Binding, BindingTarget, Change};
 
 /// Class and method.
 pub(super) type Id = (u16, u16);
@@ -192,7 +192,7 @@ pub(super) enum Method {
 
 impl Method {
     /// Arguments that cannot be read are left to the broker, which closes the connection.
-    pub(super) fn read(id: Id, mut fields: Reader) -> Self {
+    pub(super) fn read(id: Id, mut fields: FieldReader) -> Self {
         arguments(id, &mut fields).unwrap_or(Self::Other { no_wait: false })
     }
 
@@ -206,7 +206,7 @@ impl Method {
     }
 }
 
-fn arguments(id: Id, fields: &mut Reader) -> Option<Method> {
+fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
     let given_back = |requeue| {
         if requeue {
             Fate::Requeued
@@ -286,12 +286,12 @@ fn arguments(id: Id, fields: &mut Reader) -> Option<Method> {
 }
 
 /// The name behind the reserved number with which many methods begin.
-fn first_name(fields: &mut Reader) -> Option<String> {
+fn first_name(fields: &mut FieldReader) -> Option<String> {
     fields.u16().and(fields.name())
 }
 
 /// What a method does to exchanges and queues, and whether it wants no answer.
-fn change(id: Id, fields: &mut Reader) -> Option<(Change, bool)> {
+fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
     let name = first_name(fields)?;
     Some(match id {
         id::EXCHANGE_DECLARE => {
@@ -306,7 +306,10 @@ fn change(id: Id, fields: &mut Reader) -> Option<(Change, bool)> {
                 no_wait,
             )
         }
-        id::EXCHANGE_DELETE => (Change::Delete(Target::Exchange(name)), fields.bits()?[1]),
+        id::EXCHANGE_DELETE => (
+            Change::Delete(BindingTarget::Exchange(name)),
+            fields.bits()?[1],
+        ),
         id::QUEUE_DECLARE => {
             let [passive, _, exclusive, auto_delete, no_wait, ..] = fields.bits()?;
             let arguments = if passive {
@@ -326,11 +329,14 @@ fn change(id: Id, fields: &mut Reader) -> Option<(Change, bool)> {
             )
         }
         id::QUEUE_PURGE => (Change::Purge(name), fields.bits()?[0]),
-        id::QUEUE_DELETE => (Change::Delete(Target::Queue(name)), fields.bits()?[2]),
+        id::QUEUE_DELETE => (
+            Change::Delete(BindingTarget::Queue(name)),
+            fields.bits()?[2],
+        ),
         id::QUEUE_BIND | id::QUEUE_UNBIND | id::EXCHANGE_BIND | id::EXCHANGE_UNBIND => {
             let target = match id {
-                id::QUEUE_BIND | id::QUEUE_UNBIND => Target::Queue(name),
-                _ => Target::Exchange(name),
+                id::QUEUE_BIND | id::QUEUE_UNBIND => BindingTarget::Queue(name),
+                _ => BindingTarget::Exchange(name),
             };
             let (exchange, key) = (fields.name()?, fields.name()?);
             let no_wait = id != id::QUEUE_UNBIND && fields.bits()?[0];

@@ -44,13 +44,13 @@ use std::sync::Arc;
 use crate::tap::{Tap, TapContext};
 
 pub use self::call::{AmqpReply, AmqpRequest, Operation};
-pub(crate) use self::client::Access;
+pub(crate) use self::client::AmqpAccess;
 pub use self::client::BrokerError;
 pub use self::config::{AmqpConfig, AmqpQueue};
 pub use self::definition::AMQP;
 pub(crate) use self::management::Management;
 pub(crate) use self::service::Broker;
-pub(crate) use self::view::View;
+pub(crate) use self::view::BrokerView;
 
 /// The usual port of a broker.
 pub(crate) const PORT: u16 = 5672;
@@ -69,7 +69,7 @@ pub async fn open(context: TapContext) -> io::Result<Tap> {
 }
 
 /// Opens a tap that tells what becomes of the messages of queues.
-pub(crate) async fn open_before(context: TapContext, view: Arc<View>) -> io::Result<Tap> {
+pub(crate) async fn open_before(context: TapContext, view: Arc<BrokerView>) -> io::Result<Tap> {
     Tap::open(context, move |client, connection| {
         connection::serve(client, connection, Arc::clone(&view))
     })

@@ -2,7 +2,7 @@
 
 /// What an error ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum AmqpRefusal {
     /// One publish: its confirm is negative.
     Nack,
     /// The channel, with this reply code.
@@ -16,7 +16,7 @@ pub(super) const NOT_FOUND: u16 = 404;
 pub(super) const RESOURCE_LOCKED: u16 = 405;
 pub(super) const INTERNAL_ERROR: u16 = 541;
 
-impl Refusal {
+impl AmqpRefusal {
     pub(super) fn named(name: &str) -> Option<Self> {
         Some(match name {
             NACK => Self::Nack,
@@ -36,5 +36,5 @@ impl Refusal {
 
 /// Whether a scenario can ask for an error of this name.
 pub(crate) fn is_error(name: &str) -> bool {
-    Refusal::named(name).is_some()
+    AmqpRefusal::named(name).is_some()
 }

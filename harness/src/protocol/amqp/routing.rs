@@ -9,7 +9,7 @@ pub(super) const DEAD_LETTER_EXCHANGE: &str = "x-dead-letter-exchange";
 pub(super) const DEAD_LETTER_KEY: &str = "x-dead-letter-routing-key";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
+pub(super) enum BindingTarget {
     Queue(String),
     Exchange(String),
 }
@@ -19,7 +19,7 @@ pub(super) struct Binding {
     pub(super) exchange: String,
     pub(super) key: String,
     pub(super) arguments: Table,
-    pub(super) target: Target,
+    pub(super) target: BindingTarget,
 }
 
 /// What a method does to exchanges and queues.
@@ -40,7 +40,7 @@ pub(super) enum Change {
     Bind(Binding),
     Unbind(Binding),
     Purge(String),
-    Delete(Target),
+    Delete(BindingTarget),
 }
 
 impl Change {
@@ -52,14 +52,14 @@ impl Change {
             Self::Delete(target) => target,
         };
         match target {
-            Target::Queue(name) => Some(name),
-            Target::Exchange(_) => None,
+            BindingTarget::Queue(name) => Some(name),
+            BindingTarget::Exchange(_) => None,
         }
     }
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct DeclaredQueue {
     /// Exclusive or auto-delete: for replies and broadcasts, not for jobs.
     pub(super) temporary: bool,
     pub(super) arguments: Table,
@@ -67,7 +67,7 @@ pub(super) struct Queue {
 
 /// Where a message goes.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Route {
+pub(super) struct Routing {
     pub(super) queues: BTreeSet<String>,
     /// An exchange on its way that is of a plugin's kind, or that nobody was seen to declare.
     pub(super) unknown: Option<String>,
@@ -77,7 +77,7 @@ pub(super) struct Route {
 pub(super) struct Topology {
     /// Kind and alternate exchange, by name.
     exchanges: BTreeMap<String, (String, Option<String>)>,
-    pub(super) queues: BTreeMap<String, Queue>,
+    pub(super) queues: BTreeMap<String, DeclaredQueue>,
     bindings: BTreeSet<Binding>,
 }
 
@@ -102,7 +102,7 @@ impl Topology {
             } => {
                 let queue = self.queues.entry(name).or_default();
                 if !passive {
-                    *queue = Queue {
+                    *queue = DeclaredQueue {
                         temporary,
                         arguments,
                     };
@@ -113,8 +113,8 @@ impl Topology {
             Change::Delete(target) => {
                 self.bindings.retain(|binding| binding.target != target);
                 match target {
-                    Target::Queue(name) => _ = self.queues.remove(&name),
-                    Target::Exchange(name) => {
+                    BindingTarget::Queue(name) => _ = self.queues.remove(&name),
+                    BindingTarget::Exchange(name) => {
                         self.exchanges.remove(&name);
                         self.bindings.retain(|binding| binding.exchange != name);
                     }
@@ -127,13 +127,13 @@ impl Topology {
         get(&self.queues.get(queue)?.arguments, name)
     }
 
-    pub(super) fn route(&self, exchange: &str, key: &str, headers: &Table) -> Route {
+    pub(super) fn route(&self, exchange: &str, key: &str, headers: &Table) -> Routing {
         let copies = headers
             .iter()
             .filter(|(name, _)| name == "CC" || name == "BCC");
         let mut keys: Vec<String> = copies.map(|(_, key)| text(key)).collect();
         keys.push(key.to_owned());
-        let mut route = Route::default();
+        let mut route = Routing::default();
         let (mut ahead, mut passed) = (vec![exchange], BTreeSet::new());
         while let Some(exchange) = ahead.pop() {
             if !passed.insert(exchange) {
@@ -165,8 +165,8 @@ impl Topology {
             {
                 alternate = None;
                 match &binding.target {
-                    Target::Queue(name) => _ = route.queues.insert(name.clone()),
-                    Target::Exchange(name) => ahead.push(name),
+                    BindingTarget::Queue(name) => _ = route.queues.insert(name.clone()),
+                    BindingTarget::Exchange(name) => ahead.push(name),
                 }
             }
             ahead.extend(alternate);
@@ -175,9 +175,9 @@ impl Topology {
     }
 
     /// Where a queue sends a message that was rejected.
-    pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Route {
+    pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Routing {
         let Some(exchange) = self.argument(queue, DEAD_LETTER_EXCHANGE) else {
-            return Route::default();
+            return Routing::default();
         };
         let instead = self.argument(queue, DEAD_LETTER_KEY);
         let mut route = self.route(&exchange, instead.as_deref().unwrap_or(key), headers);

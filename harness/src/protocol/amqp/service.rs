@@ -10,11 +10,11 @@ use indexmap::IndexMap;
 use tokio::net::TcpStream;
 
 use super::AmqpQueue;
-use super::client::{Access, BrokerError, Client};
+use super::client::{AmqpAccess, AmqpClient, BrokerError};
 use super::management::Management;
-use super::message::Message;
+use super::message::AmqpMessage;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
-use super::view::View;
+use super::view::BrokerView;
 use crate::url::encode;
 
 /// A broker counts no message that is on its way between queues or to a consumer. One that
@@ -27,9 +27,9 @@ const LOGIN: Duration = Duration::from_secs(30);
 /// The broker of one rehearsal.
 pub(crate) struct Broker {
     address: SocketAddr,
-    pub(crate) view: Arc<View>,
+    pub(crate) view: Arc<BrokerView>,
     pub(crate) queues: IndexMap<String, AmqpQueue>,
-    access: Access,
+    access: AmqpAccess,
     vhost: String,
     /// Set if the virtual host was made for this rehearsal.
     management: Option<Management>,
@@ -39,7 +39,7 @@ pub(crate) struct Broker {
 #[derive(Default)]
 struct Known {
     /// A connection that is not in use. One that fails or is interrupted is not put back.
-    client: Option<Client>,
+    client: Option<AmqpClient>,
     /// The ports of the harness's own connections.
     ports: BTreeSet<u16>,
     /// How many messages are gone although nobody took them.
@@ -52,7 +52,7 @@ impl Broker {
     /// Makes a virtual host on a shared broker, or else uses the default one.
     pub(crate) async fn open(
         dependency: &str,
-        (address, access): (SocketAddr, Access),
+        (address, access): (SocketAddr, AmqpAccess),
         shared: Option<(Management, String)>,
         queues: IndexMap<String, AmqpQueue>,
     ) -> Result<Self, BrokerError> {
@@ -60,7 +60,7 @@ impl Broker {
         let vhost = vhost.unwrap_or_else(|| "/".to_owned());
         let broker = Self {
             address,
-            view: Arc::new(View::new(dependency, &vhost, queues.clone())),
+            view: Arc::new(BrokerView::new(dependency, &vhost, queues.clone())),
             queues,
             access,
             vhost,
@@ -114,14 +114,14 @@ impl Broker {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn client(&self) -> Result<Client, BrokerError> {
-        if let Some(client) = self.known().client.take().filter(Client::is_usable) {
+    async fn client(&self) -> Result<AmqpClient, BrokerError> {
+        if let Some(client) = self.known().client.take().filter(AmqpClient::is_usable) {
             return Ok(client);
         }
         let login = async {
             let stream = TcpStream::connect(self.address).await?;
             self.known().ports.insert(stream.local_addr()?.port());
-            Client::log_in(stream, &self.access, &self.vhost).await
+            AmqpClient::log_in(stream, &self.access, &self.vhost).await
         };
         let client = tokio::time::timeout(LOGIN, login).await;
         let client = client.unwrap_or_else(|late| Err(io::Error::from(late).into()));
@@ -130,7 +130,7 @@ impl Broker {
 
     /// The values of its placeholders for one who reaches it at `at`, but for host and port.
     pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
-        let Access { user, password } = &self.access;
+        let AmqpAccess { user, password } = &self.access;
         let url = format!(
             "amqp://{}:{}@{at}/{}",
             encode(user),
@@ -176,7 +176,7 @@ impl Broker {
     pub(crate) async fn put(&self, queue: &str, body: &str) -> Result<String, BrokerError> {
         let mut client = self.client().await?;
         let seen = self.view.queues().with_body(body);
-        let message = seen.unwrap_or_else(|| Arc::new(Message::json(body)));
+        let message = seen.unwrap_or_else(|| Arc::new(AmqpMessage::json(body)));
         let copy = self.view.queues().add(queue.to_owned(), &message);
         let published = client.publish(&self.queues[queue].name, &message).await;
         published.inspect_err(|_| self.view.queues().withdraw(copy))?;

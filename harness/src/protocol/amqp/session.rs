@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::call::Operation;
-use super::frame::Command;
+use super::frame::AmqpCommand;
 use super::method::{self, Method, Source, id};
 use super::view::Queues;
 use crate::call::QueueEffect;
@@ -14,7 +14,7 @@ pub(super) struct Channel {
     /// In confirm mode, how many messages the client has published.
     pub(super) published: Option<u64>,
     /// In transaction mode, what waits for the commit.
-    pub(super) transaction: Option<Vec<Command>>,
+    pub(super) transaction: Option<Vec<AmqpCommand>>,
     pub(super) consumers: HashMap<String, Source>,
     /// By delivery tag; with a receipt if it comes from a queue of the manifest.
     pub(super) unacknowledged: BTreeMap<u64, Option<String>>,
@@ -35,7 +35,7 @@ pub(super) struct Moved {
 
 impl Channel {
     /// Whether the broker answers a command.
-    pub(super) fn is_answered(&self, command: &Command) -> bool {
+    pub(super) fn is_answered(&self, command: &AmqpCommand) -> bool {
         match &command.method {
             Method::Publish { .. } => self.published.is_some(),
             Method::Settle { .. } => command.id == id::RECOVER,
@@ -61,7 +61,7 @@ impl Channel {
     }
 
     /// What a command would do, for each message.
-    pub(super) fn operations(&self, command: &Command, queues: &Queues) -> Vec<Operation> {
+    pub(super) fn operations(&self, command: &AmqpCommand, queues: &Queues) -> Vec<Operation> {
         let method = method::name(command.id).unwrap_or_default();
         match (&command.method, &command.message) {
             (Method::Publish { exchange, key }, Some(message)) => {
@@ -109,7 +109,12 @@ impl Channel {
     }
 
     /// A command has gone to the broker.
-    pub(super) fn forwarded(&mut self, command: &Command, queues: &mut Queues, moved: &mut Moved) {
+    pub(super) fn forwarded(
+        &mut self,
+        command: &AmqpCommand,
+        queues: &mut Queues,
+        moved: &mut Moved,
+    ) {
         match (&command.method, &command.message) {
             (Method::Publish { exchange, key }, Some(message)) => {
                 let route = queues.topology.route(exchange, key, &message.fields);

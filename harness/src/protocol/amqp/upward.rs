@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::call::{AmqpReply, AmqpRequest, Operation};
-use super::connection::{Connection, Decision};
+use super::connection::{AmqpConnection, Decision};
 use super::downward::Down;
-use super::ending::Ending;
-use super::frame::{self, Command};
+use super::ending::AmqpEnding;
+use super::frame::{self, AmqpCommand};
 use super::method::{self, Method, id};
-use super::refusal::{INTERNAL_ERROR, NACK, Refusal};
+use super::refusal::{AmqpRefusal, INTERNAL_ERROR, NACK};
 use super::session::Moved;
 use crate::call::{Answers, QueueEffect};
 use crate::protocol::ORDERED;
@@ -22,7 +22,7 @@ pub(super) const BARRIER: &str = "rehearsal.barrier";
 /// The client's call that is under way.
 pub(super) struct Current {
     pub(super) call: Arc<Call>,
-    command: Command,
+    command: AmqpCommand,
     /// The number by which the client expects a confirm. Faults make the broker's differ.
     confirm: Option<u64>,
     /// Whether this is the first of two times, of which the client hears nothing.
@@ -42,7 +42,7 @@ fn confirm(channel: u16, id: method::Id, number: u64) -> Bytes {
     frame::method(channel, id, |fields| fields.u64(number).u8(0))
 }
 
-impl Connection {
+impl AmqpConnection {
     pub(super) fn awaits_broker(&self) -> bool {
         self.awaited_channel().is_some()
     }
@@ -53,7 +53,7 @@ impl Connection {
     }
 
     /// Passes on what is no call, up to the next call.
-    pub(super) async fn next_call(&mut self) -> Result<(), Ending> {
+    pub(super) async fn next_call(&mut self) -> Result<(), AmqpEnding> {
         // The client may open a channel again that is still closing at the broker.
         while self.current.is_none()
             && self.broker.is_there()
@@ -62,7 +62,7 @@ impl Connection {
         {
             self.up_bytes -= command.bytes.len();
             if self.context.tap.gate.is_closed() {
-                return Err(Ending::GateClosed);
+                return Err(AmqpEnding::GateClosed);
             }
             if self.client.closing.contains(&command.channel) {
                 let answer = self.client.while_closing(&command);
@@ -75,7 +75,7 @@ impl Connection {
     }
 
     /// Asks the director, or gives the command back if it is no call.
-    fn begin(&mut self, mut command: Command) -> Option<Command> {
+    fn begin(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
         // A broker ignores what comes on a channel that it has closed.
         let channel = self.channels.get_mut(&command.channel);
         let (Some(channel), Some(method)) = (channel, method::name(command.id)) else {
@@ -127,7 +127,7 @@ impl Connection {
         None
     }
 
-    async fn aside(&mut self, command: Command) -> Result<(), Ending> {
+    async fn aside(&mut self, command: AmqpCommand) -> Result<(), AmqpEnding> {
         match (&command.method, &self.view.vhost) {
             (Method::Open { vhost }, Some(own)) if vhost != own => {
                 let instead = frame::open(own);
@@ -143,7 +143,7 @@ impl Connection {
         self.forward(&command.bytes).await
     }
 
-    pub(super) async fn go_on_with_call(&mut self, decision: Decision) -> Result<(), Ending> {
+    pub(super) async fn go_on_with_call(&mut self, decision: Decision) -> Result<(), AmqpEnding> {
         let mut current = self.current.take().expect("a held call is the current one");
         let (answer, instead) = match decision {
             Decision::After(_) if current.first_of_two => {
@@ -153,7 +153,7 @@ impl Connection {
             Decision::After(_) if !current.heard => (Bytes::new(), None),
             Decision::After(After::Deliver) => (current.answer.clone(), None),
             Decision::Before(Before::Discard(how)) | Decision::After(After::Discard(how)) => {
-                return Err(Ending::Discarded(how));
+                return Err(AmqpEnding::Discarded(how));
             }
             // The broker's own close of the channel must reach the client.
             Decision::After(After::Replace(_))
@@ -182,7 +182,7 @@ impl Connection {
             *place = Down::Bytes(answer);
         }
         let Some(reply) = instead else { return Ok(()) };
-        let Command { channel, id, .. } = current.command;
+        let AmqpCommand { channel, id, .. } = current.command;
         let outcome = match reply.get() {
             Some(AmqpReply { error: None, .. }) => id::ACK,
             Some(AmqpReply {
@@ -198,17 +198,17 @@ impl Connection {
     }
 
     /// Answers with an error as a broker does: it closes the channel or the connection.
-    pub(super) async fn refuse(&mut self, channel: u16, reply: &Reply) -> Result<(), Ending> {
+    pub(super) async fn refuse(&mut self, channel: u16, reply: &Reply) -> Result<(), AmqpEnding> {
         let Some(AmqpReply {
             error: Some(name), ..
         }) = reply.get()
         else {
-            return Err(Ending::Discarded(Discard::Close));
+            return Err(AmqpEnding::Discarded(Discard::Close));
         };
         let reason = format!("{name} - {ORDERED} {name}");
-        let code = match Refusal::named(name) {
-            Some(Refusal::Channel(_)) if !self.channels.contains_key(&channel) => return Ok(()),
-            Some(Refusal::Channel(code)) => {
+        let code = match AmqpRefusal::named(name) {
+            Some(AmqpRefusal::Channel(_)) if !self.channels.contains_key(&channel) => return Ok(()),
+            Some(AmqpRefusal::Channel(code)) => {
                 self.release(channel);
                 self.client.closing.insert(channel);
                 self.broker.closing.insert(channel);
@@ -216,14 +216,14 @@ impl Connection {
                 self.down.push_back(Down::Bytes(close.clone()));
                 return self.forward(&close).await;
             }
-            Some(Refusal::Connection(code)) => code,
-            Some(Refusal::Nack) | None => INTERNAL_ERROR,
+            Some(AmqpRefusal::Connection(code)) => code,
+            Some(AmqpRefusal::Nack) | None => INTERNAL_ERROR,
         };
         self.out.extend_from_slice(&frame::close(0, code, &reason));
-        Err(Ending::Discarded(Discard::Close))
+        Err(AmqpEnding::Discarded(Discard::Close))
     }
 
-    async fn send(&mut self, mut current: Current) -> Result<(), Ending> {
+    async fn send(&mut self, mut current: Current) -> Result<(), AmqpEnding> {
         let Current { call, command, .. } = &current;
         let view = Arc::clone(&self.view);
         let _in_order = view.order.lock().await;
@@ -288,7 +288,7 @@ impl Connection {
     }
 
     /// Takes a command of the broker if it belongs to the call that is awaited.
-    pub(super) fn takes_answer(&mut self, answer: &Command) -> bool {
+    pub(super) fn takes_answer(&mut self, answer: &AmqpCommand) -> bool {
         let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
             return false;
         };
@@ -339,8 +339,8 @@ impl Connection {
     fn accepted(
         &mut self,
         call: &Arc<Call>,
-        asked: Command,
-        answer: &Command,
+        asked: AmqpCommand,
+        answer: &AmqpCommand,
     ) -> Option<Vec<QueueEffect>> {
         let channel = self.channels.get_mut(&asked.channel)?;
         match (asked.method, &answer.method) {

@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::AmqpQueue;
 use super::field::{get, text};
-use super::message::Message;
+use super::message::AmqpMessage;
 use super::method::Fate;
-use super::routing::{Change, DEAD_LETTER_EXCHANGE, Route, Target, Topology};
+use super::routing::{BindingTarget, Change, DEAD_LETTER_EXCHANGE, Routing, Topology};
 use crate::call::{Item, QueueEffect};
 use crate::tap::Call;
 
 /// What the taps of one virtual host share.
 #[derive(Default)]
-pub(crate) struct View {
+pub(crate) struct BrokerView {
     /// Every connection is led to this virtual host.
     pub(super) vhost: Option<String>,
     /// Held from forwarding a method until its effects are recorded, and while the broker's
@@ -30,7 +30,7 @@ pub(crate) struct View {
     queues: Mutex<Queues>,
 }
 
-impl View {
+impl BrokerView {
     pub(super) fn new(dependency: &str, vhost: &str, listed: IndexMap<String, AmqpQueue>) -> Self {
         let queues = Queues {
             dependency: dependency.to_owned(),
@@ -51,14 +51,14 @@ impl View {
 
 /// How the harness ends a connection to get its deliveries back.
 #[derive(Clone, Default)]
-pub(super) struct Link {
+pub(super) struct Disconnector {
     pub(super) revoked: CancellationToken,
     /// Cancelled once the broker has seen the connection end.
     pub(super) over: CancellationToken,
 }
 
 #[derive(Clone, PartialEq)]
-enum State {
+enum CopyState {
     Fresh,
     Requeued,
     /// By this receipt.
@@ -66,19 +66,19 @@ enum State {
     Gone,
 }
 
-struct Copy {
+struct BrokerCopy {
     /// As the manifest names it.
     queue: String,
-    message: Arc<Message>,
-    state: State,
+    message: Arc<AmqpMessage>,
+    state: CopyState,
 }
 
 /// A delivery that is not acknowledged.
-struct Hold {
+struct Unacknowledged {
     copy: usize,
     /// Its routing key, which a dead letter keeps.
     key: String,
-    link: Link,
+    link: Disconnector,
     /// The call that handed it over, once that is recorded.
     call: Option<Arc<Call>>,
     /// An earlier delivery of the copy, which the broker has taken back by itself.
@@ -90,9 +90,9 @@ pub(super) struct Queues {
     dependency: String,
     pub(super) listed: IndexMap<String, AmqpQueue>,
     pub(super) topology: Topology,
-    copies: Vec<Copy>,
+    copies: Vec<BrokerCopy>,
     by_content: HashMap<u64, Vec<usize>>,
-    holds: HashMap<String, Hold>,
+    holds: HashMap<String, Unacknowledged>,
     /// Lasting queues that the manifest lacks, and whether messages go on from there.
     pub(super) unlisted: BTreeMap<String, bool>,
     /// Goes up with every change of a copy.
@@ -122,7 +122,7 @@ impl Queues {
     }
 
     /// The queues of the manifest on a route that a message takes.
-    fn reached(&mut self, route: &Route) -> Vec<String> {
+    fn reached(&mut self, route: &Routing) -> Vec<String> {
         let mut listed = Vec::new();
         for queue in &route.queues {
             match self.listed_as(queue) {
@@ -133,46 +133,46 @@ impl Queues {
         listed
     }
 
-    pub(super) fn add(&mut self, queue: String, message: &Arc<Message>) -> usize {
+    pub(super) fn add(&mut self, queue: String, message: &Arc<AmqpMessage>) -> usize {
         let copy = self.copies.len();
         self.by_content
             .entry(message.fingerprint())
             .or_default()
             .push(copy);
-        self.copies.push(Copy {
+        self.copies.push(BrokerCopy {
             queue,
             message: Arc::clone(message),
-            state: State::Fresh,
+            state: CopyState::Fresh,
         });
         self.version += 1;
         copy
     }
 
-    fn set(&mut self, copy: usize, state: State) {
+    fn set(&mut self, copy: usize, state: CopyState) {
         self.copies[copy].state = state;
         self.version += 1;
     }
 
     pub(super) fn item(&self, copy: usize) -> Item {
-        let Copy { queue, message, .. } = &self.copies[copy];
+        let BrokerCopy { queue, message, .. } = &self.copies[copy];
         message.item(queue, &format!("{}#{}", self.dependency, copy + 1))
     }
 
     /// One new copy for each queue of the manifest on the route.
-    pub(super) fn publish(&mut self, route: &Route, message: &Arc<Message>) -> Vec<usize> {
+    pub(super) fn publish(&mut self, route: &Routing, message: &Arc<AmqpMessage>) -> Vec<usize> {
         let queues = self.reached(route).into_iter();
         queues.map(|queue| self.add(queue, message)).collect()
     }
 
     /// The broker did not take this copy after all.
     pub(super) fn withdraw(&mut self, copy: usize) {
-        if self.copies[copy].state == State::Fresh {
-            self.set(copy, State::Gone);
+        if self.copies[copy].state == CopyState::Fresh {
+            self.set(copy, CopyState::Gone);
         }
     }
 
     /// A doubt, if a route cannot be followed and may end in a queue of the manifest.
-    pub(super) fn doubt(&self, route: &Route) -> Option<QueueEffect> {
+    pub(super) fn doubt(&self, route: &Routing) -> Option<QueueEffect> {
         Some(QueueEffect::Unseen {
             command: format!(
                 "the exchange `{}`, whose routing is not known, with a message",
@@ -185,7 +185,9 @@ impl Queues {
     /// The broker has accepted a change. Gives a doubt if it drops messages without naming them.
     pub(super) fn change(&mut self, change: Change, method: &str) -> Option<QueueEffect> {
         let emptied = match &change {
-            Change::Purge(queue) | Change::Delete(Target::Queue(queue)) => self.listed_as(queue),
+            Change::Purge(queue) | Change::Delete(BindingTarget::Queue(queue)) => {
+                self.listed_as(queue)
+            }
             _ => None,
         };
         self.topology.apply(change);
@@ -200,9 +202,9 @@ impl Queues {
     pub(super) fn deliver(
         &mut self,
         (queue, key): (&str, &str),
-        message: &Arc<Message>,
+        message: &Arc<AmqpMessage>,
         redelivered: bool,
-        link: &Link,
+        link: &Disconnector,
     ) -> Option<String> {
         let Some(queue) = self.listed_as(queue) else {
             self.note_unlisted(queue, true);
@@ -211,15 +213,15 @@ impl Queues {
         let known = self.likeliest(&queue, message, redelivered);
         let copy = known.unwrap_or_else(|| self.add(queue.clone(), message));
         let displaced = match &self.copies[copy].state {
-            State::Held(receipt) => self.holds.remove_entry(receipt),
+            CopyState::Held(receipt) => self.holds.remove_entry(receipt),
             _ => None,
         };
         let displaced = displaced.and_then(|(receipt, hold)| hold.call.and(Some(receipt)));
         let receipt = format!("{}@{}", self.dependency, self.version);
         self.copies[copy].queue = queue;
         self.copies[copy].message = Arc::clone(message);
-        self.set(copy, State::Held(receipt.clone()));
-        let hold = Hold {
+        self.set(copy, CopyState::Held(receipt.clone()));
+        let hold = Unacknowledged {
             copy,
             key: key.to_owned(),
             link: link.clone(),
@@ -230,22 +232,22 @@ impl Queues {
         Some(receipt)
     }
 
-    fn likeliest(&self, queue: &str, message: &Message, redelivered: bool) -> Option<usize> {
+    fn likeliest(&self, queue: &str, message: &AmqpMessage, redelivered: bool) -> Option<usize> {
         let died = get(&message.fields, "x-death").is_some();
-        let rank = |copy: &Copy| match (&copy.state, copy.queue == queue) {
-            (State::Fresh, true) => Some(u8::from(redelivered)),
-            (State::Requeued, true) => Some(u8::from(!redelivered)),
+        let rank = |copy: &BrokerCopy| match (&copy.state, copy.queue == queue) {
+            (CopyState::Fresh, true) => Some(u8::from(redelivered)),
+            (CopyState::Requeued, true) => Some(u8::from(!redelivered)),
             // The broker moved it: its time was over, or it was delivered too often.
-            (State::Fresh | State::Requeued, false) if died => {
+            (CopyState::Fresh | CopyState::Requeued, false) if died => {
                 let from = &self.listed[&copy.queue].name;
                 self.topology
                     .argument(from, DEAD_LETTER_EXCHANGE)
                     .and(Some(2))
             }
             // The broker closed its owner's channel, and that tap has not read it yet.
-            (State::Held(_), true) if redelivered => Some(3),
+            (CopyState::Held(_), true) if redelivered => Some(3),
             // The broker died before the acknowledgement was on its disk.
-            (State::Gone, true) if redelivered => Some(4),
+            (CopyState::Gone, true) if redelivered => Some(4),
             _ => None,
         };
         let equal = self.by_content.get(&message.fingerprint())?.iter();
@@ -258,7 +260,7 @@ impl Queues {
         Some(self.item(self.holds.get(receipt)?.copy))
     }
 
-    pub(super) fn link(&self, receipt: &str) -> Option<Link> {
+    pub(super) fn link(&self, receipt: &str) -> Option<Disconnector> {
         Some(self.holds.get(receipt)?.link.clone())
     }
 
@@ -283,7 +285,7 @@ impl Queues {
     /// The channel of a delivery has ended. Gives the call that had handed it over.
     pub(super) fn release(&mut self, receipt: &str) -> Option<Arc<Call>> {
         let hold = self.holds.remove(receipt)?;
-        self.set(hold.copy, State::Requeued);
+        self.set(hold.copy, CopyState::Requeued);
         hold.call
     }
 
@@ -293,26 +295,26 @@ impl Queues {
         if fate == Fate::Requeued {
             return Vec::from_iter(self.release(receipt).and(Some(released)));
         }
-        let Some(Hold { copy, key, .. }) = self.holds.remove(receipt) else {
+        let Some(Unacknowledged { copy, key, .. }) = self.holds.remove(receipt) else {
             return Vec::new();
         };
         let message = Arc::clone(&self.copies[copy].message);
         let from = &self.listed[&self.copies[copy].queue].name;
         let route = match fate {
             Fate::Rejected => self.topology.dead_letter(from, &key, &message.fields),
-            _ => Route::default(),
+            _ => Routing::default(),
         };
         if let Some(doubt) = self.doubt(&route) {
-            self.set(copy, State::Fresh);
+            self.set(copy, CopyState::Fresh);
             return vec![released, doubt];
         }
         let mut queues = self.reached(&route).into_iter();
         let Some(first) = queues.next() else {
-            self.set(copy, State::Gone);
+            self.set(copy, CopyState::Gone);
             return vec![QueueEffect::Deleted(self.item(copy), receipt.to_owned())];
         };
         self.copies[copy].queue = first;
-        self.set(copy, State::Fresh);
+        self.set(copy, CopyState::Fresh);
         let further = queues.map(|queue| {
             let copy = self.add(queue, &message);
             QueueEffect::Sent(self.item(copy))
@@ -320,10 +322,10 @@ impl Queues {
         further.chain([released]).collect()
     }
 
-    fn waiting(&self) -> impl Iterator<Item = &Copy> {
+    fn waiting(&self) -> impl Iterator<Item = &BrokerCopy> {
         self.copies
             .iter()
-            .filter(|copy| matches!(copy.state, State::Fresh | State::Requeued))
+            .filter(|copy| matches!(copy.state, CopyState::Fresh | CopyState::Requeued))
     }
 
     /// How many messages should be ready in all queues together.
@@ -345,13 +347,14 @@ impl Queues {
                 .argument(&self.listed[queue].name, name)
                 .is_some()
         };
-        let expires =
-            |copy: &Copy| copy.queue == queue && get(&copy.message.fields, "expiration").is_some();
+        let expires = |copy: &BrokerCopy| {
+            copy.queue == queue && get(&copy.message.fields, "expiration").is_some()
+        };
         has(DEAD_LETTER_EXCHANGE) && (has("x-message-ttl") || self.waiting().any(expires))
     }
 
     /// The first message that had this body, with its headers and properties.
-    pub(super) fn with_body(&self, body: &str) -> Option<Arc<Message>> {
+    pub(super) fn with_body(&self, body: &str) -> Option<Arc<AmqpMessage>> {
         let mut messages = self.copies.iter().map(|copy| &copy.message);
         messages
             .find(|message| text(&message.body) == body)

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 
 use super::chunked::Chunked;
-use super::reader::{Framing, Malformed};
+use super::reader::{Framing, MalformedHttp};
 
 /// A body as far as it was read.
 pub(crate) struct Begun {
@@ -31,13 +31,13 @@ impl Begun {
 pub(crate) struct Rest {
     /// What was taken from the wire and not given away.
     taken: BytesMut,
-    framing: Way,
+    framing: BodyLength,
     whole: bool,
     length: Option<usize>,
 }
 
 #[derive(Debug)]
-enum Way {
+enum BodyLength {
     /// So many bytes are still to come.
     Length(usize),
     Chunked(Chunked),
@@ -47,10 +47,10 @@ enum Way {
 impl Rest {
     pub(super) fn new(framing: Framing) -> Self {
         let (way, length) = match framing {
-            Framing::None => (Way::Length(0), Some(0)),
-            Framing::Length(length) => (Way::Length(length), Some(length)),
-            Framing::Chunked => (Way::Chunked(Chunked::default()), None),
-            Framing::UntilEnd => (Way::UntilEnd, None),
+            Framing::None => (BodyLength::Length(0), Some(0)),
+            Framing::Length(length) => (BodyLength::Length(length), Some(length)),
+            Framing::Chunked => (BodyLength::Chunked(Chunked::default()), None),
+            Framing::UntilEnd => (BodyLength::UntilEnd, None),
         };
         Self {
             taken: BytesMut::new(),
@@ -61,17 +61,17 @@ impl Rest {
     }
 
     /// Takes what it can of a buffer; true once the body is whole.
-    pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, Malformed> {
+    pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
         self.whole = match &mut self.framing {
-            Way::Length(left) => {
+            BodyLength::Length(left) => {
                 let here = (*left).min(buffer.len());
                 *left -= here;
                 let piece = buffer.split_to(here);
                 self.taken.unsplit(piece);
                 *left == 0
             }
-            Way::Chunked(chunked) => chunked.take(buffer)?,
-            Way::UntilEnd => {
+            BodyLength::Chunked(chunked) => chunked.take(buffer)?,
+            BodyLength::UntilEnd => {
                 let piece = buffer.split();
                 self.taken.unsplit(piece);
                 false
@@ -83,14 +83,14 @@ impl Rest {
     /// What was taken since this was asked last.
     pub(super) fn give(&mut self) -> Bytes {
         match &mut self.framing {
-            Way::Chunked(chunked) => chunked.give(),
+            BodyLength::Chunked(chunked) => chunked.give(),
             _ => self.taken.split().freeze(),
         }
     }
 
     pub(super) fn len(&self) -> usize {
         match &self.framing {
-            Way::Chunked(chunked) => chunked.len(),
+            BodyLength::Chunked(chunked) => chunked.len(),
             _ => self.taken.len(),
         }
     }
@@ -98,9 +98,9 @@ impl Rest {
     /// Whether it is known already that there is more than this.
     pub(super) fn knows_more_than(&self, held: usize) -> bool {
         match &self.framing {
-            Way::Length(left) => left + self.taken.len() > held,
-            Way::Chunked(chunked) => chunked.len() + chunked.announced() > held,
-            Way::UntilEnd => false,
+            BodyLength::Length(left) => left + self.taken.len() > held,
+            BodyLength::Chunked(chunked) => chunked.len() + chunked.announced() > held,
+            BodyLength::UntilEnd => false,
         }
     }
 
@@ -109,7 +109,7 @@ impl Rest {
     }
 
     pub(super) fn ends_with_connection(&self) -> bool {
-        matches!(self.framing, Way::UntilEnd)
+        matches!(self.framing, BodyLength::UntilEnd)
     }
 
     /// The length of the whole body, where it was told.

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::reader::Malformed;
+use super::reader::MalformedHttp;
 
 /// The longest line of a chunk's size with its extensions, or of a trailer.
 const LINE_LIMIT: usize = 16 * 1024;
@@ -11,13 +11,13 @@ const TRAILERS_LIMIT: usize = 256;
 /// A chunked body on its way. Trailers are read and left out.
 #[derive(Debug, Default)]
 pub(crate) struct Chunked {
-    state: State,
+    state: ChunkState,
     body: BytesMut,
     trailers: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
+enum ChunkState {
     #[default]
     Size,
     Data(usize),
@@ -27,43 +27,44 @@ enum State {
 
 impl Chunked {
     /// Uses up what it can of `buffer`; true once the body is whole.
-    pub(crate) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, Malformed> {
+    pub(crate) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
         loop {
             match self.state {
-                State::Size => {
-                    let size = httparse::parse_chunk_size(buffer).map_err(|_| Malformed::Chunk)?;
+                ChunkState::Size => {
+                    let size =
+                        httparse::parse_chunk_size(buffer).map_err(|_| MalformedHttp::Chunk)?;
                     let httparse::Status::Complete((length, size)) = size else {
                         return within_line(buffer);
                     };
-                    let size = usize::try_from(size).map_err(|_| Malformed::BodyTooLong)?;
+                    let size = usize::try_from(size).map_err(|_| MalformedHttp::BodyTooLong)?;
                     buffer.advance(length);
                     self.state = if size == 0 {
-                        State::Trailers
+                        ChunkState::Trailers
                     } else {
-                        State::Data(size)
+                        ChunkState::Data(size)
                     };
                 }
-                State::Data(left) => {
+                ChunkState::Data(left) => {
                     let here = left.min(buffer.len());
                     self.body.extend_from_slice(&buffer[..here]);
                     buffer.advance(here);
                     if here < left {
-                        self.state = State::Data(left - here);
+                        self.state = ChunkState::Data(left - here);
                         return Ok(false);
                     }
-                    self.state = State::DataEnd;
+                    self.state = ChunkState::DataEnd;
                 }
-                State::DataEnd => {
+                ChunkState::DataEnd => {
                     if buffer.len() < 2 {
                         return Ok(false);
                     }
                     if !buffer.starts_with(b"\r\n") {
-                        return Err(Malformed::Chunk);
+                        return Err(MalformedHttp::Chunk);
                     }
                     buffer.advance(2);
-                    self.state = State::Size;
+                    self.state = ChunkState::Size;
                 }
-                State::Trailers => {
+                ChunkState::Trailers => {
                     let Some(end) = buffer.iter().position(|&byte| byte == b'\n') else {
                         return within_line(buffer);
                     };
@@ -74,7 +75,7 @@ impl Chunked {
                     }
                     self.trailers += 1;
                     if self.trailers > TRAILERS_LIMIT {
-                        return Err(Malformed::Chunk);
+                        return Err(MalformedHttp::Chunk);
                     }
                 }
             }
@@ -89,7 +90,7 @@ impl Chunked {
     /// Whether a chunk was announced whose bytes are still to come.
     pub(crate) fn announced(&self) -> usize {
         match self.state {
-            State::Data(left) => left,
+            ChunkState::Data(left) => left,
             _ => 0,
         }
     }
@@ -112,9 +113,9 @@ pub(crate) fn chunk(piece: &Bytes) -> Bytes {
 /// The end of a body in chunks.
 pub(crate) const LAST: &[u8] = b"0\r\n\r\n";
 
-fn within_line(buffer: &BytesMut) -> Result<bool, Malformed> {
+fn within_line(buffer: &BytesMut) -> Result<bool, MalformedHttp> {
     if buffer.len() > LINE_LIMIT {
-        Err(Malformed::Chunk)
+        Err(MalformedHttp::Chunk)
     } else {
         Ok(false)
     }

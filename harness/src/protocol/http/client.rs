@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::body::Rest;
 use super::chunked;
 use super::message::{RequestMessage, ResponseMessage};
-use super::reader::{BODY_LIMIT, End, Malformed, NoMessage, Reader, RequestHead};
+use super::reader::{BODY_LIMIT, End, MalformedHttp, NoMessage, Reader, RequestHead};
 use crate::tap::Discard;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
@@ -31,7 +31,7 @@ pub(crate) enum Incoming {
     /// It left, in order or not, perhaps within a request.
     Left,
     /// It sent what can't be a request.
-    Refused(Malformed),
+    Refused(MalformedHttp),
 }
 
 /// How the harness parts with a client.
@@ -80,7 +80,7 @@ impl Client {
     /// Reads the next request, whole.
     pub(crate) async fn request(&mut self) -> Incoming {
         match self.next(BODY_LIMIT).await {
-            Incoming::Request(_, Some(_)) => Incoming::Refused(Malformed::BodyTooLong),
+            Incoming::Request(_, Some(_)) => Incoming::Refused(MalformedHttp::BodyTooLong),
             incoming => incoming,
         }
     }
@@ -190,7 +190,7 @@ impl Client {
     }
 
     /// Tells a client whose request could not even be read why.
-    pub(crate) async fn refuse(&mut self, malformed: &Malformed) {
+    pub(crate) async fn refuse(&mut self, malformed: &MalformedHttp) {
         let text = format!("this request was not passed on: {malformed}");
         let response = ResponseMessage::refusal(malformed.status(), &text);
         let nothing = RequestMessage::default();

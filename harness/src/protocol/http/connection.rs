@@ -14,13 +14,13 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 pub(crate) use self::again::AGAIN;
-pub(crate) use self::ending::Ending;
+pub(crate) use self::ending::HttpEnding;
 use super::HttpRequest;
 use super::body::Rest;
 use super::client::{Client, Incoming, Parting};
 use super::dialect::Dialect;
 use super::message::{RequestMessage, ResponseMessage};
-use super::reader::{BODY_LIMIT, Malformed};
+use super::reader::{BODY_LIMIT, MalformedHttp};
 use super::upstream::{Broken, Forwarded, Hold, Instead, Upstream};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Discard, Extent, Gate, Reply, Request, Side,
@@ -50,7 +50,7 @@ pub(crate) async fn serve<D: Dialect>(
         ending.parting = Parting::AwaitDeath;
     }
     if cut.is_cancelled() {
-        ending = Ending::new(Parting::Discard(Discard::Reset), "cut by a fault");
+        ending = HttpEnding::new(Parting::Discard(Discard::Reset), "cut by a fault");
     }
     tokio::join!(upstream.part(), client.part(ending.parting));
     if cut.is_cancelled() {
@@ -110,38 +110,42 @@ impl<D: Dialect> Exchanges<D> {
         }
     }
 
-    async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> Ending {
+    async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> HttpEnding {
         let held = self.held();
         loop {
             let incoming = tokio::select! {
                 biased;
                 incoming = client.next(held) => incoming,
-                reason = upstream.idle_end() => return Ending::close(reason),
+                reason = upstream.idle_end() => return HttpEnding::close(reason),
             };
             let (mut request, mut rest) = match incoming {
                 Incoming::Request(request, rest) if rest.is_none() || self.dialect.may_stream() => {
                     (request, rest)
                 }
                 Incoming::Request(..) => {
-                    let malformed = Malformed::BodyTooLong;
+                    let malformed = MalformedHttp::BodyTooLong;
                     client.refuse(&malformed).await;
-                    return Ending::close(format!("the request was not passed on: {malformed}"));
+                    return HttpEnding::close(format!(
+                        "the request was not passed on: {malformed}"
+                    ));
                 }
-                Incoming::Left => return Ending::left(),
+                Incoming::Left => return HttpEnding::left(),
                 Incoming::Refused(malformed) => {
                     client.refuse(&malformed).await;
-                    return Ending::close(format!("the request was not passed on: {malformed}"));
+                    return HttpEnding::close(format!(
+                        "the request was not passed on: {malformed}"
+                    ));
                 }
             };
             // What a dead process left in its socket is not a call any more.
             if self.gate().is_closed() {
-                return Ending::gate_closed();
+                return HttpEnding::gate_closed();
             }
             let meaning = match self.dialect.request(&mut request) {
                 Ok(meaning) => meaning,
                 Err(refusal) => {
                     client.send(&refusal.response, &request, false).await;
-                    return Ending::close(refusal.reason);
+                    return HttpEnding::close(refusal.reason);
                 }
             };
             let meaning = match meaning.get::<HttpRequest>() {
@@ -163,7 +167,7 @@ impl<D: Dialect> Exchanges<D> {
                 return ending;
             }
             if rest.is_some() {
-                return Ending::close("its request was answered before it was whole");
+                return HttpEnding::close("its request was answered before it was whole");
             }
         }
     }
@@ -185,7 +189,7 @@ impl<D: Dialect> Exchanges<D> {
         rest: &mut Option<Rest>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<Ending> {
+    ) -> ControlFlow<HttpEnding> {
         let altered;
         let mut call = call;
         let mut request = request;
@@ -193,7 +197,7 @@ impl<D: Dialect> Exchanges<D> {
         match self.decided(&call, client).await {
             None => {
                 self.director().abandoned(&call, Side::Before);
-                return Break(Ending::left());
+                return Break(HttpEnding::left());
             }
             Some(Before::Forward) => {}
             // What is passed on as it comes cannot be repeated.
@@ -216,11 +220,11 @@ impl<D: Dialect> Exchanges<D> {
                 };
                 request = &altered;
             }
-            Some(Before::Discard(how)) => return Break(Ending::discarded(how)),
+            Some(Before::Discard(how)) => return Break(HttpEnding::discarded(how)),
             Some(Before::Answer(reply)) => {
                 return match self.dialect.answer(&reply) {
                     Some(response) => self.send(&call, request, &response, client).await,
-                    None => Break(Ending::discarded(Discard::Close)),
+                    None => Break(HttpEnding::discarded(Discard::Close)),
                 };
             }
         }
@@ -261,7 +265,7 @@ impl<D: Dialect> Exchanges<D> {
         rest: &mut Option<Rest>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<Ending> {
+    ) -> ControlFlow<HttpEnding> {
         let forwarded = match rest {
             Some(_) => {
                 self.forward_stream(&call, request, rest, client, upstream)
@@ -295,9 +299,9 @@ impl<D: Dialect> Exchanges<D> {
                 self.undelivered(&call, reply).await;
             }
             return Break(if left {
-                Ending::left()
+                HttpEnding::left()
             } else {
-                Ending::gate_closed()
+                HttpEnding::gate_closed()
             });
         }
 
@@ -315,7 +319,7 @@ impl<D: Dialect> Exchanges<D> {
         };
         if left {
             self.undelivered(&call, reply).await;
-            return Break(Ending::left());
+            return Break(HttpEnding::left());
         }
         self.deliver(call, request, reply, client, upstream).await
     }
@@ -364,7 +368,7 @@ impl<D: Dialect> Exchanges<D> {
         reply: Result<Answer, Broken>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<Ending> {
+    ) -> ControlFlow<HttpEnding> {
         let (recorded, reply) = self.read_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
         let after = self
@@ -373,7 +377,7 @@ impl<D: Dialect> Exchanges<D> {
         match client.hold(after).await {
             None => {
                 self.director().abandoned(&call, Side::After);
-                Break(Ending::left())
+                Break(HttpEnding::left())
             }
             Some(After::Deliver) => match reply {
                 Ok((response, None)) => self.send(&call, request, &response, client).await,
@@ -384,18 +388,18 @@ impl<D: Dialect> Exchanges<D> {
                 Err(Broken {
                     reason,
                     instead: Instead::Discard(how),
-                }) => Break(Ending::new(Parting::Discard(how), reason)),
+                }) => Break(HttpEnding::new(Parting::Discard(how), reason)),
                 Err(Broken {
                     reason,
                     instead: Instead::Answer(response),
                 }) => self
                     .send(&call, request, &response, client)
                     .await
-                    .map_break(|ending| Ending { reason, ..ending }),
+                    .map_break(|ending| HttpEnding { reason, ..ending }),
             },
             Some(After::Discard(how)) => {
                 Self::leave_stream(&reply, upstream);
-                Break(Ending::discarded(how))
+                Break(HttpEnding::discarded(how))
             }
             Some(After::Replace(instead)) => {
                 let is_left = Self::leave_stream(&reply, upstream);
@@ -408,7 +412,7 @@ impl<D: Dialect> Exchanges<D> {
                         self.send(&call, request, &closing, client).await
                     }
                     Some(response) => self.send(&call, request, &response, client).await,
-                    None => Break(Ending::discarded(Discard::Close)),
+                    None => Break(HttpEnding::discarded(Discard::Close)),
                 }
             }
         }
@@ -430,20 +434,22 @@ impl<D: Dialect> Exchanges<D> {
         request: &RequestMessage,
         response: &ResponseMessage,
         client: &mut Client,
-    ) -> ControlFlow<Ending> {
+    ) -> ControlFlow<HttpEnding> {
         if self.gate().is_closed() {
             self.director().abandoned(call, Side::After);
-            return Break(Ending::gate_closed());
+            return Break(HttpEnding::gate_closed());
         }
         let keeps_alive = request.keeps_alive() && response.keeps_alive;
         if !client.send(response, request, keeps_alive).await {
             self.director().abandoned(call, Side::After);
-            return Break(Ending::left());
+            return Break(HttpEnding::left());
         }
         match (request.keeps_alive(), response.keeps_alive) {
             (true, true) => Continue(()),
-            (false, _) => Break(Ending::close("the client asked to close after its request")),
-            (true, false) => Break(Ending::close("the dependency closes after its reply")),
+            (false, _) => Break(HttpEnding::close(
+                "the client asked to close after its request",
+            )),
+            (true, false) => Break(HttpEnding::close("the dependency closes after its reply")),
         }
     }
 }

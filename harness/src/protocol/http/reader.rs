@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 
 /// What is no HTTP/1.1 message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Malformed {
+pub(crate) enum MalformedHttp {
     #[error("it is HTTP/2, which taps do not speak yet; let the client use HTTP/1.1")]
     Http2,
     #[error("it is TLS; use an http:// URL, or add `tls: true` to the dependency")]
@@ -46,7 +46,7 @@ pub(crate) enum Malformed {
     Upgrade,
 }
 
-impl Malformed {
+impl MalformedHttp {
     /// The status that tells a client of it.
     pub(crate) fn status(&self) -> u16 {
         match self {
@@ -77,7 +77,7 @@ pub(crate) enum End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoMessage {
     Ended(End),
-    Malformed(Malformed),
+    Malformed(MalformedHttp),
 }
 
 impl From<End> for NoMessage {
@@ -86,8 +86,8 @@ impl From<End> for NoMessage {
     }
 }
 
-impl From<Malformed> for NoMessage {
-    fn from(malformed: Malformed) -> Self {
+impl From<MalformedHttp> for NoMessage {
+    fn from(malformed: MalformedHttp) -> Self {
         Self::Malformed(malformed)
     }
 }
@@ -216,7 +216,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 self.fill().await?;
             };
             match message.status {
-                101 => return Err(Malformed::Upgrade.into()),
+                101 => return Err(MalformedHttp::Upgrade.into()),
                 100..200 => {}
                 _ => {
                     let is_open = matches!(framing, Framing::Chunked | Framing::UntilEnd);
@@ -234,11 +234,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    fn take_request_head(&mut self) -> Result<Option<RequestHead>, Malformed> {
+    fn take_request_head(&mut self) -> Result<Option<RequestHead>, MalformedHttp> {
         foreign(&self.buffer)?;
         let mut slots = [httparse::EMPTY_HEADER; HEADERS_LIMIT];
         let mut parsed = httparse::Request::new(&mut slots);
-        let parse = parsed.parse(&self.buffer).map_err(Malformed::Syntax)?;
+        let parse = parsed.parse(&self.buffer).map_err(MalformedHttp::Syntax)?;
         let httparse::Status::Complete(length) = parse else {
             return self.within_head_limit().map(|()| None);
         };
@@ -246,10 +246,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         let version = version(parsed.version);
         let framing = if headers.all("transfer-encoding").next().is_some() {
             if headers.all("content-length").next().is_some() {
-                return Err(Malformed::TwoLengths);
+                return Err(MalformedHttp::TwoLengths);
             }
             if !headers.words("transfer-encoding").eq(["chunked"]) {
-                return Err(Malformed::Encoding);
+                return Err(MalformedHttp::Encoding);
             }
             Framing::Chunked
         } else {
@@ -270,10 +270,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     fn take_response_head(
         &mut self,
         to_head: bool,
-    ) -> Result<Option<(ResponseMessage, Framing)>, Malformed> {
+    ) -> Result<Option<(ResponseMessage, Framing)>, MalformedHttp> {
         let mut slots = [httparse::EMPTY_HEADER; HEADERS_LIMIT];
         let mut parsed = httparse::Response::new(&mut slots);
-        let parse = parsed.parse(&self.buffer).map_err(Malformed::Syntax)?;
+        let parse = parsed.parse(&self.buffer).map_err(MalformedHttp::Syntax)?;
         let httparse::Status::Complete(length) = parse else {
             return self.within_head_limit().map(|()| None);
         };
@@ -283,7 +283,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             Framing::None
         } else if headers.all("transfer-encoding").next().is_some() {
             if !headers.words("transfer-encoding").eq(["chunked"]) {
-                return Err(Malformed::Encoding);
+                return Err(MalformedHttp::Encoding);
             }
             Framing::Chunked
         } else {
@@ -302,9 +302,9 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Ok(Some((message, framing)))
     }
 
-    fn within_head_limit(&self) -> Result<(), Malformed> {
+    fn within_head_limit(&self) -> Result<(), MalformedHttp> {
         if self.buffer.len() > HEAD_LIMIT {
-            Err(Malformed::HeadTooLong)
+            Err(MalformedHttp::HeadTooLong)
         } else {
             Ok(())
         }
@@ -380,12 +380,12 @@ fn is_event_stream(headers: &Headers) -> bool {
 }
 
 /// Refuses what is known to be another protocol as soon as it can be told.
-fn foreign(buffer: &[u8]) -> Result<(), Malformed> {
+fn foreign(buffer: &[u8]) -> Result<(), MalformedHttp> {
     if buffer.first() == Some(&0x16) {
-        return Err(Malformed::Tls);
+        return Err(MalformedHttp::Tls);
     }
     if buffer.starts_with(b"PRI * HTTP/2") {
-        return Err(Malformed::Http2);
+        return Err(MalformedHttp::Http2);
     }
     Ok(())
 }
@@ -407,21 +407,21 @@ fn owned(headers: &[httparse::Header<'_>]) -> Headers {
     )
 }
 
-fn content_length(headers: &Headers) -> Result<Option<usize>, Malformed> {
+fn content_length(headers: &Headers) -> Result<Option<usize>, MalformedHttp> {
     let mut length = None;
     for word in headers.words("content-length") {
         // A sign, which `parse` would take, is not allowed here.
         if !word.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(Malformed::Length);
+            return Err(MalformedHttp::Length);
         }
-        let said = word.parse().map_err(|_| Malformed::Length)?;
+        let said = word.parse().map_err(|_| MalformedHttp::Length)?;
         if length.is_some_and(|length| length != said) {
-            return Err(Malformed::Length);
+            return Err(MalformedHttp::Length);
         }
         length = Some(said);
     }
     if length.is_none() && headers.all("content-length").next().is_some() {
-        return Err(Malformed::Length);
+        return Err(MalformedHttp::Length);
     }
     Ok(length)
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use super::body::{Passed, Rest};
 use super::chunked;
 use super::client::{AHEAD_OF_STREAM, Client, Parting};
-use super::connection::{Ending, Exchanges};
+use super::connection::{Exchanges, HttpEnding};
 use super::dialect::Dialect;
 use super::message::{Delimited, RequestMessage, ResponseMessage, Version};
 use super::reader::{End, NoMessage};
@@ -79,10 +79,10 @@ impl<D: Dialect> Exchanges<D> {
         mut rest: Rest,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<Ending> {
+    ) -> ControlFlow<HttpEnding> {
         if self.gate().is_closed() {
             self.director().abandoned(call, Side::After);
-            return Break(Ending::gate_closed());
+            return Break(HttpEnding::gate_closed());
         }
         let delimited = match (rest.length(), request.version) {
             (Some(length), _) => Delimited::Length(length),
@@ -96,14 +96,14 @@ impl<D: Dialect> Exchanges<D> {
         let mut passed = Passed::from(&response.body);
         let mut ending = None;
         if !client.send_begun(head, response.body.clone(), chunks).await {
-            ending = Some(Ending::left());
+            ending = Some(HttpEnding::left());
         }
         while ending.is_none() {
             let piece = tokio::select! {
                 biased;
-                () = self.gate().closed() => { ending = Some(Ending::gate_closed()); break; }
+                () = self.gate().closed() => { ending = Some(HttpEnding::gate_closed()); break; }
                 piece = upstream.piece(&mut rest) => piece,
-                () = client.gone_within(AHEAD_OF_STREAM) => { ending = Some(Ending::left()); break; }
+                () = client.gone_within(AHEAD_OF_STREAM) => { ending = Some(HttpEnding::left()); break; }
             };
             match piece {
                 Ok(piece) => {
@@ -111,7 +111,7 @@ impl<D: Dialect> Exchanges<D> {
                         passed.add(piece);
                     }
                     if !client.send_piece(piece.as_ref(), chunks).await {
-                        ending = Some(Ending::left());
+                        ending = Some(HttpEnding::left());
                     } else if piece.is_none() {
                         break;
                     }
@@ -129,8 +129,10 @@ impl<D: Dialect> Exchanges<D> {
         }
         match (request.keeps_alive(), keeps_alive) {
             (_, true) => Continue(()),
-            (false, _) => Break(Ending::close("the client asked to close after its request")),
-            (true, false) => Break(Ending::close("the dependency closes after its reply")),
+            (false, _) => Break(HttpEnding::close(
+                "the client asked to close after its request",
+            )),
+            (true, false) => Break(HttpEnding::close("the dependency closes after its reply")),
         }
     }
 
@@ -141,7 +143,7 @@ impl<D: Dialect> Exchanges<D> {
 }
 
 /// A body that breaks off must not look whole to anybody.
-fn broken_off(no: &NoMessage) -> Ending {
+fn broken_off(no: &NoMessage) -> HttpEnding {
     let reason = match no {
         NoMessage::Ended(End::Closed) => {
             "the dependency closed the connection within its reply".to_owned()
@@ -153,5 +155,5 @@ fn broken_off(no: &NoMessage) -> Ending {
             format!("the rest of the dependency's reply could not be passed on: {malformed}")
         }
     };
-    Ending::new(Parting::Discard(Discard::Reset), reason)
+    HttpEnding::new(Parting::Discard(Discard::Reset), reason)
 }

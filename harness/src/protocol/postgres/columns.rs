@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Bind;
 use super::call::ReturnedRow;
-use super::frame::{Body, Malformed, lossy};
+use super::frame::{Body, MalformedPg, lossy};
 use super::message::{Format, Value};
 use super::value;
 
@@ -21,7 +21,7 @@ struct Column {
 
 impl Columns {
     /// What a `RowDescription` says.
-    pub(super) fn read(body: &[u8]) -> Result<Self, Malformed> {
+    pub(super) fn read(body: &[u8]) -> Result<Self, MalformedPg> {
         let mut body = Body::new(b'T', body);
         let count = body.u16("the count of columns")?;
         let column = |_| {
@@ -55,7 +55,7 @@ impl Columns {
     }
 
     /// The values of a `DataRow` that can be read.
-    pub(super) fn values(&self, body: &[u8]) -> Result<ReturnedRow, Malformed> {
+    pub(super) fn values(&self, body: &[u8]) -> Result<ReturnedRow, MalformedPg> {
         let mut row = Vec::new();
         let mut body = Body::new(b'D', body);
         let count = body.u16("the count of values")?;

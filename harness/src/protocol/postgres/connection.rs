@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::copy::{CopyIn, Within};
-use super::ending::Ending;
-use super::frame::{self, HEADER, Malformed};
-use super::round_trip::{Progress, RoundTrip, Session};
-use super::segment::{Cutter, End, Segment};
+use super::ending::PgEnding;
+use super::frame::{self, HEADER, MalformedPg};
+use super::round_trip::{PgSession, Progress, RoundTrip};
+use super::segment::{Cutter, Segment, SegmentEnd};
 use crate::call::QueueEffect;
 use crate::protocol::postgres::PgReply;
 use crate::protocol::table::Watch;
-use crate::tap::wire::{self, Side, ended};
+use crate::tap::wire::{self, BufferedSocket, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Discard, Extent, Reply, Request, Side as Boundary,
 };
@@ -34,11 +34,11 @@ pub(super) struct Outstanding {
 }
 
 /// A tapped connection.
-pub(super) struct Connection {
+pub(super) struct PgConnection {
     pub(super) context: ConnectionContext,
-    pub(super) client: Side,
-    pub(super) upstream: Side,
-    pub(super) session: Session,
+    pub(super) client: BufferedSocket,
+    pub(super) upstream: BufferedSocket,
+    pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
     pub(super) watch: Arc<Watch>,
     /// How much of the upstream's buffer belongs to frames that were looked at.
@@ -47,18 +47,18 @@ pub(super) struct Connection {
     copy: CopyIn,
 }
 
-impl Connection {
+impl PgConnection {
     pub(super) fn new(
         context: ConnectionContext,
-        client: Side,
-        upstream: Side,
+        client: BufferedSocket,
+        upstream: BufferedSocket,
         watch: Arc<Watch>,
     ) -> Self {
         Self {
             context,
             client,
             upstream,
-            session: Session::default(),
+            session: PgSession::default(),
             outstanding: None,
             watch,
             scanned: 0,
@@ -68,7 +68,7 @@ impl Connection {
     }
 
     /// Passes round trips on until the connection ends.
-    pub(super) async fn run(&mut self) -> Result<(), Ending> {
+    pub(super) async fn run(&mut self) -> Result<(), PgEnding> {
         loop {
             while let Some(segment) = self.next_segment().await? {
                 self.exchange(&segment).await?;
@@ -78,21 +78,21 @@ impl Connection {
             tokio::select! {
                 biased;
                 read = self.client.fill() => match read {
-                    Ok(0) => return Err(Ending::Client("closed its connection".to_owned())),
+                    Ok(0) => return Err(PgEnding::Client("closed its connection".to_owned())),
                     Ok(_) => {}
                     Err(error) => {
-                        return Err(Ending::Client(format!("lost its connection: {error}")));
+                        return Err(PgEnding::Client(format!("lost its connection: {error}")));
                     }
                 },
                 read = self.upstream.fill() => if let Some(reason) = ended(read) {
                     return Err(self.upstream_ended(reason).await);
                 },
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
+                () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
             }
         }
     }
 
-    async fn next_segment(&mut self) -> Result<Option<Segment>, Ending> {
+    async fn next_segment(&mut self) -> Result<Option<Segment>, PgEnding> {
         if self.cutter.is_between_segments() && self.pass_rows_on().await? {
             return Ok(None);
         }
@@ -100,7 +100,7 @@ impl Connection {
     }
 
     /// Passes on what the dependency sends while no round trip is under way.
-    async fn relay_asynchronous(&mut self) -> Result<(), Ending> {
+    async fn relay_asynchronous(&mut self) -> Result<(), PgEnding> {
         while let Some((tag, body)) = self.next_frame()? {
             if tag == b'S' {
                 self.session.parameter(&self.upstream.buffer[body]);
@@ -110,7 +110,7 @@ impl Connection {
     }
 
     /// Steps over the next whole frame of the dependency: its tag and where its body is.
-    pub(super) fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, Ending> {
+    pub(super) fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnding> {
         let start = self.scanned;
         match frame::first(&self.upstream.buffer[start..], frame::from_server) {
             Ok(Some((tag, length))) => {
@@ -137,7 +137,7 @@ impl Connection {
     }
 
     /// One round trip from its request to its answer.
-    async fn exchange(&mut self, segment: &Segment) -> Result<(), Ending> {
+    async fn exchange(&mut self, segment: &Segment) -> Result<(), PgEnding> {
         let round_trip = RoundTrip::begin(segment, &mut self.session)?;
         let call = round_trip.request(&self.session).map(|request| {
             Arc::new(Call {
@@ -160,13 +160,13 @@ impl Connection {
                     return self.answer_first(segment, round_trip, call, later).await;
                 }
                 Before::Spoil => return self.spoil(segment, round_trip, call).await,
-                Before::Discard(discard) => return Err(Ending::Discarded(discard)),
+                Before::Discard(discard) => return Err(PgEnding::Discarded(discard)),
                 Before::Answer(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     self.session.names.undo_from(0);
                     return self.answer(round_trip, reply).await;
                 }
                 // Another protocol's reply says nothing that this client would understand.
-                Before::Answer(_) => return Err(Ending::Discarded(Discard::Close)),
+                Before::Answer(_) => return Err(PgEnding::Discarded(Discard::Close)),
             }
         }
         self.pass_on(segment, segment.bytes.clone(), round_trip, call)
@@ -180,14 +180,14 @@ impl Connection {
         bytes: Bytes,
         round_trip: RoundTrip,
         call: Option<Arc<Call>>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         self.send(bytes, round_trip, call).await?;
         if let Some(reason) = self.client.left.take() {
-            return Err(Ending::Client(reason));
+            return Err(PgEnding::Client(reason));
         }
-        if segment.end == End::Terminate {
+        if segment.end == SegmentEnd::Terminate {
             self.outstanding = None;
-            return Err(Ending::Terminated);
+            return Err(PgEnding::Terminated);
         }
         self.receive().await?;
         let Some(Outstanding {
@@ -203,33 +203,33 @@ impl Connection {
             let reply = Reply::new(reply);
             match self.held_after(&call, reply).await? {
                 After::Deliver => {}
-                After::Discard(discard) => return Err(Ending::Discarded(discard)),
+                After::Discard(discard) => return Err(PgEnding::Discarded(discard)),
                 After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     return self.replace(&round_trip, reply).await;
                 }
-                After::Replace(_) => return Err(Ending::Discarded(Discard::Close)),
+                After::Replace(_) => return Err(PgEnding::Discarded(Discard::Close)),
             }
         }
         self.deliver().await
     }
 
-    async fn held_before(&mut self, call: &Arc<Call>) -> Result<Before, Ending> {
+    async fn held_before(&mut self, call: &Arc<Call>) -> Result<Before, PgEnding> {
         let decided = wire::decided(call, &self.context, &mut self.client, LARGEST_AHEAD);
-        decided.await.map_err(Ending::from)
+        decided.await.map_err(PgEnding::from)
     }
 
     pub(super) async fn held_after(
         &mut self,
         call: &Arc<Call>,
         reply: Reply,
-    ) -> Result<After, Ending> {
+    ) -> Result<After, PgEnding> {
         let director = &self.context.tap.director;
         let decision = director.after(Arc::clone(call), Arc::new(reply), true);
         let ending = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
-            reason = self.client.gone(LARGEST_AHEAD) => Ending::Client(reason),
-            () = self.context.closing.cancelled() => Ending::Closing,
+            reason = self.client.gone(LARGEST_AHEAD) => PgEnding::Client(reason),
+            () = self.context.closing.cancelled() => PgEnding::Closing,
         };
         director.abandoned(call, Boundary::After);
         Err(ending)
@@ -241,7 +241,7 @@ impl Connection {
         bytes: Bytes,
         round_trip: RoundTrip,
         call: Option<Arc<Call>>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         round_trip.forwarded(&mut self.session);
         if let Some(call) = &call {
             self.watch.sending(call);
@@ -264,21 +264,21 @@ impl Connection {
     }
 
     /// Writes to the dependency through the gate.
-    pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<Ending>) {
+    pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<PgEnding>) {
         let (context, upstream) = (&self.context, &mut self.upstream);
         let passing = wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD);
         let (extent, stopped) = passing.await;
-        (extent, stopped.map(Ending::from))
+        (extent, stopped.map(PgEnding::from))
     }
 
     /// Reads until the outstanding answer is whole; it is then the scanned part of the
     /// upstream's buffer.
-    pub(super) async fn receive(&mut self) -> Result<(), Ending> {
+    pub(super) async fn receive(&mut self) -> Result<(), PgEnding> {
         loop {
             match self.scan().await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
-                Err(Ending::Upstream(reason)) => return Err(self.broken(reason).await),
+                Err(PgEnding::Upstream(reason)) => return Err(self.broken(reason).await),
                 Err(ending) => return Err(ending),
             }
             let copying = self.pass_rows_on().await?;
@@ -288,15 +288,15 @@ impl Connection {
                     return Err(self.broken(reason).await);
                 },
                 left = left(&mut self.client, copying) => if let Some(reason) = left {
-                    return Err(Ending::Client(reason));
+                    return Err(PgEnding::Client(reason));
                 },
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
+                () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
             }
         }
     }
 
     /// Looks at the frames that came in. True once the outstanding answer is whole.
-    async fn scan(&mut self) -> Result<bool, Ending> {
+    async fn scan(&mut self) -> Result<bool, PgEnding> {
         loop {
             if self
                 .outstanding
@@ -331,7 +331,7 @@ impl Connection {
     }
 
     /// Passes the rows of a COPY on. False while no more of them are to come.
-    async fn pass_rows_on(&mut self) -> Result<bool, Ending> {
+    async fn pass_rows_on(&mut self) -> Result<bool, PgEnding> {
         loop {
             let taken = match &mut self.outstanding {
                 Some(Outstanding { round_trip, .. }) => {
@@ -355,31 +355,31 @@ impl Connection {
                 return Err(ending);
             }
             if piece.terminated {
-                return Err(Ending::Terminated);
+                return Err(PgEnding::Terminated);
             }
         }
     }
 
     /// Delivers the dependency's last bytes.
-    pub(super) async fn upstream_ended(&mut self, reason: String) -> Ending {
+    pub(super) async fn upstream_ended(&mut self, reason: String) -> PgEnding {
         self.scanned = self.upstream.buffer.len();
         match self.deliver().await {
-            Ok(()) => Ending::Upstream(reason),
+            Ok(()) => PgEnding::Upstream(reason),
             Err(ending) => ending,
         }
     }
 
     /// Delivers the scanned part of the upstream's buffer.
-    pub(super) async fn deliver(&mut self) -> Result<(), Ending> {
+    pub(super) async fn deliver(&mut self) -> Result<(), PgEnding> {
         if self.scanned == 0 {
             return Ok(());
         }
         let delivered = tokio::select! {
             biased;
             written = self.client.stream.write(&self.upstream.buffer[..self.scanned]) => {
-                written.map_err(|error| Ending::Client(format!("lost its connection: {error}")))
+                written.map_err(|error| PgEnding::Client(format!("lost its connection: {error}")))
             }
-            () = self.context.closing.cancelled() => Err(Ending::Closing),
+            () = self.context.closing.cancelled() => Err(PgEnding::Closing),
         };
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
@@ -401,7 +401,7 @@ impl Connection {
 
     /// Delivers `answer` in place of the scanned part, of which only what belongs to no
     /// round trip is kept.
-    pub(super) async fn deliver_instead(&mut self, answer: &[u8]) -> Result<(), Ending> {
+    pub(super) async fn deliver_instead(&mut self, answer: &[u8]) -> Result<(), PgEnding> {
         let mut bytes = frame::asynchronous(&self.upstream.buffer[..self.scanned]);
         bytes.extend_from_slice(answer);
         let rest = self.upstream.buffer.split_off(self.scanned);
@@ -436,7 +436,7 @@ pub(super) async fn tell(
 }
 
 /// Waits until the client has left, or, with `copying`, until it has sent something.
-async fn left(client: &mut Side, copying: bool) -> Option<String> {
+async fn left(client: &mut BufferedSocket, copying: bool) -> Option<String> {
     if copying {
         ended(client.fill().await)
     } else {
@@ -444,6 +444,6 @@ async fn left(client: &mut Side, copying: bool) -> Option<String> {
     }
 }
 
-fn not_postgres(malformed: &Malformed) -> Ending {
-    Ending::Upstream(format!("does not speak PostgreSQL: {malformed}"))
+fn not_postgres(malformed: &MalformedPg) -> PgEnding {
+    PgEnding::Upstream(format!("does not speak PostgreSQL: {malformed}"))
 }

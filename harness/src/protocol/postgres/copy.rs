@@ -3,8 +3,8 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::frame::{self, HEADER, Malformed};
-use super::segment::End;
+use super::frame::{self, HEADER, MalformedPg};
+use super::segment::SegmentEnd;
 
 /// How much is passed on in one go.
 const PIECE: usize = 1 << 20;
@@ -43,7 +43,7 @@ pub(super) struct Piece {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Within {
     /// How it began.
-    pub(super) end: End,
+    pub(super) end: SegmentEnd,
     /// Whether the server has refused the rows.
     pub(super) failed: bool,
 }
@@ -74,7 +74,7 @@ impl CopyIn {
         buffer: &mut BytesMut,
         within: Option<Within>,
         mut row: impl FnMut(&[u8]),
-    ) -> Result<Option<Piece>, Malformed> {
+    ) -> Result<Option<Piece>, MalformedPg> {
         let mut taken = 0;
         let (mut terminated, mut synced) = (false, false);
         while taken < PIECE && !terminated {
@@ -104,7 +104,7 @@ impl CopyIn {
                 (b'c' | b'f', _) => {}
                 (_, Awaited::Nothing) => break,
                 (b'H' | b'S' | b'X', _) => {}
-                (other, _) => return Err(Malformed::Tag(other)),
+                (other, _) => return Err(MalformedPg::Tag(other)),
             }
             if rest.len() < length {
                 break;
@@ -112,7 +112,7 @@ impl CopyIn {
             terminated = tag == b'X';
             synced |= tag == b'S'
                 && self.awaited == Awaited::Sync
-                && within.is_some_and(|within| within.end == End::Flush);
+                && within.is_some_and(|within| within.end == SegmentEnd::Flush);
             self.awaited = self.after(tag, within);
             taken += length;
         }
@@ -129,10 +129,10 @@ impl CopyIn {
             return Awaited::Nothing;
         };
         match (tag, self.awaited) {
-            (b'c' | b'f', _) if end != End::Query => Awaited::Sync,
+            (b'c' | b'f', _) if end != SegmentEnd::Query => Awaited::Sync,
             (b'S', Awaited::Rows) if !failed => Awaited::Rows,
             // What was flushed before may be flushed again.
-            (b'H', awaited) if awaited != Awaited::Sync || end != End::Flush => awaited,
+            (b'H', awaited) if awaited != Awaited::Sync || end != SegmentEnd::Flush => awaited,
             _ => Awaited::Nothing,
         }
     }
@@ -151,13 +151,13 @@ mod tests {
     fn take(
         copy: &mut CopyIn,
         buffer: &mut BytesMut,
-        end: End,
-    ) -> Result<Option<Piece>, Malformed> {
+        end: SegmentEnd,
+    ) -> Result<Option<Piece>, MalformedPg> {
         copy.take(buffer, Some(Within { end, failed: false }), |_| {})
     }
 
     /// All that is taken of `chunks`, and what is left.
-    fn taken(chunks: &[&[u8]], end: End) -> (Vec<u8>, Vec<u8>) {
+    fn taken(chunks: &[&[u8]], end: SegmentEnd) -> (Vec<u8>, Vec<u8>) {
         let mut copy = CopyIn::default();
         copy.begin();
         let (mut buffer, mut all) = (BytesMut::new(), Vec::new());
@@ -175,11 +175,11 @@ mod tests {
     fn rows_end_where_the_protocol_says() {
         let next = b"Q\0\0\0\x06x\0";
         let sync = b"S\0\0\0\x04";
-        let (all, left) = taken(&[ROWS], End::Sync);
+        let (all, left) = taken(&[ROWS], SegmentEnd::Sync);
         assert!(all.ends_with(sync));
         assert_eq!(left, next);
-        assert_eq!(taken(&[ROWS], End::Flush), (all, left));
-        let (all, left) = taken(&[ROWS], End::Query);
+        assert_eq!(taken(&[ROWS], SegmentEnd::Flush), (all, left));
+        let (all, left) = taken(&[ROWS], SegmentEnd::Query);
         assert!(all.ends_with(b"c\0\0\0\x04"));
         assert_eq!(left, [&sync[..], next].concat());
     }
@@ -189,10 +189,15 @@ mod tests {
         let mut copy = CopyIn::default();
         copy.begin();
         let mut buffer = BytesMut::from(&b"d\0\x10\0\0abc"[..]);
-        let piece = take(&mut copy, &mut buffer, End::Query).unwrap().unwrap();
+        let piece = take(&mut copy, &mut buffer, SegmentEnd::Query)
+            .unwrap()
+            .unwrap();
         assert_eq!(piece.bytes, &b"d\0\x10\0\0abc"[..]);
         assert!(copy.is_open());
-        assert_eq!(take(&mut copy, &mut buffer, End::Query).unwrap(), None);
+        assert_eq!(
+            take(&mut copy, &mut buffer, SegmentEnd::Query).unwrap(),
+            None
+        );
     }
 
     #[test]
@@ -206,7 +211,7 @@ mod tests {
         frame::put(&mut buffer, b'c', |_| {});
         let whole = buffer.len();
         let mut taken = 0;
-        while let Some(piece) = take(&mut copy, &mut buffer, End::Query).unwrap() {
+        while let Some(piece) = take(&mut copy, &mut buffer, SegmentEnd::Query).unwrap() {
             assert!(piece.bytes.len() <= PIECE + HEADER);
             taken += piece.bytes.len();
         }
@@ -219,7 +224,9 @@ mod tests {
         let mut copy = CopyIn::default();
         copy.begin();
         let mut buffer = BytesMut::from(&b"d\0\0\0\x09ab"[..]);
-        take(&mut copy, &mut buffer, End::Query).unwrap().unwrap();
+        take(&mut copy, &mut buffer, SegmentEnd::Query)
+            .unwrap()
+            .unwrap();
         copy.end();
         buffer.extend_from_slice(b"cd\nd\0\0\0\x06e\nc\0\0\0\x04Q\0\0\0\x06x\0");
         let piece = copy.take(&mut buffer, None, |_| {}).unwrap().unwrap();
@@ -232,10 +239,13 @@ mod tests {
     fn rows_that_are_sent_ahead_wait_until_they_are_asked_for() {
         let mut copy = CopyIn::default();
         let mut buffer = BytesMut::from(&b"d\0\0\0\x06a\nd\0\0\0\x06b\nc\0\0\0\x04"[..]);
-        assert_eq!(take(&mut copy, &mut buffer, End::Query).unwrap(), None);
+        assert_eq!(
+            take(&mut copy, &mut buffer, SegmentEnd::Query).unwrap(),
+            None
+        );
         copy.begin();
         let within = Within {
-            end: End::Query,
+            end: SegmentEnd::Query,
             failed: false,
         };
         let mut rows = Vec::new();
@@ -255,7 +265,7 @@ mod tests {
                 start = place;
             }
             chunks.push(&ROWS[start..]);
-            let end = if simple { End::Query } else { End::Sync };
+            let end = if simple { SegmentEnd::Query } else { SegmentEnd::Sync };
             prop_assert_eq!(taken(&chunks, end), taken(&[ROWS], end));
         }
 
@@ -264,7 +274,7 @@ mod tests {
             let mut copy = CopyIn::default();
             copy.begin();
             let mut buffer = BytesMut::from(bytes.as_slice());
-            while let Ok(Some(piece)) = take(&mut copy, &mut buffer, End::Query) {
+            while let Ok(Some(piece)) = take(&mut copy, &mut buffer, SegmentEnd::Query) {
                 prop_assert!(!piece.bytes.is_empty());
             }
         }

@@ -8,16 +8,16 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use futures::FutureExt;
 
-use super::connection::{Connection, Outstanding, tell};
-use super::frame::{self, HEADER, Malformed};
+use super::connection::{Outstanding, PgConnection, tell};
+use super::frame::{self, HEADER, MalformedPg};
 use super::round_trip::{Progress, RoundTrip};
 use super::{PgError, PgReply};
-use crate::tap::wire::{Side, Stopped};
+use crate::tap::wire::{BufferedSocket, Stopped};
 use crate::tap::{After, Call, Discard, Reply, Side as Boundary};
 
 /// Why a connection ends.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(super) enum PgEnding {
     /// The client left.
     Client(String),
     /// The client said that it would leave.
@@ -31,10 +31,10 @@ pub(super) enum Ending {
     /// The gate is closed, and the client may not notice.
     GateClosed,
     /// The client does not speak the protocol.
-    Malformed(Malformed),
+    Malformed(MalformedPg),
 }
 
-impl From<Stopped> for Ending {
+impl From<Stopped> for PgEnding {
     fn from(stopped: Stopped) -> Self {
         match stopped {
             Stopped::GateClosed => Self::GateClosed,
@@ -44,44 +44,46 @@ impl From<Stopped> for Ending {
     }
 }
 
-impl From<Malformed> for Ending {
-    fn from(malformed: Malformed) -> Self {
+impl From<MalformedPg> for PgEnding {
+    fn from(malformed: MalformedPg) -> Self {
         Self::Malformed(malformed)
     }
 }
 
-impl Connection {
+impl PgConnection {
     /// Ends both sides, and says why.
-    pub(super) async fn end(mut self, ending: Ending) -> String {
+    pub(super) async fn end(mut self, ending: PgEnding) -> String {
         let ending = match ending {
-            Ending::Upstream(_) | Ending::Discarded(_) if self.context.tap.gate.is_closed() => {
-                Ending::GateClosed
+            PgEnding::Upstream(_) | PgEnding::Discarded(_) if self.context.tap.gate.is_closed() => {
+                PgEnding::GateClosed
             }
             ending => ending,
         };
         match &ending {
-            Ending::Malformed(malformed) => refuse(&mut self.client, malformed).await,
-            Ending::Upstream(_) | Ending::Discarded(Discard::Close) => self.client.finish().await,
+            PgEnding::Malformed(malformed) => refuse(&mut self.client, malformed).await,
+            PgEnding::Upstream(_) | PgEnding::Discarded(Discard::Close) => {
+                self.client.finish().await;
+            }
             // A client that is about to be killed must not see its connection end before.
-            Ending::GateClosed => tokio::select! {
+            PgEnding::GateClosed => tokio::select! {
                 () = self.client.drained() => {}
                 () = self.context.closing.cancelled() => {}
             },
-            Ending::Closing if self.context.cut.is_cancelled() => {
+            PgEnding::Closing if self.context.cut.is_cancelled() => {
                 let _ = self.client.stream.set_zero_linger();
             }
-            Ending::Client(_)
-            | Ending::Terminated
-            | Ending::Closing
-            | Ending::Discarded(Discard::Reset) => {}
+            PgEnding::Client(_)
+            | PgEnding::Terminated
+            | PgEnding::Closing
+            | PgEnding::Discarded(Discard::Reset) => {}
         }
         let client = match ending {
-            Ending::Discarded(Discard::Reset) => {
+            PgEnding::Discarded(Discard::Reset) => {
                 // Closing sends a reset when nothing may linger.
                 let _ = self.client.stream.set_zero_linger();
                 None
             }
-            Ending::Client(_) | Ending::Closing | Ending::GateClosed => None,
+            PgEnding::Client(_) | PgEnding::Closing | PgEnding::GateClosed => None,
             _ => Some(()),
         };
         self.forget_scanned();
@@ -130,7 +132,7 @@ impl Connection {
     }
 
     /// The dependency ended the connection in the middle of a round trip.
-    pub(super) async fn broken(&mut self, reason: String) -> Ending {
+    pub(super) async fn broken(&mut self, reason: String) -> PgEnding {
         let Some(Outstanding {
             call, round_trip, ..
         }) = self.outstanding.take()
@@ -152,7 +154,7 @@ impl Connection {
                 .await
             {
                 Ok(After::Deliver) => {}
-                Ok(After::Discard(discard)) => return Ending::Discarded(discard),
+                Ok(After::Discard(discard)) => return PgEnding::Discarded(discard),
                 Ok(After::Replace(reply)) => {
                     self.upstream.buffer.clear();
                     if let Some(PgReply {
@@ -173,7 +175,7 @@ impl Connection {
 fn late_reply(
     late: &mut Option<Outstanding>,
     buffer: &mut BytesMut,
-    session: &mut super::round_trip::Session,
+    session: &mut super::round_trip::PgSession,
 ) -> Option<(Arc<Call>, RoundTrip)> {
     let outstanding = late.as_mut()?;
     loop {
@@ -203,7 +205,7 @@ fn late_reply(
 }
 
 /// Waits for the client's own end, so that closing in order does not become a reset.
-async fn drained(client: &mut Option<Side>) {
+async fn drained(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drained().await,
         None => std::future::pending().await,
@@ -211,7 +213,7 @@ async fn drained(client: &mut Option<Side>) {
 }
 
 /// Tells a client why it is not served.
-pub(super) async fn refuse(client: &mut Side, malformed: &Malformed) {
+pub(super) async fn refuse(client: &mut BufferedSocket, malformed: &MalformedPg) {
     let mut answer = BytesMut::new();
     let error = PgError {
         code: malformed.code().to_owned(),
@@ -223,15 +225,15 @@ pub(super) async fn refuse(client: &mut Side, malformed: &Malformed) {
     client.finish().await;
 }
 
-fn reason(ending: &Ending) -> String {
+fn reason(ending: &PgEnding) -> String {
     match ending {
-        Ending::Client(reason) => format!("the client {reason}"),
-        Ending::Terminated => "the client said goodbye".to_owned(),
-        Ending::Closing => "the tap was closed".to_owned(),
-        Ending::Upstream(reason) => format!("the dependency {reason}"),
-        Ending::Discarded(Discard::Close) => "closed by a fault".to_owned(),
-        Ending::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
-        Ending::GateClosed => "the gate was closed".to_owned(),
-        Ending::Malformed(malformed) => format!("the client was refused: {malformed}"),
+        PgEnding::Client(reason) => format!("the client {reason}"),
+        PgEnding::Terminated => "the client said goodbye".to_owned(),
+        PgEnding::Closing => "the tap was closed".to_owned(),
+        PgEnding::Upstream(reason) => format!("the dependency {reason}"),
+        PgEnding::Discarded(Discard::Close) => "closed by a fault".to_owned(),
+        PgEnding::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
+        PgEnding::GateClosed => "the gate was closed".to_owned(),
+        PgEnding::Malformed(malformed) => format!("the client was refused: {malformed}"),
     }
 }

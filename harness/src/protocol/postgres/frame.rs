@@ -12,7 +12,7 @@ pub(super) const HEADER: usize = 5;
 
 /// What came is not the v3 protocol, or a part of it that the tap does not speak.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Malformed {
+pub(super) enum MalformedPg {
     #[error("message type 0x{0:02x} is not one of the PostgreSQL v3 protocol")]
     Tag(u8),
     #[error("a `{tag}` message claims a length of {length} bytes, outside of 4 to {LONGEST}")]
@@ -27,7 +27,7 @@ pub(super) enum Malformed {
     Replication,
 }
 
-impl Malformed {
+impl MalformedPg {
     /// The SQLSTATE a client is told.
     pub(super) fn code(&self) -> &'static str {
         match self {
@@ -38,7 +38,10 @@ impl Malformed {
 }
 
 /// The first frame of `bytes`, once it is whole: its tag and its length from the tag on.
-pub(super) fn first(bytes: &[u8], known: fn(u8) -> bool) -> Result<Option<(u8, usize)>, Malformed> {
+pub(super) fn first(
+    bytes: &[u8],
+    known: fn(u8) -> bool,
+) -> Result<Option<(u8, usize)>, MalformedPg> {
     Ok(header(bytes, known)?.filter(|(_, length)| bytes.len() >= *length))
 }
 
@@ -47,19 +50,19 @@ pub(super) fn first(bytes: &[u8], known: fn(u8) -> bool) -> Result<Option<(u8, u
 pub(super) fn header(
     bytes: &[u8],
     known: fn(u8) -> bool,
-) -> Result<Option<(u8, usize)>, Malformed> {
+) -> Result<Option<(u8, usize)>, MalformedPg> {
     let Some(&tag) = bytes.first() else {
         return Ok(None);
     };
     if !known(tag) {
-        return Err(Malformed::Tag(tag));
+        return Err(MalformedPg::Tag(tag));
     }
     let Some(length) = bytes.get(1..HEADER) else {
         return Ok(None);
     };
     let length = u32::from_be_bytes([length[0], length[1], length[2], length[3]]) as usize;
     if !(4..=LONGEST).contains(&length) {
-        return Err(Malformed::Length {
+        return Err(MalformedPg::Length {
             tag: tag.into(),
             length,
         });
@@ -148,8 +151,8 @@ impl<'a> Body<'a> {
         Self { tag, rest }
     }
 
-    fn short(&self, what: &'static str) -> Malformed {
-        Malformed::Short {
+    fn short(&self, what: &'static str) -> MalformedPg {
+        MalformedPg::Short {
             tag: self.tag.into(),
             what,
         }
@@ -159,7 +162,7 @@ impl<'a> Body<'a> {
         &mut self,
         count: usize,
         what: &'static str,
-    ) -> Result<&'a [u8], Malformed> {
+    ) -> Result<&'a [u8], MalformedPg> {
         let (taken, rest) = self
             .rest
             .split_at_checked(count)
@@ -168,22 +171,22 @@ impl<'a> Body<'a> {
         Ok(taken)
     }
 
-    pub(super) fn byte(&mut self, what: &'static str) -> Result<u8, Malformed> {
+    pub(super) fn byte(&mut self, what: &'static str) -> Result<u8, MalformedPg> {
         Ok(self.bytes(1, what)?[0])
     }
 
-    pub(super) fn u16(&mut self, what: &'static str) -> Result<u16, Malformed> {
+    pub(super) fn u16(&mut self, what: &'static str) -> Result<u16, MalformedPg> {
         let bytes = self.bytes(2, what)?;
         Ok(u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    pub(super) fn u32(&mut self, what: &'static str) -> Result<u32, Malformed> {
+    pub(super) fn u32(&mut self, what: &'static str) -> Result<u32, MalformedPg> {
         let bytes = self.bytes(4, what)?;
         Ok(u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
     /// A text that ends with a zero byte.
-    pub(super) fn text(&mut self, what: &'static str) -> Result<&'a [u8], Malformed> {
+    pub(super) fn text(&mut self, what: &'static str) -> Result<&'a [u8], MalformedPg> {
         let end = self
             .rest
             .iter()

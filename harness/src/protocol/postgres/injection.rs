@@ -6,36 +6,36 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::connection::Connection;
-use super::ending::Ending;
+use super::connection::PgConnection;
+use super::ending::PgEnding;
 use super::frame;
 use super::round_trip::RoundTrip;
-use super::segment::{Cutter, End};
+use super::segment::{Cutter, SegmentEnd};
 use super::{PgReply, TransactionStatus};
-use crate::sql::Kind;
+use crate::sql::StatementKind;
 
 /// A statement that no server can parse. Its name keeps the unnamed statement intact.
 const NAME: &str = "rehearsal_injected_error";
 const TEXT: &str = "rehearsal fails this transaction on purpose";
 
-impl Connection {
+impl PgConnection {
     /// Answers a round trip that the dependency never gets.
     pub(super) async fn answer(
         &mut self,
         round_trip: RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         if reply.error.is_none() {
             return self.deliver_instead(&round_trip.success(reply)).await;
         }
         let transaction = &self.session.transaction;
         let open = transaction.status() == TransactionStatus::Open || transaction.awaits_sync();
-        if open || round_trip.end == End::Flush {
+        if open || round_trip.end == SegmentEnd::Flush {
             // A COMMIT that fails ends its transaction; any other statement leaves it failed.
             let commit = round_trip
                 .executed()
                 .find(|executed| executed.kind.is_control())
-                .is_some_and(|executed| matches!(executed.kind, Kind::Commit { .. }));
+                .is_some_and(|executed| matches!(executed.kind, StatementKind::Commit { .. }));
             self.abort(round_trip.end, commit).await?;
         }
         self.deliver_error(&round_trip, reply).await
@@ -46,13 +46,13 @@ impl Connection {
         &mut self,
         round_trip: &RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         if reply.error.is_none() {
             return self.deliver_instead(&round_trip.success(reply)).await;
         }
         let failed = self.session.skipping;
         let open = self.session.transaction.status() == TransactionStatus::Open;
-        if (open || round_trip.end == End::Flush) && !failed {
+        if (open || round_trip.end == SegmentEnd::Flush) && !failed {
             self.abort(round_trip.end, false).await?;
         }
         self.deliver_error(round_trip, reply).await
@@ -64,19 +64,19 @@ impl Connection {
         &mut self,
         round_trip: &RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         let mut answer = BytesMut::new();
         if let Some(error) = &reply.error {
             frame::put_error(&mut answer, "ERROR", error);
         }
-        if round_trip.end != End::Flush {
+        if round_trip.end != SegmentEnd::Flush {
             frame::put_ready(&mut answer, self.session.transaction.status());
         }
         self.deliver_instead(&answer).await
     }
 
     /// Makes the dependency's transaction fail, and ends it if `rollback`.
-    async fn abort(&mut self, end: End, rollback: bool) -> Result<(), Ending> {
+    async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnding> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, NAME);
@@ -85,10 +85,10 @@ impl Connection {
         });
         frame::put(
             &mut bytes,
-            if end == End::Flush { b'H' } else { b'S' },
+            if end == SegmentEnd::Flush { b'H' } else { b'S' },
             |_| {},
         );
-        if rollback && end != End::Flush {
+        if rollback && end != SegmentEnd::Flush {
             frame::put(&mut bytes, b'Q', |body| frame::put_text(body, "ROLLBACK"));
         }
         let mut cutter = Cutter::default();

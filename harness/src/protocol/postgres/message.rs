@@ -1,6 +1,6 @@
 //! What a client's messages say.
 
-use super::frame::{Body, Malformed};
+use super::frame::{Body, MalformedPg};
 
 /// One message of a client, borrowed from its bytes.
 #[derive(Debug, PartialEq)]
@@ -62,7 +62,7 @@ pub(super) enum Format {
 }
 
 impl<'a> Message<'a> {
-    pub(super) fn read(tag: u8, body: &'a [u8]) -> Result<Self, Malformed> {
+    pub(super) fn read(tag: u8, body: &'a [u8]) -> Result<Self, MalformedPg> {
         let mut body = Body::new(tag, body);
         Ok(match tag {
             b'P' => {
@@ -71,7 +71,7 @@ impl<'a> Message<'a> {
                 let count = body.u16("the count of types")?;
                 let oids = (0..count)
                     .map(|_| body.u32("a type"))
-                    .collect::<Result<_, Malformed>>()?;
+                    .collect::<Result<_, MalformedPg>>()?;
                 Self::Parse { name, sql, oids }
             }
             b'B' => {
@@ -108,7 +108,7 @@ impl<'a> Message<'a> {
     }
 }
 
-fn target(body: &mut Body<'_>) -> Result<Target, Malformed> {
+fn target(body: &mut Body<'_>) -> Result<Target, MalformedPg> {
     // The server refuses any other letter; what the tap takes it for is then without effect.
     Ok(if body.byte("the target")? == b'S' {
         Target::Statement
@@ -117,7 +117,7 @@ fn target(body: &mut Body<'_>) -> Result<Target, Malformed> {
     })
 }
 
-fn formats(body: &mut Body<'_>) -> Result<Vec<Format>, Malformed> {
+fn formats(body: &mut Body<'_>) -> Result<Vec<Format>, MalformedPg> {
     let count = body.u16("the count of formats")?;
     let format = |_| {
         let code = body.u16("a format")?;
@@ -130,7 +130,7 @@ fn formats(body: &mut Body<'_>) -> Result<Vec<Format>, Malformed> {
     (0..count).map(format).collect()
 }
 
-fn values<'a>(body: &mut Body<'a>) -> Result<Vec<Value<'a>>, Malformed> {
+fn values<'a>(body: &mut Body<'a>) -> Result<Vec<Value<'a>>, MalformedPg> {
     let formats = formats(body)?;
     let count = usize::from(body.u16("the count of values")?);
     (0..count)

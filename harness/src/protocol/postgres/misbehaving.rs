@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::connection::{Connection, Outstanding};
-use super::ending::Ending;
+use super::connection::{Outstanding, PgConnection};
+use super::ending::PgEnding;
 use super::frame;
 use super::round_trip::RoundTrip;
-use super::segment::{Cutter, End, Segment};
+use super::segment::{Cutter, Segment, SegmentEnd};
 use super::{PgReply, TransactionStatus};
-use crate::sql::Kind;
+use crate::sql::StatementKind;
 use crate::tap::{After, Call, Discard, Reply};
 
 /// Names that no program takes for its own.
@@ -35,14 +35,14 @@ enum Way {
     Alone,
 }
 
-impl Connection {
+impl PgConnection {
     /// Lets a round trip take place, undoes it, and answers as if it lasted.
     pub(super) async fn take_back(
         &mut self,
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         let way = match self.way(&round_trip) {
             Ok(way) => way,
             Err(reason) => {
@@ -62,7 +62,7 @@ impl Connection {
         self.send(segment.bytes.clone(), round_trip, Some(Arc::clone(call)))
             .await?;
         if let Some(reason) = self.client.left.take() {
-            return Err(Ending::Client(reason));
+            return Err(PgEnding::Client(reason));
         }
         self.receive().await?;
         let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
@@ -101,11 +101,11 @@ impl Connection {
         };
         match self.held_after(call, Reply::new(reply)).await? {
             After::Deliver => {}
-            After::Discard(discard) => return Err(Ending::Discarded(discard)),
+            After::Discard(discard) => return Err(PgEnding::Discarded(discard)),
             After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                 return self.replace(&round_trip, reply).await;
             }
-            After::Replace(_) => return Err(Ending::Discarded(Discard::Close)),
+            After::Replace(_) => return Err(PgEnding::Discarded(Discard::Close)),
         }
         self.deliver_instead(&answer).await
     }
@@ -117,7 +117,7 @@ impl Connection {
         round_trip: RoundTrip,
         call: &Arc<Call>,
         later: Duration,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         let way = self.way(&round_trip);
         if way != Ok(Way::Commit) {
             let reason = way.err().unwrap_or("only a COMMIT is answered first");
@@ -136,7 +136,7 @@ impl Connection {
         self.deliver_instead(&round_trip.success(&done)).await?;
         tokio::select! {
             () = tokio::time::sleep(later) => {}
-            () = self.context.closing.cancelled() => return Err(Ending::Closing),
+            () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
         }
         let bytes = segment.bytes.clone();
         self.send(bytes, round_trip, Some(Arc::clone(call))).await?;
@@ -156,7 +156,7 @@ impl Connection {
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         let spoilt = segment.spoilt();
         self.misbehaved(
             call,
@@ -176,7 +176,7 @@ impl Connection {
 
     /// How a round trip can be taken back, if it can.
     fn way(&self, round_trip: &RoundTrip) -> Result<Way, &'static str> {
-        if !matches!(round_trip.end, End::Sync | End::Query) {
+        if !matches!(round_trip.end, SegmentEnd::Sync | SegmentEnd::Query) {
             return Err("it does not end with a Sync, and more may belong to it");
         }
         if self.watch.is_needed() {
@@ -192,9 +192,11 @@ impl Connection {
             .executed()
             .any(|executed| executed.kind.is_control());
         match (transaction.status(), first) {
-            (TransactionStatus::Open, Kind::Commit { chain: false }) if !more => Ok(Way::Commit),
+            (TransactionStatus::Open, StatementKind::Commit { chain: false }) if !more => {
+                Ok(Way::Commit)
+            }
             _ if is_control => Err("it begins or ends a transaction along with something else"),
-            (_, Kind::CopyIn(_)) => Err("rows come after it"),
+            (_, StatementKind::CopyIn(_)) => Err("rows come after it"),
             (TransactionStatus::Open, _) => Ok(Way::Savepoint),
             (TransactionStatus::Idle, _) if !transaction.awaits_sync() => Ok(Way::Alone),
             _ => Err("its transaction has failed, or is not over"),
@@ -202,7 +204,7 @@ impl Connection {
     }
 
     /// Executes a command of the tap's own, which leaves the unnamed statement as it is.
-    async fn command(&mut self, text: &str) -> Result<(), Ending> {
+    async fn command(&mut self, text: &str) -> Result<(), PgEnding> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, NAME);
@@ -237,7 +239,7 @@ impl Connection {
             let failure = done.as_ref().and_then(|done| done.round_trip.error());
             if let Some(error) = failure {
                 let reason = format!("refused `{text}` of the tap: {}", error.message);
-                return Err(Ending::Upstream(reason));
+                return Err(PgEnding::Upstream(reason));
             }
         }
         // What the server tells without being asked goes on.

@@ -77,7 +77,7 @@ use std::io;
 pub use self::call::{Bind, Copied, PgError, PgReply, PgRequest, Statement, TransactionStatus};
 pub use self::config::PgConfig;
 pub use self::definition::POSTGRES;
-pub use self::shared::{Prepared, Shared};
+pub use self::shared::{PreparedTransactions, Shared};
 
 use crate::tap::{Tap, TapContext};
 
@@ -94,7 +94,7 @@ pub async fn open(context: TapContext) -> io::Result<Tap> {
 /// # Errors
 /// When no port can be had.
 pub async fn open_before(context: TapContext, shared: Shared) -> io::Result<Tap> {
-    let keys = startup::Keys::default();
+    let keys = startup::CancelKeys::default();
     Tap::open(context, move |client, connection| {
         startup::serve(client, connection, keys.clone(), shared.clone())
     })

@@ -11,13 +11,13 @@ use super::frame::lossy;
 use super::message::{Format, Target, Value};
 use super::value;
 use super::{Bind, Statement};
-use crate::sql::{Cell, Kind, Sql, prepared_text};
+use crate::sql::{Cell, Sql, StatementKind, prepared_text};
 
 /// A statement that was parsed.
 #[derive(Clone, Debug)]
 pub(super) struct Prepared {
     pub(super) sql: Sql,
-    pub(super) kind: Kind,
+    pub(super) kind: StatementKind,
     /// Known parameter types; 0 where the server was to infer one and was not asked.
     pub(super) oids: Vec<u32>,
     /// What its rows consist of, once the server has said it.
@@ -37,7 +37,7 @@ struct Portal {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Executed {
     pub(super) statement: Statement,
-    pub(super) kind: Kind,
+    pub(super) kind: StatementKind,
     /// The portal through which it is executed, perhaps in parts.
     pub(super) portal: Option<Vec<u8>>,
     /// Rows that it returned so far; a portal's tag counts those of its last part.
@@ -50,7 +50,7 @@ impl Prepared {
     fn of(text: &str, oids: Vec<u32>) -> Self {
         Self {
             sql: text.into(),
-            kind: Kind::of(text),
+            kind: StatementKind::of(text),
             oids,
             columns: OnceLock::new(),
         }
@@ -66,7 +66,7 @@ impl Prepared {
 }
 
 impl Executed {
-    pub(super) fn new(statement: Statement, kind: Kind) -> Self {
+    pub(super) fn new(statement: Statement, kind: StatementKind) -> Self {
         Self {
             statement,
             kind,
@@ -78,7 +78,7 @@ impl Executed {
 
     /// What the tap cannot name.
     pub(super) fn unknown(what: String, binds: Vec<Bind>) -> Self {
-        Self::new(Statement::new(what, binds), Kind::Plain)
+        Self::new(Statement::new(what, binds), StatementKind::Plain)
     }
 
     /// What `EXECUTE` executes: the prepared statement with these arguments.
@@ -108,7 +108,7 @@ impl Executed {
 
 /// The names of one session.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct SessionNames {
     statements: HashMap<Vec<u8>, Arc<Prepared>>,
     portals: HashMap<Vec<u8>, Arc<Portal>>,
     /// How to take back what the present segment changed, with the step that did.
@@ -121,7 +121,7 @@ enum Undo {
     Portal(Vec<u8>, Option<Arc<Portal>>),
 }
 
-impl Names {
+impl SessionNames {
     /// What was changed so far stays, whatever becomes of the next segment.
     pub(super) fn begin_segment(&mut self) {
         self.undo.clear();
@@ -161,7 +161,7 @@ impl Names {
                 let sql = format!("(statement `{}`)", lossy(statement)).into();
                 Arc::new(Prepared {
                     sql,
-                    kind: Kind::Plain,
+                    kind: StatementKind::Plain,
                     oids: Vec::new(),
                     columns: OnceLock::new(),
                 })
@@ -233,8 +233,9 @@ impl Names {
         let mut prepared = HashMap::new();
         statements
             .map(|sql| {
-                let executed = Executed::new(Statement::new(sql, Vec::new()), Kind::of(sql));
-                if let Kind::Prepare { name } = &executed.kind {
+                let executed =
+                    Executed::new(Statement::new(sql, Vec::new()), StatementKind::of(sql));
+                if let StatementKind::Prepare { name } = &executed.kind {
                     prepared.insert(name.clone(), Prepared::by(&executed.statement.sql));
                 }
                 self.resolved(executed, &prepared)
@@ -243,7 +244,7 @@ impl Names {
     }
 
     fn resolved(&self, executed: Executed, here: &HashMap<String, Prepared>) -> Executed {
-        let Kind::Execute { name, arguments } = &executed.kind else {
+        let StatementKind::Execute { name, arguments } = &executed.kind else {
             return executed;
         };
         let known = self.statements.get(name.as_bytes()).map(Arc::as_ref);
@@ -274,16 +275,16 @@ impl Names {
     /// A statement was executed that may change names by itself.
     pub(super) fn completed(&mut self, executed: &Executed) {
         match &executed.kind {
-            Kind::Prepare { name } => {
+            StatementKind::Prepare { name } => {
                 let prepared = Prepared::by(&executed.statement.sql);
                 self.statements
                     .insert(name.clone().into_bytes(), Arc::new(prepared));
             }
-            Kind::Deallocate(name) => {
+            StatementKind::Deallocate(name) => {
                 self.statements.remove(name.as_bytes());
             }
-            Kind::DeallocateAll => self.statements.clear(),
-            Kind::DiscardAll => {
+            StatementKind::DeallocateAll => self.statements.clear(),
+            StatementKind::DiscardAll => {
                 self.statements.clear();
                 self.portals.clear();
             }

@@ -9,36 +9,36 @@ use bytes::{BufMut, BytesMut};
 use super::call::ReturnedRow;
 use super::columns::Columns;
 use super::copied::RowReader;
-use super::frame::{self, Body, Malformed};
+use super::frame::{self, Body, MalformedPg};
 use super::message::{Message, Target};
-use super::names::{Executed, Names};
-use super::segment::{End, Segment};
-use super::shared::Prepared;
+use super::names::{Executed, SessionNames};
+use super::segment::{Segment, SegmentEnd};
+use super::shared::PreparedTransactions;
 use super::transaction::Transaction;
 use super::value;
 use super::{PgError, PgReply, PgRequest, Statement, TransactionStatus};
 use crate::protocol::table::{Returned, Seen};
-use crate::sql::{Kind, split};
+use crate::sql::{StatementKind, split};
 
 /// What one connection remembers from round trip to round trip.
 #[derive(Debug, Default)]
-pub(super) struct Session {
-    pub(super) names: Names,
+pub(super) struct PgSession {
+    pub(super) names: SessionNames,
     pub(super) transaction: Transaction,
     /// The server skips everything up to the next Sync.
     pub(super) skipping: bool,
     /// Transactions that are prepared for a second phase.
-    pub(super) prepared: Prepared,
+    pub(super) prepared: PreparedTransactions,
     /// The database it is in, where that is not the declared one.
     pub(super) elsewhere: Option<String>,
-    pub(super) rows: Rows,
+    pub(super) rows: RowHandling,
     /// `standard_conforming_strings` is off.
     backslashes: bool,
 }
 
 /// What becomes of the rows of replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Rows {
+pub(super) enum RowHandling {
     #[default]
     Passed,
     /// Their values are read.
@@ -47,7 +47,7 @@ pub(super) enum Rows {
     Kept,
 }
 
-impl Session {
+impl PgSession {
     /// Takes note of a `ParameterStatus`.
     pub(super) fn parameter(&mut self, body: &[u8]) {
         let mut body = Body::new(b'S', body);
@@ -103,7 +103,7 @@ pub(super) enum Progress {
 /// A segment on its way.
 #[derive(Debug)]
 pub(super) struct RoundTrip {
-    pub(super) end: End,
+    pub(super) end: SegmentEnd,
     /// What is yet to be answered; the first is the step numbered `answered`.
     steps: VecDeque<Step>,
     answered: usize,
@@ -125,7 +125,7 @@ pub(super) struct RoundTrip {
 
 impl RoundTrip {
     /// Resolves a segment's messages against the session.
-    pub(super) fn begin(segment: &Segment, session: &mut Session) -> Result<Self, Malformed> {
+    pub(super) fn begin(segment: &Segment, session: &mut PgSession) -> Result<Self, MalformedPg> {
         let names = &mut session.names;
         names.begin_segment();
         let mut steps = VecDeque::new();
@@ -179,7 +179,7 @@ impl RoundTrip {
             shape.extend(steps.back().map(Step::answer));
         }
         // A Terminate is never answered, nor is anything that the server skips.
-        let whole = steps.is_empty() || segment.end == End::Terminate;
+        let whole = steps.is_empty() || segment.end == SegmentEnd::Terminate;
         Ok(Self {
             end: segment.end,
             steps,
@@ -217,23 +217,24 @@ impl RoundTrip {
                 tag => frame::put(&mut answer, *tag, |_| {}),
             }
         }
-        if self.end != End::Flush {
+        if self.end != SegmentEnd::Flush {
             frame::put_ready(&mut answer, reply.status);
         }
         answer
     }
 
     /// What a director is asked about, unless nothing is executed.
-    pub(super) fn request(&self, session: &Session) -> Option<PgRequest> {
+    pub(super) fn request(&self, session: &PgSession) -> Option<PgRequest> {
         let transaction = &session.transaction;
-        let ends = self.end != End::Flush;
+        let ends = self.end != SegmentEnd::Flush;
         let statements: Vec<_> = self.executed().map(|it| it.statement.clone()).collect();
-        let ends_implicit = self.end == End::Sync && transaction.awaits_sync() && !session.skipping;
-        if (statements.is_empty() && !ends_implicit) || self.end == End::Terminate {
+        let ends_implicit =
+            self.end == SegmentEnd::Sync && transaction.awaits_sync() && !session.skipping;
+        if (statements.is_empty() && !ends_implicit) || self.end == SegmentEnd::Terminate {
             return None;
         }
         let second_phase = self.executed().filter_map(|it| match &it.kind {
-            Kind::CommitPrepared(name) => Some(session.prepared.get(name)),
+            StatementKind::CommitPrepared(name) => Some(session.prepared.get(name)),
             _ => None,
         });
         Some(PgRequest {
@@ -250,7 +251,7 @@ impl RoundTrip {
 
     /// It goes on up to a Sync, which was to be a round trip of its own.
     pub(super) fn synced(&mut self) {
-        self.end = End::Sync;
+        self.end = SegmentEnd::Sync;
         self.steps.push_back(Step::Sync);
     }
 
@@ -276,7 +277,7 @@ impl RoundTrip {
     }
 
     /// The server is about to get it: a simple query takes the unnamed statement's place.
-    pub(super) fn forwarded(&self, session: &mut Session) {
+    pub(super) fn forwarded(&self, session: &mut PgSession) {
         if self.steps.iter().any(|step| matches!(step, Step::Query(_))) {
             session.names.simple_query();
         }

@@ -12,8 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::{digest, hmac, pbkdf2};
 
-use super::connection::Connection;
-use super::ending::Ending;
+use super::connection::PgConnection;
+use super::ending::PgEnding;
 use super::frame::{self, HEADER, lossy};
 use crate::tap::wire::ended;
 
@@ -31,9 +31,9 @@ pub(super) fn offers_binding(body: &[u8]) -> bool {
     })
 }
 
-impl Connection {
+impl PgConnection {
     /// Answers the offer that was just scanned, whose body is so long.
-    pub(super) async fn log_in(&mut self, offer: usize) -> Result<(), Ending> {
+    pub(super) async fn log_in(&mut self, offer: usize) -> Result<(), PgEnding> {
         let mut asking = self.take_scanned();
         asking.truncate(asking.len() - offer - HEADER);
         frame::put(&mut asking, b'R', |body| body.put_u32(CLEARTEXT));
@@ -54,21 +54,21 @@ impl Connection {
         Ok(())
     }
 
-    async fn password(&mut self) -> Result<Bytes, Ending> {
+    async fn password(&mut self) -> Result<Bytes, PgEnding> {
         loop {
             match frame::first(&self.client.buffer, frame::from_client)? {
                 Some((b'p', length)) if length > HEADER => {
                     let message = self.client.buffer.split_to(length).freeze();
                     return Ok(message.slice(HEADER..length - 1));
                 }
-                Some(_) => return Err(Ending::Client("gave no password".to_owned())),
+                Some(_) => return Err(PgEnding::Client("gave no password".to_owned())),
                 None => self.read_either().await?,
             }
         }
     }
 
     /// Sends one message of the exchange and returns the answer. An error goes to the client.
-    async fn step(&mut self, message: &[u8], expected: u32) -> Result<String, Ending> {
+    async fn step(&mut self, message: &[u8], expected: u32) -> Result<String, PgEnding> {
         let mut framed = BytesMut::new();
         frame::put(&mut framed, b'p', |body| body.put_slice(message));
         if let (_, Some(ending)) = self.forward(&framed).await {
@@ -88,20 +88,20 @@ impl Connection {
     }
 
     /// Waits for more from either side, while a session starts.
-    pub(super) async fn read_either(&mut self) -> Result<(), Ending> {
+    pub(super) async fn read_either(&mut self) -> Result<(), PgEnding> {
         tokio::select! {
-            read = self.client.fill() => ended(read).map_or(Ok(()), |why| Err(Ending::Client(why))),
+            read = self.client.fill() => ended(read).map_or(Ok(()), |why| Err(PgEnding::Client(why))),
             read = self.upstream.fill() => match ended(read) {
                 Some(reason) => Err(self.upstream_ended(reason).await),
                 None => Ok(()),
             },
-            () = self.context.closing.cancelled() => Err(Ending::Closing),
+            () = self.context.closing.cancelled() => Err(PgEnding::Closing),
         }
     }
 }
 
-fn not_scram() -> Ending {
-    Ending::Upstream("did not complete the SCRAM exchange".to_owned())
+fn not_scram() -> PgEnding {
+    PgEnding::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
 /// The client's final message, and the one that the server must answer it with.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use super::frame::{self, HEADER, Malformed};
+use super::frame::{self, HEADER, MalformedPg};
 use super::message::Message;
 
 /// A client's messages up to and with the one that asks for an answer.
@@ -12,7 +12,7 @@ use super::message::Message;
 pub(super) struct Segment {
     pub(super) bytes: Bytes,
     frames: Vec<Frame>,
-    pub(super) end: End,
+    pub(super) end: SegmentEnd,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ struct Frame {
 
 /// Which message ended a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum SegmentEnd {
     Sync,
     Flush,
     Query,
@@ -31,7 +31,7 @@ pub(super) enum End {
     Terminate,
 }
 
-impl End {
+impl SegmentEnd {
     fn of(tag: u8) -> Option<Self> {
         Some(match tag {
             b'S' => Self::Sync,
@@ -46,7 +46,7 @@ impl End {
 
 impl Segment {
     /// The messages in order.
-    pub(super) fn messages(&self) -> impl Iterator<Item = Result<Message<'_>, Malformed>> {
+    pub(super) fn messages(&self) -> impl Iterator<Item = Result<Message<'_>, MalformedPg>> {
         self.frames
             .iter()
             .map(|frame| Message::read(frame.tag, &self.bytes[frame.body.clone()]))
@@ -85,7 +85,7 @@ impl Cutter {
     }
 
     /// The next whole segment of `buffer`, which loses its bytes.
-    pub(super) fn cut(&mut self, buffer: &mut BytesMut) -> Result<Option<Segment>, Malformed> {
+    pub(super) fn cut(&mut self, buffer: &mut BytesMut) -> Result<Option<Segment>, MalformedPg> {
         while let Some((tag, length)) = frame::first(&buffer[self.scanned..], frame::from_client)? {
             let end = self.scanned + length;
             self.frames.push(Frame {
@@ -93,7 +93,7 @@ impl Cutter {
                 body: self.scanned + HEADER..end,
             });
             self.scanned = end;
-            if let Some(end) = End::of(tag) {
+            if let Some(end) = SegmentEnd::of(tag) {
                 let bytes = buffer.split_to(self.scanned).freeze();
                 self.scanned = 0;
                 let frames = std::mem::take(&mut self.frames);
@@ -120,7 +120,7 @@ mod tests {
         S\0\0\0\x04Q\0\0\0\x0dselect 1\0C\0\0\0\x06P\0S\0\0\0\x04\
         F\0\0\0\x0e\0\0\0\x01\0\0\0\0\0\0d\0\0\0\x05xX\0\0\0\x04";
 
-    fn cut(chunks: &[&[u8]]) -> Result<Vec<Segment>, Malformed> {
+    fn cut(chunks: &[&[u8]]) -> Result<Vec<Segment>, MalformedPg> {
         let (mut cutter, mut buffer, mut segments) =
             (Cutter::default(), BytesMut::new(), Vec::new());
         for chunk in chunks {
@@ -165,12 +165,12 @@ mod tests {
         assert_eq!(
             ends,
             [
-                End::Flush,
-                End::Sync,
-                End::Query,
-                End::Sync,
-                End::Function,
-                End::Terminate
+                SegmentEnd::Flush,
+                SegmentEnd::Sync,
+                SegmentEnd::Query,
+                SegmentEnd::Sync,
+                SegmentEnd::Function,
+                SegmentEnd::Terminate
             ]
         );
         let first: Vec<_> = segments[0].messages().map(Result::unwrap).collect();
@@ -194,14 +194,14 @@ mod tests {
     fn a_message_that_lies_about_its_length_is_refused() {
         assert!(matches!(
             cut(&[b"Q\0\0\0\x03"]),
-            Err(Malformed::Length {
+            Err(MalformedPg::Length {
                 tag: 'Q',
                 length: 3
             })
         ));
         assert!(matches!(
             cut(&[b"Q\xff\xff\xff\xff"]),
-            Err(Malformed::Length { .. })
+            Err(MalformedPg::Length { .. })
         ));
         let segments = cut(&[b"B\0\0\0\x05\0S\0\0\0\x04"]).unwrap();
         assert!(segments[0].messages().any(|message| message.is_err()));

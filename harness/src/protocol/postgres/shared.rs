@@ -12,7 +12,7 @@ pub struct Shared {
     /// Its name; none where a session of any database is meant.
     pub database: Option<String>,
     /// Transactions that are prepared for a second phase.
-    pub prepared: Prepared,
+    pub prepared: PreparedTransactions,
     /// What becomes of rows in tables that are queues.
     pub(crate) watch: Arc<Watch>,
 }
@@ -36,9 +36,9 @@ impl Shared {
 /// Prepared transactions by their identifiers: any session may commit one, also after the
 /// process that prepared it has died.
 #[derive(Clone, Debug, Default)]
-pub struct Prepared(Arc<Mutex<BTreeMap<String, Vec<Statement>>>>);
+pub struct PreparedTransactions(Arc<Mutex<BTreeMap<String, Vec<Statement>>>>);
 
-impl Prepared {
+impl PreparedTransactions {
     /// Whether none waits for its second phase.
     #[must_use]
     pub fn is_empty(&self) -> bool {

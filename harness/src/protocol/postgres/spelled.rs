@@ -10,13 +10,13 @@ use crate::sql::Cell;
 
 /// What one row says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Row {
+pub(super) struct SpelledRow {
     /// Values by the position of their bind in the statement, and in a COPY by their
     /// column; several where one bind holds a list.
     pub(super) by_position: BTreeMap<usize, Vec<String>>,
 }
 
-impl Row {
+impl SpelledRow {
     /// All its values.
     pub(super) fn all(&self) -> impl Iterator<Item = &String> {
         self.by_position.values().flatten()
@@ -33,9 +33,9 @@ impl Row {
 }
 
 /// The rows that a statement spells out: at least one.
-pub(super) fn rows(statement: &Statement) -> Vec<Row> {
+pub(super) fn rows(statement: &Statement) -> Vec<SpelledRow> {
     if let Some(copied) = &statement.copied {
-        let read = |row: &Vec<Bind>| Row::of(row.iter().map(texts));
+        let read = |row: &Vec<Bind>| SpelledRow::of(row.iter().map(texts));
         return copied.rows.iter().map(read).collect();
     }
     let values = statement.sql.values();
@@ -44,13 +44,13 @@ pub(super) fn rows(statement: &Statement) -> Vec<Row> {
     }
     if statement.binds.is_empty() {
         let literals = statement.sql.literals();
-        return vec![Row::of(literals.iter().map(|text| parts(text)))];
+        return vec![SpelledRow::of(literals.iter().map(|text| parts(text)))];
     }
     elements(statement)
 }
 
 /// One row for each tuple. A bind of the first tuple stands for its column.
-fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<Row> {
+fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<SpelledRow> {
     let cell = |cell: &Cell| match cell {
         Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),
         Cell::Literal(text) => parts(text),
@@ -89,15 +89,15 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<Row> {
                 }
             }
             by_position.retain(|_, texts: &mut Vec<String>| !texts.is_empty());
-            Row { by_position }
+            SpelledRow { by_position }
         })
         .collect()
 }
 
 /// One row for each element, where lists are taken apart that are all of one length; else
 /// one.
-fn elements(statement: &Statement) -> Vec<Row> {
-    let whole = || vec![Row::of(statement.binds.iter().map(texts))];
+fn elements(statement: &Statement) -> Vec<SpelledRow> {
+    let whole = || vec![SpelledRow::of(statement.binds.iter().map(texts))];
     if !statement.sql.takes_lists_apart() {
         return whole();
     }
@@ -120,7 +120,7 @@ fn elements(statement: &Statement) -> Vec<Row> {
                 Some(list) => list[at].clone(),
                 None => texts(bind),
             };
-            Row::of(statement.binds.iter().zip(&lists).map(value))
+            SpelledRow::of(statement.binds.iter().zip(&lists).map(value))
         })
         .collect()
 }
@@ -246,7 +246,7 @@ mod tests {
 
     /// What stands at a position of each row.
     fn at(statement: &Statement, position: usize) -> Vec<Vec<String>> {
-        let of = |row: &Row| row.by_position.get(&position).cloned().unwrap_or_default();
+        let of = |row: &SpelledRow| row.by_position.get(&position).cloned().unwrap_or_default();
         rows(statement).iter().map(of).collect()
     }
 

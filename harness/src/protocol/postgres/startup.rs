@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
 
-use super::connection::Connection;
-use super::ending::{Ending, refuse};
-use super::frame::{self, Body, Malformed, lossy};
-use super::round_trip::Rows;
+use super::connection::PgConnection;
+use super::ending::{PgEnding, refuse};
+use super::frame::{self, Body, MalformedPg, lossy};
+use super::round_trip::RowHandling;
 use super::scram::offers_binding;
 use super::shared::Shared;
 use crate::sql::of_search_path;
-use crate::tap::wire::{Side, ended};
+use crate::tap::wire::{BufferedSocket, ended};
 use crate::tap::{ConnectionContext, Extent, TapContext};
 use crate::tls::Stream;
 
@@ -25,9 +25,9 @@ const LONGEST: usize = 10_000;
 
 /// The cancellation keys of one tap's connections, as the dependency gave them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Keys(Arc<Mutex<HashSet<Bytes>>>);
+pub(super) struct CancelKeys(Arc<Mutex<HashSet<Bytes>>>);
 
-impl Keys {
+impl CancelKeys {
     fn add(&self, key: Bytes) -> Key {
         self.0
             .lock()
@@ -49,7 +49,7 @@ impl Keys {
 
 /// A key, for as long as its connection lives.
 pub(super) struct Key {
-    keys: Keys,
+    keys: CancelKeys,
     key: Bytes,
 }
 
@@ -75,10 +75,10 @@ enum Opening {
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
-    keys: Keys,
+    keys: CancelKeys,
     shared: Shared,
 ) -> String {
-    let mut client = Side::new(client);
+    let mut client = BufferedSocket::new(client);
     let opening = tokio::select! {
         opening = open(&mut client, &context.tap) => opening,
         () = context.closing.cancelled() => return "the tap was closed".to_owned(),
@@ -88,8 +88,8 @@ pub(super) async fn serve(
         Ok(Opening::Cancel { packet, key }) => {
             return cancel(&context, &keys, &packet, &key).await;
         }
-        Err(Ending::Client(reason)) => return format!("the client {reason}"),
-        Err(Ending::Malformed(malformed)) => {
+        Err(PgEnding::Client(reason)) => return format!("the client {reason}"),
+        Err(PgEnding::Malformed(malformed)) => {
             refuse(&mut client, &malformed).await;
             drain(&mut client, &context).await;
             return format!("the client was refused: {malformed}");
@@ -113,13 +113,17 @@ pub(super) async fn serve(
             return format!("the dependency could not be reached: {error}");
         }
     };
-    let mut connection =
-        Connection::new(context, client, Side::new(upstream), shared.watch.clone());
+    let mut connection = PgConnection::new(
+        context,
+        client,
+        BufferedSocket::new(upstream),
+        shared.watch.clone(),
+    );
     let tap = &connection.context.tap;
     if tap.director.reads_replies(&tap.dependency) {
-        connection.session.rows = Rows::Kept;
+        connection.session.rows = RowHandling::Kept;
     } else if shared.watch.is_needed() {
-        connection.session.rows = Rows::Read;
+        connection.session.rows = RowHandling::Read;
     }
     connection.session.elsewhere = shared.elsewhere(database(&startup[8..]));
     connection
@@ -140,7 +144,7 @@ pub(super) async fn serve(
 }
 
 /// Reads on until the client has gone or the tap is closed.
-async fn drain(client: &mut Side, context: &ConnectionContext) {
+async fn drain(client: &mut BufferedSocket, context: &ConnectionContext) {
     tokio::select! {
         () = client.drained() => {}
         () = context.closing.cancelled() => {}
@@ -148,20 +152,20 @@ async fn drain(client: &mut Side, context: &ConnectionContext) {
 }
 
 /// Reads startup packets up to one that says what the connection is for.
-async fn open(client: &mut Side, tap: &TapContext) -> Result<Opening, Ending> {
+async fn open(client: &mut BufferedSocket, tap: &TapContext) -> Result<Opening, PgEnding> {
     loop {
         let packet = loop {
             if let Some(packet) = startup_packet(&client.buffer)? {
                 break client.buffer.split_to(packet).freeze();
             }
             if let Some(reason) = ended(client.fill().await) {
-                return Err(Ending::Client(reason));
+                return Err(PgEnding::Client(reason));
             }
         };
         match (&packet[4..]).get_u32() {
             request @ (SSL_REQUEST | GSS_REQUEST) => negotiate(request, client, tap)
                 .await
-                .map_err(|error| Ending::Client(format!("lost its connection: {error}")))?,
+                .map_err(|error| PgEnding::Client(format!("lost its connection: {error}")))?,
             CANCEL_REQUEST => {
                 return Ok(Opening::Cancel {
                     key: packet.slice(8..),
@@ -177,7 +181,11 @@ async fn open(client: &mut Side, tap: &TapContext) -> Result<Opening, Ending> {
 }
 
 /// Answers a request for encryption.
-async fn negotiate(request: u32, client: &mut Side, tap: &TapContext) -> std::io::Result<()> {
+async fn negotiate(
+    request: u32,
+    client: &mut BufferedSocket,
+    tap: &TapContext,
+) -> std::io::Result<()> {
     match &tap.tls.authority {
         Some(authority) if request == SSL_REQUEST && !client.stream.is_encrypted() => {
             client.stream.write(b"S").await?;
@@ -188,23 +196,23 @@ async fn negotiate(request: u32, client: &mut Side, tap: &TapContext) -> std::io
 }
 
 /// The length of the startup packet at the start of `bytes`, once it is there.
-fn startup_packet(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
+fn startup_packet(bytes: &[u8]) -> Result<Option<usize>, MalformedPg> {
     let Some(length) = bytes.first_chunk::<4>() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(*length) as usize;
     if !(8..=LONGEST).contains(&length) {
-        return Err(Malformed::Startup(length));
+        return Err(MalformedPg::Startup(length));
     }
     Ok((bytes.len() >= length).then_some(length))
 }
 
 /// Refuses what a tap cannot pass on.
-fn check(version: u32, parameters: &[u8]) -> Result<(), Malformed> {
+fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     let [a, b, c, d] = version.to_be_bytes();
     let (major, minor) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
     if major != 3 {
-        return Err(Malformed::Version { major, minor });
+        return Err(MalformedPg::Version { major, minor });
     }
     let mut parameters = Body::new(b'0', parameters);
     while let (Ok(name), Ok(value)) = (
@@ -213,7 +221,7 @@ fn check(version: u32, parameters: &[u8]) -> Result<(), Malformed> {
     ) {
         let off = [&b"false"[..], b"off", b"no", b"0"];
         if name == b"replication" && !off.iter().any(|off| value.eq_ignore_ascii_case(off)) {
-            return Err(Malformed::Replication);
+            return Err(MalformedPg::Replication);
         }
     }
     Ok(())
@@ -269,7 +277,12 @@ fn search_path_of(options: &str) -> Option<String> {
 }
 
 /// Passes a cancellation on if it is for one of this tap's own connections.
-async fn cancel(context: &ConnectionContext, keys: &Keys, packet: &[u8], key: &[u8]) -> String {
+async fn cancel(
+    context: &ConnectionContext,
+    keys: &CancelKeys,
+    packet: &[u8],
+    key: &[u8],
+) -> String {
     if !keys.contains(key) {
         return "a cancellation for no connection of this tap".to_owned();
     }
@@ -281,7 +294,7 @@ async fn cancel(context: &ConnectionContext, keys: &Keys, packet: &[u8], key: &[
         Err(error) => return format!("the dependency could not be reached: {error}"),
     };
     let forwarded = context.tap.gate.forward(upstream.write(packet)).await;
-    let mut upstream = Side::new(upstream);
+    let mut upstream = BufferedSocket::new(upstream);
     upstream.finish().await;
     // The server closes once it has signalled the other connection.
     upstream.drained().await;
@@ -292,15 +305,15 @@ async fn cancel(context: &ConnectionContext, keys: &Keys, packet: &[u8], key: &[
     }
 }
 
-impl Connection {
+impl PgConnection {
     /// Passes the start of a session on until the dependency is ready for queries. Passwords
     /// and proofs go by unread, unless the dependency offers channel binding.
     async fn authenticate(
         &mut self,
         startup: &[u8],
-        keys: &Keys,
+        keys: &CancelKeys,
         key: &mut Option<Key>,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), PgEnding> {
         if let (_, Some(ending)) = self.forward(startup).await {
             return Err(ending);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::call::ReturnedRow;
 use super::queued::{affected_ids, became};
 use super::settled;
-use super::spelled::{self, Row};
+use super::spelled::{self, SpelledRow};
 use super::{PgRequest, Statement};
 use crate::call::{Concerns, Effect, Item, Subject, Wire, is_telling};
 use crate::ids::DependencyName;
@@ -21,7 +21,7 @@ fn row_copies(
     manifest: &Manifest,
     dependency: &DependencyName,
     statement: &Statement,
-    row: &Row,
+    row: &SpelledRow,
 ) -> Vec<String> {
     let known = manifest.dependencies.get(dependency);
     let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
@@ -259,7 +259,7 @@ fn row_ids(
     manifest: &Manifest,
     dependency: &DependencyName,
     statement: &Statement,
-    row: &Row,
+    row: &SpelledRow,
 ) -> Vec<String> {
     let mut ids = told_ids(manifest, dependency, statement, row);
     ids.extend(row_copies(manifest, dependency, statement, row));
@@ -270,7 +270,7 @@ fn told_ids(
     manifest: &Manifest,
     dependency: &DependencyName,
     statement: &Statement,
-    row: &Row,
+    row: &SpelledRow,
 ) -> Vec<String> {
     match manifest.messages.recognise.get(dependency) {
         Some(Recognise::AnyBind) => row.all().cloned().collect(),
@@ -302,9 +302,9 @@ fn subjects(wire: Wire<'_>, stage: &Stage, statements: &[&Statement]) -> Vec<Sub
 /// own to tell.
 fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement]) -> Vec<Subject> {
     let rows = spelled::rows(statement);
-    let ids_of = |row: &Row| row_ids(wire.manifest, wire.dependency, statement, row);
+    let ids_of = |row: &SpelledRow| row_ids(wire.manifest, wire.dependency, statement, row);
     // Its own value comes before one of another statement.
-    let captured = |own: &[Row]| {
+    let captured = |own: &[SpelledRow]| {
         let mut captured = BTreeMap::new();
         for other in others {
             capture(stage, other, &spelled::rows(other), &mut captured);
@@ -385,7 +385,7 @@ fn returned_ids(
 fn capture(
     stage: &Stage,
     statement: &Statement,
-    rows: &[Row],
+    rows: &[SpelledRow],
     captured: &mut BTreeMap<String, String>,
 ) {
     for (name, place) in &stage.capture {

@@ -4,7 +4,7 @@ use super::names::Executed;
 use super::table_names::TableNames;
 use super::undoing;
 use super::{Statement, TransactionStatus};
-use crate::sql::Kind;
+use crate::sql::StatementKind;
 
 /// The transaction of one session.
 #[derive(Debug)]
@@ -62,22 +62,30 @@ impl Transaction {
 
     /// Whether a transaction ends durably with these statements if all goes well.
     /// `ends` tells whether an implicit transaction ends with them.
-    pub(super) fn commits<'a>(&self, kinds: impl Iterator<Item = &'a Kind>, ends: bool) -> bool {
+    pub(super) fn commits<'a>(
+        &self,
+        kinds: impl Iterator<Item = &'a StatementKind>,
+        ends: bool,
+    ) -> bool {
         let mut block = self.status != TransactionStatus::Idle;
         let mut failed = self.status == TransactionStatus::Failed;
         let mut pending = self.awaits_sync();
         let mut commits = false;
         for kind in kinds {
             match kind {
-                Kind::Begin => block = true,
-                Kind::Commit { chain } => {
+                StatementKind::Begin => block = true,
+                StatementKind::Commit { chain } => {
                     commits |= !failed;
                     (block, failed, pending) = (*chain, false, false);
                 }
-                Kind::Rollback { chain } => (block, failed, pending) = (*chain, false, false),
-                Kind::RollbackTo(_) => failed = false,
-                Kind::PrepareTransaction(_) => (block, failed, pending) = (false, false, false),
-                Kind::RollbackPrepared(_) => {}
+                StatementKind::Rollback { chain } => {
+                    (block, failed, pending) = (*chain, false, false);
+                }
+                StatementKind::RollbackTo(_) => failed = false,
+                StatementKind::PrepareTransaction(_) => {
+                    (block, failed, pending) = (false, false, false);
+                }
+                StatementKind::RollbackPrepared(_) => {}
                 _ => pending |= !block,
             }
         }
@@ -94,32 +102,34 @@ impl Transaction {
         match executed.kind {
             // The server completes COMMIT only after it committed, and answers ROLLBACK
             // when the transaction had failed.
-            Kind::Commit { .. } => {
+            StatementKind::Commit { .. } => {
                 if tag == "COMMIT" {
                     durable.extend(self.committed());
                 } else {
                     self.rolled_back();
                 }
             }
-            Kind::Rollback { .. } | Kind::PrepareTransaction(_) => self.rolled_back(),
-            Kind::Savepoint(name) => self.savepoints.push(Savepoint {
+            StatementKind::Rollback { .. } | StatementKind::PrepareTransaction(_) => {
+                self.rolled_back();
+            }
+            StatementKind::Savepoint(name) => self.savepoints.push(Savepoint {
                 name,
                 executed: self.executed.len(),
                 tables: self.tables.clone(),
             }),
-            Kind::Release(name) => {
+            StatementKind::Release(name) => {
                 if let Some(at) = self.savepoint(&name) {
                     self.savepoints.truncate(at);
                 }
             }
-            Kind::RollbackTo(name) => {
+            StatementKind::RollbackTo(name) => {
                 if let Some(at) = self.savepoint(&name) {
                     self.executed.truncate(self.savepoints[at].executed);
                     self.tables.clone_from(&self.savepoints[at].tables);
                     self.savepoints.truncate(at + 1);
                 }
             }
-            Kind::Begin => {}
+            StatementKind::Begin => {}
             _ => self.push(executed, tag),
         }
     }
@@ -144,20 +154,20 @@ impl Transaction {
             return;
         }
         match &executed.kind {
-            Kind::CreateTemporary { name, until_commit } => {
+            StatementKind::CreateTemporary { name, until_commit } => {
                 self.tables.create(name, *until_commit);
             }
-            Kind::Drop(tables) => self.tables.drop(tables),
-            Kind::DiscardTemporary => self.tables.discard_temporary(),
-            Kind::DiscardAll => {
+            StatementKind::Drop(tables) => self.tables.drop(tables),
+            StatementKind::DiscardTemporary => self.tables.discard_temporary(),
+            StatementKind::DiscardAll => {
                 self.tables.discard_temporary();
                 self.tables.look_where_it_did_at_first();
             }
-            Kind::SearchPath {
+            StatementKind::SearchPath {
                 schema,
                 until_commit,
             } => self.tables.look_in(schema.clone(), *until_commit),
-            Kind::ResetSearchPath => self.tables.look_where_it_did_at_first(),
+            StatementKind::ResetSearchPath => self.tables.look_where_it_did_at_first(),
             _ => {}
         }
         executed.statement.wrote = wrote;
@@ -224,9 +234,9 @@ impl Transaction {
 }
 
 /// The count in the command tag of a statement that writes: `INSERT 0 1`, `UPDATE 3`.
-fn rows_written(tag: &str, kind: &Kind) -> Option<u64> {
+fn rows_written(tag: &str, kind: &StatementKind) -> Option<u64> {
     let (verb, counts) = tag.split_once(' ')?;
-    let copies = verb == "COPY" && matches!(kind, Kind::CopyIn(_));
+    let copies = verb == "COPY" && matches!(kind, StatementKind::CopyIn(_));
     let writes = copies || matches!(verb, "INSERT" | "UPDATE" | "DELETE" | "MERGE");
     writes
         .then(|| counts.rsplit(' ').next()?.parse().ok())
@@ -240,7 +250,7 @@ mod tests {
     use super::*;
 
     fn executed(sql: &str) -> Executed {
-        Executed::new(Statement::new(sql, Vec::new()), Kind::of(sql))
+        Executed::new(Statement::new(sql, Vec::new()), StatementKind::of(sql))
     }
 
     fn complete(transaction: &mut Transaction, statements: &[&str]) -> Vec<String> {
@@ -411,7 +421,10 @@ mod tests {
                 status,
                 ..Transaction::default()
             };
-            let kinds: Vec<_> = statements.iter().map(|sql| Kind::of(sql)).collect();
+            let kinds: Vec<_> = statements
+                .iter()
+                .map(|sql| StatementKind::of(sql))
+                .collect();
             transaction.commits(kinds.iter(), ends)
         };
         assert!(commits(Idle, &["insert"], true));
@@ -428,14 +441,14 @@ mod tests {
 
     #[test]
     fn the_count_of_rows_written_stands_in_the_tag() {
-        let written = |tag| rows_written(tag, &Kind::Plain);
+        let written = |tag| rows_written(tag, &StatementKind::Plain);
         assert_eq!(written("INSERT 0 2"), Some(2));
         assert_eq!(written("UPDATE 0"), Some(0));
         assert_eq!(written("MERGE 0"), Some(0));
         assert_eq!(written("SELECT 3"), None);
         assert_eq!(written("COMMIT"), None);
         assert_eq!(written("COPY 3"), None);
-        let copy = Kind::of("copy t from stdin");
+        let copy = StatementKind::of("copy t from stdin");
         assert_eq!(rows_written("COPY 3", &copy), Some(3));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Bind;
 use super::names::Executed;
-use crate::sql::Kind;
+use crate::sql::StatementKind;
 
 /// Lowers the counts of rows that later statements of the same transaction took away, and
 /// forgets them where the wire does not tell which.
@@ -13,14 +13,16 @@ pub(super) fn apply(executed: &mut [Executed]) {
         let (before, rest) = executed.split_at_mut(later);
         let taking = &rest[0];
         for earlier in before {
-            let Kind::Insert(table) = &earlier.kind else {
+            let StatementKind::Insert(table) = &earlier.kind else {
                 continue;
             };
             match &taking.kind {
-                Kind::Truncate(tables) | Kind::Drop(tables) if tables.contains(table) => {
+                StatementKind::Truncate(tables) | StatementKind::Drop(tables)
+                    if tables.contains(table) =>
+                {
                     earlier.statement.wrote = Some(0);
                 }
-                Kind::Delete(tables)
+                StatementKind::Delete(tables)
                     if tables.contains(table) && taking.statement.wrote != Some(0) =>
                 {
                     take_away(earlier, taking);
@@ -71,7 +73,7 @@ mod tests {
                         wrote: Some(*wrote),
                         ..Statement::new(*sql, binds.collect())
                     },
-                    Kind::of(sql),
+                    StatementKind::of(sql),
                 )
             })
             .collect();

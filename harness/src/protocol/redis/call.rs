@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::command::Command;
 use super::key::KeyPattern;
-use super::value::Value;
+use super::value::RespValue;
 use super::view::QueueEffect;
 use super::{describe, subject};
 use crate::call::{Answers, Asks};
@@ -25,7 +25,7 @@ pub struct RedisRequest {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RedisReply {
     /// The answer to each command, in order. Empty where none took effect.
-    pub answers: Vec<Value>,
+    pub answers: Vec<RespValue>,
     /// The error, if the whole call has failed.
     pub error: Option<String>,
     /// What it did to queues.
@@ -45,7 +45,7 @@ impl RedisRequest {
     pub fn effective<'r>(
         &'r self,
         reply: &'r RedisReply,
-    ) -> impl Iterator<Item = (&'r Command, &'r Value)> {
+    ) -> impl Iterator<Item = (&'r Command, &'r RespValue)> {
         let answered = self.commands.iter().zip(&reply.answers);
         answered.filter(|(command, answer)| command.took_effect(answer))
     }
@@ -53,12 +53,12 @@ impl RedisRequest {
 
 impl RedisReply {
     /// The answer to a request. A transaction whose watched keys changed answers nothing.
-    pub(super) fn of(request: &RedisRequest, value: Value) -> Self {
+    pub(super) fn of(request: &RedisRequest, value: RespValue) -> Self {
         if let Some(error) = value.error() {
             return Self::failed(error);
         }
         let answers = match value {
-            Value::List(items) if request.transaction => items,
+            RespValue::List(items) if request.transaction => items,
             _ if request.transaction => Vec::new(),
             value => vec![value],
         };
@@ -80,8 +80,8 @@ impl RedisReply {
     pub(super) fn written(&self) -> Option<Bytes> {
         let line = match (&self.error, self.answers.as_slice()) {
             (Some(error), _) => format!("-{}", error.replace(['\r', '\n'], " ")),
-            (None, [Value::Integer(number)]) => format!(":{number}"),
-            (None, [Value::Status(status)]) => format!("+{}", String::from_utf8_lossy(status)),
+            (None, [RespValue::Integer(number)]) => format!(":{number}"),
+            (None, [RespValue::Status(status)]) => format!("+{}", String::from_utf8_lossy(status)),
             _ => return None,
         };
         Some(Bytes::from(format!("{line}\r\n")))
@@ -99,14 +99,14 @@ pub(super) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
     }
     let after = |keys: usize| {
         let items = command.arguments.len().saturating_sub(keys);
-        Value::Integer(i64::try_from(items).unwrap_or(i64::MAX))
+        RespValue::Integer(i64::try_from(items).unwrap_or(i64::MAX))
     };
     let answer = match (command.name.as_str(), command.arguments.len()) {
         ("DEL" | "UNLINK", _) => after(0),
         ("HDEL" | "ZREM" | "SREM" | "XDEL" | "SADD" | "LPUSH" | "RPUSH", _) => after(1),
         ("XACK", _) => after(2),
-        ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => Value::Integer(1),
-        ("SET", 2) => Value::Status(Bytes::from_static(b"OK")),
+        ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => RespValue::Integer(1),
+        ("SET", 2) => RespValue::Status(Bytes::from_static(b"OK")),
         (name, _) => return Err(format!("what {name} would be answered cannot be told")),
     };
     Ok(RedisReply {

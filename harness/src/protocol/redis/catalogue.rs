@@ -1,7 +1,7 @@
 //! What is known of commands by their names: which keys they name, and what they do.
 
 /// Which arguments are keys.
-pub(super) enum Keys {
+pub(super) enum KeyPositions {
     None,
     First,
     /// The one behind the subcommand.
@@ -20,7 +20,7 @@ pub(super) enum Keys {
     Streams,
 }
 
-pub(super) fn keys_of(name: &str) -> Keys {
+pub(super) fn keys_of(name: &str) -> KeyPositions {
     match name {
         "PING" | "ECHO" | "HELLO" | "AUTH" | "SELECT" | "CLIENT" | "CONFIG" | "INFO" | "MULTI"
         | "EXEC" | "DISCARD" | "UNWATCH" | "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE"
@@ -29,25 +29,25 @@ pub(super) fn keys_of(name: &str) -> Keys {
         | "RANDOMKEY" | "WAIT" | "WAITAOF" | "ROLE" | "LATENCY" | "COMMAND" | "SLOWLOG"
         | "QUIT" | "RESET" | "ACL" | "MODULE" | "CLUSTER" | "READONLY" | "READWRITE"
         | "LASTSAVE" | "SAVE" | "BGSAVE" | "BGREWRITEAOF" | "SHUTDOWN" | "SWAPDB" | "DEBUG" => {
-            Keys::None
+            KeyPositions::None
         }
         "DEL" | "UNLINK" | "EXISTS" | "TOUCH" | "MGET" | "WATCH" | "SDIFF" | "SINTER"
         | "SUNION" | "SDIFFSTORE" | "SINTERSTORE" | "SUNIONSTORE" | "PFCOUNT" | "PFMERGE" => {
-            Keys::All
+            KeyPositions::All
         }
         "RENAME" | "RENAMENX" | "RPOPLPUSH" | "BRPOPLPUSH" | "LMOVE" | "BLMOVE" | "SMOVE"
-        | "COPY" | "ZRANGESTORE" | "LCS" | "GEOSEARCHSTORE" => Keys::FirstTwo,
-        "BLPOP" | "BRPOP" | "BZPOPMIN" | "BZPOPMAX" => Keys::AllButLast,
-        "MSET" | "MSETNX" => Keys::Pairs,
+        | "COPY" | "ZRANGESTORE" | "LCS" | "GEOSEARCHSTORE" => KeyPositions::FirstTwo,
+        "BLPOP" | "BRPOP" | "BZPOPMIN" | "BZPOPMAX" => KeyPositions::AllButLast,
+        "MSET" | "MSETNX" => KeyPositions::Pairs,
         "EVAL" | "EVALSHA" | "EVAL_RO" | "EVALSHA_RO" | "FCALL" | "FCALL_RO" | "BLMPOP"
-        | "BZMPOP" => Keys::Counted(1),
+        | "BZMPOP" => KeyPositions::Counted(1),
         "ZUNION" | "ZINTER" | "ZDIFF" | "SINTERCARD" | "ZINTERCARD" | "LMPOP" | "ZMPOP" => {
-            Keys::Counted(0)
+            KeyPositions::Counted(0)
         }
-        "ZUNIONSTORE" | "ZINTERSTORE" | "ZDIFFSTORE" => Keys::Stored,
-        "XREAD" | "XREADGROUP" => Keys::Streams,
-        "XGROUP" | "XINFO" | "OBJECT" | "MEMORY" | "BITOP" => Keys::Second,
-        _ => Keys::First,
+        "ZUNIONSTORE" | "ZINTERSTORE" | "ZDIFFSTORE" => KeyPositions::Stored,
+        "XREAD" | "XREADGROUP" => KeyPositions::Streams,
+        "XGROUP" | "XINFO" | "OBJECT" | "MEMORY" | "BITOP" => KeyPositions::Second,
+        _ => KeyPositions::First,
     }
 }
 

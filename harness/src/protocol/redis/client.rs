@@ -8,23 +8,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::net::TcpStream;
 
-use super::value::{Scanner, Value};
-use crate::tap::wire::Side;
+use super::value::{RespValue, Scanner};
+use crate::tap::wire::BufferedSocket;
 
 /// How long a server on this machine may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// How to log in at a server, and where the rehearsal's keys are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Access {
+pub(crate) struct RedisAccess {
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
     pub(crate) database: u32,
 }
 
 /// A connection of the harness's own.
-pub(crate) struct Client {
-    side: Side,
+pub(crate) struct RedisClient {
+    side: BufferedSocket,
     scanner: Scanner,
 }
 
@@ -39,12 +39,15 @@ pub enum ClientError {
     Refused(String),
 }
 
-impl Client {
-    pub(crate) async fn open(address: SocketAddr, access: &Access) -> Result<Self, ClientError> {
+impl RedisClient {
+    pub(crate) async fn open(
+        address: SocketAddr,
+        access: &RedisAccess,
+    ) -> Result<Self, ClientError> {
         let stream = in_time(TcpStream::connect(address)).await?;
         stream.set_nodelay(true)?;
         let mut client = Self {
-            side: Side::new(stream),
+            side: BufferedSocket::new(stream),
             scanner: Scanner::default(),
         };
         if let Some(password) = &access.password {
@@ -65,7 +68,7 @@ impl Client {
         self.side.stream.local_addr().ok().map(|own| own.port())
     }
 
-    pub(crate) async fn ask(&mut self, words: &[&[u8]]) -> Result<Value, ClientError> {
+    pub(crate) async fn ask(&mut self, words: &[&[u8]]) -> Result<RespValue, ClientError> {
         let request = written(words);
         in_time(self.side.stream.write(&request)).await?;
         let value = in_time(self.answer()).await?;
@@ -75,14 +78,14 @@ impl Client {
         }
     }
 
-    async fn answer(&mut self) -> io::Result<Value> {
+    async fn answer(&mut self) -> io::Result<RespValue> {
         let strange = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         loop {
             if !self.side.buffer.is_empty() {
                 let found = self.scanner.frame(&self.side.buffer).map_err(strange)?;
                 if let Some(length) = found {
                     let frame: Bytes = self.side.buffer.split_to(length).freeze();
-                    return Value::read(&frame).map_err(strange);
+                    return RespValue::read(&frame).map_err(strange);
                 }
             }
             if self.side.fill().await? == 0 {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::catalogue::{Keys, NOUGHT_IS_NOTHING, READS, SETTLING, is_receive, keys_of};
-use super::value::{Malformed, Scanner, Value};
+use super::catalogue::{KeyPositions, NOUGHT_IS_NOTHING, READS, SETTLING, is_receive, keys_of};
+use super::value::{MalformedResp, RespValue, Scanner};
 use crate::timeless::timeless;
 
 /// How long a command in one line may be, as the server has it.
@@ -29,7 +29,10 @@ pub(super) type Sent = (Bytes, Option<Command>);
 
 impl Commands {
     /// Takes the first whole command off the buffer.
-    pub(super) fn next(&mut self, buffer: &mut bytes::BytesMut) -> Result<Option<Sent>, Malformed> {
+    pub(super) fn next(
+        &mut self,
+        buffer: &mut bytes::BytesMut,
+    ) -> Result<Option<Sent>, MalformedResp> {
         match buffer.first() {
             None => Ok(None),
             Some(b'*') => {
@@ -37,18 +40,24 @@ impl Commands {
                     return Ok(None);
                 };
                 let bytes = buffer.split_to(length).freeze();
-                let words: Option<Vec<Bytes>> = match Value::read(&bytes)? {
-                    Value::List(items) => items.iter().map(|item| item.text().cloned()).collect(),
+                let words: Option<Vec<Bytes>> = match RespValue::read(&bytes)? {
+                    RespValue::List(items) => {
+                        items.iter().map(|item| item.text().cloned()).collect()
+                    }
                     _ => Some(Vec::new()),
                 };
-                let command = Command::of(words.ok_or(Malformed::Command)?);
+                let command = Command::of(words.ok_or(MalformedResp::Command)?);
                 Ok(Some((bytes, command)))
             }
-            Some(0x16) => Err(Malformed::Tls),
+            Some(0x16) => Err(MalformedResp::Tls),
             Some(_) => {
                 let Some(end) = buffer.iter().position(|byte| *byte == b'\n') else {
                     let long = buffer.len() > LONGEST_INLINE;
-                    return if long { Err(Malformed::Line) } else { Ok(None) };
+                    return if long {
+                        Err(MalformedResp::Line)
+                    } else {
+                        Ok(None)
+                    };
                 };
                 let bytes = buffer.split_to(end + 1).freeze();
                 let command = Command::of(words(&bytes)?);
@@ -59,7 +68,7 @@ impl Commands {
 }
 
 /// The words of a command in one line.
-fn words(line: &[u8]) -> Result<Vec<Bytes>, Malformed> {
+fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     let mut words = Vec::new();
     let mut bytes = line.iter().copied().peekable();
     while let Some(&first) = bytes.peek() {
@@ -76,7 +85,7 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, Malformed> {
                 (Some(open), Some(byte)) if byte == open => quote = None,
                 (Some(b'"'), Some(b'\\')) => word.extend(bytes.next()),
                 (_, Some(byte)) => word.push(byte),
-                (Some(_), None) => return Err(Malformed::Quotes),
+                (Some(_), None) => return Err(MalformedResp::Quotes),
             }
         }
         words.push(Bytes::from(word));
@@ -120,16 +129,16 @@ impl Command {
             at + 1..at + 1 + number
         };
         let places: Vec<usize> = match keys_of(&self.name) {
-            Keys::None => Vec::new(),
-            Keys::First => vec![0],
-            Keys::Second => vec![1],
-            Keys::FirstTwo => vec![0, 1],
-            Keys::All => (0..count).collect(),
-            Keys::AllButLast => (0..count.saturating_sub(1)).collect(),
-            Keys::Pairs => (0..count).step_by(2).collect(),
-            Keys::Counted(at) => counted(at).collect(),
-            Keys::Stored => std::iter::once(0).chain(counted(1)).collect(),
-            Keys::Streams => {
+            KeyPositions::None => Vec::new(),
+            KeyPositions::First => vec![0],
+            KeyPositions::Second => vec![1],
+            KeyPositions::FirstTwo => vec![0, 1],
+            KeyPositions::All => (0..count).collect(),
+            KeyPositions::AllButLast => (0..count.saturating_sub(1)).collect(),
+            KeyPositions::Pairs => (0..count).step_by(2).collect(),
+            KeyPositions::Counted(at) => counted(at).collect(),
+            KeyPositions::Stored => std::iter::once(0).chain(counted(1)).collect(),
+            KeyPositions::Streams => {
                 let from = self.option("STREAMS").map_or(count, |at| at + 1);
                 (from..from + count.saturating_sub(from) / 2).collect()
             }
@@ -164,11 +173,11 @@ impl Command {
     }
 
     /// Whether it did something, or told something, by its answer.
-    pub fn took_effect(&self, answer: &Value) -> bool {
+    pub fn took_effect(&self, answer: &RespValue) -> bool {
         match answer {
-            Value::Error(_) => false,
+            RespValue::Error(_) => false,
             answer if answer.is_nothing() => self.is_read(),
-            Value::Integer(0) => !NOUGHT_IS_NOTHING.contains(&self.name.as_str()),
+            RespValue::Integer(0) => !NOUGHT_IS_NOTHING.contains(&self.name.as_str()),
             _ => true,
         }
     }
@@ -189,7 +198,7 @@ impl Command {
     }
 
     /// Whether it changed something for good.
-    pub fn wrote(&self, answer: &Value) -> bool {
+    pub fn wrote(&self, answer: &RespValue) -> bool {
         !self.is_read() && self.took_effect(answer)
     }
 }

@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 
-use super::{KeyPattern, Kind, RedisQueue};
+use super::{KeyKind, KeyPattern, RedisQueue};
 use crate::manifest::context::Context;
 use crate::manifest::node::{Node, Value};
 use crate::manifest::table::Table;
@@ -84,19 +84,19 @@ fn read_queue<'n>(
         table.refuse(cx, &["claim"], "a `sorted_set`");
     }
     let kind = match kind {
-        "list" => Kind::List { key },
+        "list" => KeyKind::List { key },
         "stream" => {
             table.refuse(cx, &["processing"], "a `list` or a `sorted_set`");
             let (group, _) = table.need_text(cx, "group")?;
             let group = group.to_owned();
-            Kind::Stream { key, group }
+            KeyKind::Stream { key, group }
         }
         _ => {
             let claim = match table.get("claim") {
                 None => None,
                 Some(node) => Some(read_key(cx, node, &table.what("claim"))?),
             };
-            Kind::Sorted { key, claim }
+            KeyKind::Sorted { key, claim }
         }
     };
     let processing = match table.get("processing") {

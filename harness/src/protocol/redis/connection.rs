@@ -8,9 +8,9 @@ use super::call::{RedisReply, RedisRequest};
 use super::command::{Command, Commands};
 use super::script::Script;
 use super::session::{Class, Session};
-use super::value::{Malformed, Scanner, Value};
+use super::value::{MalformedResp, RespValue, Scanner};
 use super::view::View;
-use crate::tap::wire::{self, Side, Stopped, ended};
+use crate::tap::wire::{self, BufferedSocket, Stopped, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Discard, Extent, Reply, Request,
     Side as Boundary,
@@ -23,7 +23,7 @@ const LARGEST_AHEAD: usize = 16 << 20;
 
 /// Why a connection ends.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(super) enum RedisEnding {
     /// The client left.
     Client(String),
     /// The tap is being closed.
@@ -35,10 +35,10 @@ pub(super) enum Ending {
     /// The gate is closed, and the client may not notice.
     GateClosed,
     /// The client does not speak the protocol.
-    Malformed(Malformed),
+    Malformed(MalformedResp),
 }
 
-impl From<Stopped> for Ending {
+impl From<Stopped> for RedisEnding {
     fn from(stopped: Stopped) -> Self {
         match stopped {
             Stopped::GateClosed => Self::GateClosed,
@@ -49,10 +49,10 @@ impl From<Stopped> for Ending {
 }
 
 /// A tapped connection.
-pub(super) struct Connection {
+pub(super) struct RedisConnection {
     pub(super) context: ConnectionContext,
-    pub(super) client: Side,
-    pub(super) upstream: Side,
+    pub(super) client: BufferedSocket,
+    pub(super) upstream: BufferedSocket,
     pub(super) session: Session,
     pub(super) scanner: Scanner,
     /// A call that was forwarded, and whose answer was not seen yet.
@@ -65,7 +65,7 @@ pub(super) struct Connection {
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
 pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<View>) -> String {
-    let mut client = Side::new(client);
+    let mut client = BufferedSocket::new(client);
     if context.tap.gate.is_closed() {
         tokio::select! {
             () = client.drained() => {}
@@ -86,10 +86,10 @@ pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<
             return format!("the dependency could not be reached: {error}");
         }
     };
-    let mut connection = Connection {
+    let mut connection = RedisConnection {
         context,
         client,
-        upstream: Side::new(upstream),
+        upstream: BufferedSocket::new(upstream),
         session: Session::default(),
         scanner: Scanner::default(),
         outstanding: None,
@@ -103,21 +103,21 @@ pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<
     }
 }
 
-impl Connection {
+impl RedisConnection {
     fn director(&self) -> &dyn Director {
         self.context.tap.director.as_ref()
     }
 
-    async fn run(&mut self) -> Result<std::convert::Infallible, Ending> {
+    async fn run(&mut self) -> Result<std::convert::Infallible, RedisEnding> {
         loop {
             loop {
                 let next = self.commands.next(&mut self.client.buffer);
-                let Some((sent, command)) = next.map_err(Ending::Malformed)? else {
+                let Some((sent, command)) = next.map_err(RedisEnding::Malformed)? else {
                     break;
                 };
                 // What a dead process left in its socket is not a call any more.
                 if self.context.tap.gate.is_closed() {
-                    return Err(Ending::GateClosed);
+                    return Err(RedisEnding::GateClosed);
                 }
                 match command {
                     Some(command) => self.exchange(sent, command).await?,
@@ -132,17 +132,17 @@ impl Connection {
             tokio::select! {
                 biased;
                 read = self.client.fill() => if let Some(reason) = ended(read) {
-                    return Err(Ending::Client(reason));
+                    return Err(RedisEnding::Client(reason));
                 },
                 read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(Ending::Upstream(reason));
+                    return Err(RedisEnding::Upstream(reason));
                 },
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
+                () = self.context.closing.cancelled() => return Err(RedisEnding::Closing),
             }
         }
     }
 
-    async fn exchange(&mut self, sent: Bytes, command: Command) -> Result<(), Ending> {
+    async fn exchange(&mut self, sent: Bytes, command: Command) -> Result<(), RedisEnding> {
         match self.session.class(&command) {
             Class::Call(request) => {
                 let transaction = request.transaction;
@@ -170,7 +170,7 @@ impl Connection {
         }
     }
 
-    async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), Ending> {
+    async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), RedisEnding> {
         let transaction = request.transaction;
         let call = Arc::new(Call {
             id: self.director().next_call(),
@@ -186,7 +186,7 @@ impl Connection {
                 self.director().misbehaved(&call, Err(reason));
             }
             Before::ForwardTwice => self.first_of_two(&call, sent, transaction).await?,
-            Before::Discard(how) => return Err(Ending::Discarded(how)),
+            Before::Discard(how) => return Err(RedisEnding::Discarded(how)),
             Before::Answer(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 if transaction {
                     self.drop_transaction().await?;
@@ -194,21 +194,21 @@ impl Connection {
                 return self.tell(reply).await;
             }
             // Another protocol's reply says nothing that this client would understand.
-            Before::Answer(_) => return Err(Ending::Discarded(Discard::Close)),
+            Before::Answer(_) => return Err(RedisEnding::Discarded(Discard::Close)),
         }
         self.send(&call, sent).await?;
         if let Some(reason) = self.client.left.take() {
-            return Err(Ending::Client(reason));
+            return Err(RedisEnding::Client(reason));
         }
         let (frame, value) = self.outcome().await?;
         let reply = reply_to(&call, value, &self.view, self.script.as_ref()).await;
         match self.held_after(&call, reply).await? {
             After::Deliver => self.deliver(&frame).await,
-            After::Discard(how) => Err(Ending::Discarded(how)),
+            After::Discard(how) => Err(RedisEnding::Discarded(how)),
             After::Replace(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 self.tell(reply).await
             }
-            After::Replace(_) => Err(Ending::Discarded(Discard::Close)),
+            After::Replace(_) => Err(RedisEnding::Discarded(Discard::Close)),
         }
     }
 
@@ -218,7 +218,7 @@ impl Connection {
         call: &Arc<Call>,
         sent: &Bytes,
         transaction: bool,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), RedisEnding> {
         self.send(call, sent).await?;
         let (_, value) = self.outcome().await?;
         let reply = reply_to(call, value, &self.view, self.script.as_ref()).await;
@@ -238,32 +238,32 @@ impl Connection {
     }
 
     /// A transaction that is not to be executed: the dependency forgets it too.
-    async fn drop_transaction(&mut self) -> Result<(), Ending> {
+    async fn drop_transaction(&mut self) -> Result<(), RedisEnding> {
         self.forward(b"*1\r\n$7\r\nDISCARD\r\n").await?;
         self.answer().await.map(|_| ())
     }
 
-    async fn held_before(&mut self, call: &Arc<Call>) -> Result<Before, Ending> {
+    async fn held_before(&mut self, call: &Arc<Call>) -> Result<Before, RedisEnding> {
         let decided = wire::decided(call, &self.context, &mut self.client, LARGEST_AHEAD);
-        decided.await.map_err(Ending::from)
+        decided.await.map_err(RedisEnding::from)
     }
 
-    async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, Ending> {
+    async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, RedisEnding> {
         let director = Arc::clone(&self.context.tap.director);
         let decision = director.after(Arc::clone(call), Arc::new(reply), true);
         self.script = None;
         let ending = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
-            reason = self.client.gone(LARGEST_AHEAD) => Ending::Client(reason),
-            () = self.context.closing.cancelled() => Ending::Closing,
+            reason = self.client.gone(LARGEST_AHEAD) => RedisEnding::Client(reason),
+            () = self.context.closing.cancelled() => RedisEnding::Closing,
         };
         director.abandoned(call, Boundary::After);
         Err(ending)
     }
 
     /// Forwards a call, which is outstanding from then on.
-    async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), Ending> {
+    async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), RedisEnding> {
         let wrapped = self.wrap(call, sent).await;
         let sent = wrapped.as_deref().unwrap_or(sent);
         self.outstanding = Some(Arc::clone(call));
@@ -292,32 +292,32 @@ impl Connection {
         Some(bytes)
     }
 
-    async fn forward(&mut self, bytes: &[u8]) -> Result<(), Ending> {
+    async fn forward(&mut self, bytes: &[u8]) -> Result<(), RedisEnding> {
         self.pass(bytes).await.1.map_or(Ok(()), Err)
     }
 
     /// Writes to the dependency through the gate.
-    async fn pass(&mut self, bytes: &[u8]) -> (Extent, Option<Ending>) {
+    async fn pass(&mut self, bytes: &[u8]) -> (Extent, Option<RedisEnding>) {
         let (context, upstream) = (&self.context, &mut self.upstream);
         let passing = wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD);
         let (extent, stopped) = passing.await;
-        (extent, stopped.map(Ending::from))
+        (extent, stopped.map(RedisEnding::from))
     }
 
     /// The answer to the outstanding call.
-    async fn outcome(&mut self) -> Result<(Bytes, Value), Ending> {
+    async fn outcome(&mut self) -> Result<(Bytes, RespValue), RedisEnding> {
         match self.answer().await {
             Ok(answer) => {
                 self.outstanding = None;
                 Ok(answer)
             }
-            Err(Ending::Upstream(reason)) => Err(self.broken(reason).await),
+            Err(RedisEnding::Upstream(reason)) => Err(self.broken(reason).await),
             Err(ending) => Err(ending),
         }
     }
 
     /// Reads until an answer is whole. What is pushed meanwhile goes on.
-    async fn answer(&mut self) -> Result<(Bytes, Value), Ending> {
+    async fn answer(&mut self) -> Result<(Bytes, RespValue), RedisEnding> {
         loop {
             while let Some((frame, value)) = self.next_frame()? {
                 if self.session.takes_push(&value) {
@@ -329,25 +329,25 @@ impl Connection {
             tokio::select! {
                 biased;
                 read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(Ending::Upstream(reason));
+                    return Err(RedisEnding::Upstream(reason));
                 },
-                reason = self.client.gone(LARGEST_AHEAD) => return Err(Ending::Client(reason)),
-                () = self.context.closing.cancelled() => return Err(Ending::Closing),
+                reason = self.client.gone(LARGEST_AHEAD) => return Err(RedisEnding::Client(reason)),
+                () = self.context.closing.cancelled() => return Err(RedisEnding::Closing),
             }
         }
     }
 
     /// The dependency ended the connection while a call was outstanding.
-    async fn broken(&mut self, reason: String) -> Ending {
+    async fn broken(&mut self, reason: String) -> RedisEnding {
         let Some(call) = self.outstanding.take() else {
-            return Ending::Upstream(reason);
+            return RedisEnding::Upstream(reason);
         };
         let broken = Reply::Broken {
             reason: reason.clone(),
         };
         match self.held_after(&call, broken).await {
             Ok(After::Deliver) => {}
-            Ok(After::Discard(how)) => return Ending::Discarded(how),
+            Ok(After::Discard(how)) => return RedisEnding::Discarded(how),
             Ok(After::Replace(reply)) => {
                 if let Some(reply) = reply.get::<RedisReply>()
                     && let Err(ending) = self.tell(reply).await
@@ -357,28 +357,28 @@ impl Connection {
             }
             Err(ending) => return ending,
         }
-        Ending::Upstream(reason)
+        RedisEnding::Upstream(reason)
     }
 
-    fn next_frame(&mut self) -> Result<Option<(Bytes, Value)>, Ending> {
+    fn next_frame(&mut self) -> Result<Option<(Bytes, RespValue)>, RedisEnding> {
         next_frame(&mut self.upstream.buffer, &mut self.scanner)
     }
 
     /// Gives the client an answer of the harness's own.
-    async fn tell(&mut self, reply: &RedisReply) -> Result<(), Ending> {
+    async fn tell(&mut self, reply: &RedisReply) -> Result<(), RedisEnding> {
         match reply.written() {
             Some(bytes) => self.deliver(&bytes).await,
-            None => Err(Ending::Discarded(Discard::Close)),
+            None => Err(RedisEnding::Discarded(Discard::Close)),
         }
     }
 
-    async fn deliver(&mut self, frame: &[u8]) -> Result<(), Ending> {
+    async fn deliver(&mut self, frame: &[u8]) -> Result<(), RedisEnding> {
         tokio::select! {
             biased;
             written = self.client.stream.write(frame) => {
-                written.map_err(|error| Ending::Client(format!("lost its connection: {error}")))
+                written.map_err(|error| RedisEnding::Client(format!("lost its connection: {error}")))
             }
-            () = self.context.closing.cancelled() => Err(Ending::Closing),
+            () = self.context.closing.cancelled() => Err(RedisEnding::Closing),
         }
     }
 }
@@ -387,24 +387,24 @@ impl Connection {
 pub(super) fn next_frame(
     buffer: &mut BytesMut,
     scanner: &mut Scanner,
-) -> Result<Option<(Bytes, Value)>, Ending> {
+) -> Result<Option<(Bytes, RespValue)>, RedisEnding> {
     if buffer.is_empty() {
         return Ok(None);
     }
-    let strange = |fault| Ending::Upstream(format!("does not speak RESP: {fault}"));
+    let strange = |fault| RedisEnding::Upstream(format!("does not speak RESP: {fault}"));
     let Some(length) = scanner.frame(buffer).map_err(strange)? else {
         return Ok(None);
     };
     let frame = buffer.split_to(length).freeze();
-    let value = Value::read(&frame).map_err(strange)?;
+    let value = RespValue::read(&frame).map_err(strange)?;
     Ok(Some((frame, value)))
 }
 
 /// The answer that the client gets, if this frame completes one.
 pub(super) fn for_client(
     script: Option<&mut Script>,
-    answer: (Bytes, Value),
-) -> Option<(Bytes, Value)> {
+    answer: (Bytes, RespValue),
+) -> Option<(Bytes, RespValue)> {
     match script {
         Some(script) => script.take(answer),
         None => Some(answer),
@@ -413,7 +413,7 @@ pub(super) fn for_client(
 
 pub(super) async fn reply_to(
     call: &Call,
-    value: Value,
+    value: RespValue,
     view: &View,
     script: Option<&Script>,
 ) -> Reply {

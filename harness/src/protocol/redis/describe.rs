@@ -2,7 +2,7 @@
 
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
-use super::value::Value;
+use super::value::RespValue;
 
 /// How much of a content is kept for people.
 const SHOWN: usize = 16 * 1024;
@@ -49,15 +49,17 @@ pub(crate) fn reply(reply: &RedisReply) -> String {
     }
 }
 
-fn answer(value: &Value) -> String {
+fn answer(value: &RespValue) -> String {
     match value {
-        Value::Error(text) => format!("error {}", String::from_utf8_lossy(text)),
-        Value::Status(text) | Value::Scalar(text) => String::from_utf8_lossy(text).into_owned(),
-        Value::Integer(number) => number.to_string(),
-        Value::Null => "nothing".to_owned(),
-        Value::Text(text) => format!("{} bytes", text.len()),
-        Value::List(items) | Value::Push(items) => format!("a list of {}", items.len()),
-        Value::Map(pairs) => format!("a map of {}", pairs.len()),
+        RespValue::Error(text) => format!("error {}", String::from_utf8_lossy(text)),
+        RespValue::Status(text) | RespValue::Scalar(text) => {
+            String::from_utf8_lossy(text).into_owned()
+        }
+        RespValue::Integer(number) => number.to_string(),
+        RespValue::Null => "nothing".to_owned(),
+        RespValue::Text(text) => format!("{} bytes", text.len()),
+        RespValue::List(items) | RespValue::Push(items) => format!("a list of {}", items.len()),
+        RespValue::Map(pairs) => format!("a map of {}", pairs.len()),
     }
 }
 

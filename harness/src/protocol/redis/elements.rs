@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::command::Command;
-use super::value::Value;
+use super::value::RespValue;
 
 /// One part of a command, or one element of an answer.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -139,26 +139,28 @@ impl Command {
     }
 
     /// What its answer hands over, if it is a command that receives.
-    pub(crate) fn received(&self, answer: &Value) -> Vec<Element> {
+    pub(crate) fn received(&self, answer: &RespValue) -> Vec<Element> {
         let key = self
             .keys()
             .first()
             .map(|key| (*key).clone())
             .unwrap_or_default();
-        let plain = |key: &Bytes, value: &Value| {
+        let plain = |key: &Bytes, value: &RespValue| {
             Some(Element {
                 key: key.clone(),
                 text: value.text()?.clone(),
                 ..Element::default()
             })
         };
-        let every = |key: &Bytes, value: &Value| -> Vec<Element> {
+        let every = |key: &Bytes, value: &RespValue| -> Vec<Element> {
             match value {
-                Value::List(items) => items.iter().filter_map(|item| plain(key, item)).collect(),
+                RespValue::List(items) => {
+                    items.iter().filter_map(|item| plain(key, item)).collect()
+                }
                 value => plain(key, value).into_iter().collect(),
             }
         };
-        let named = |items: &[Value]| items.first().and_then(Value::text).cloned();
+        let named = |items: &[RespValue]| items.first().and_then(RespValue::text).cloned();
         match self.name.as_str() {
             "LPOP" | "RPOP" | "RPOPLPUSH" | "BRPOPLPUSH" | "LMOVE" | "BLMOVE" | "SPOP" => {
                 every(&key, answer)
@@ -201,9 +203,9 @@ impl Command {
 }
 
 /// Members of an answer that lists them with their scores, as pairs or one after the other.
-fn members(answer: &Value) -> Vec<Value> {
+fn members(answer: &RespValue) -> Vec<RespValue> {
     match answer.items().first() {
-        Some(Value::List(_)) => {
+        Some(RespValue::List(_)) => {
             let pairs = answer.items().iter();
             pairs
                 .filter_map(|pair| pair.items().first().cloned())
@@ -213,9 +215,9 @@ fn members(answer: &Value) -> Vec<Value> {
     }
 }
 
-fn of_streams(answer: &Value) -> Vec<Element> {
-    let streams: Vec<(&Value, &Value)> = match answer {
-        Value::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
+fn of_streams(answer: &RespValue) -> Vec<Element> {
+    let streams: Vec<(&RespValue, &RespValue)> = match answer {
+        RespValue::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
         _ => answer
             .items()
             .iter()
@@ -234,14 +236,14 @@ fn of_streams(answer: &Value) -> Vec<Element> {
         .collect()
 }
 
-fn of_entries(key: &Bytes, entries: &Value) -> Vec<Element> {
+fn of_entries(key: &Bytes, entries: &RespValue) -> Vec<Element> {
     let entries = entries.items().iter();
     entries
         .filter_map(|entry| {
             let (id, fields) = match entry {
-                Value::List(parts) => match parts.as_slice() {
+                RespValue::List(parts) => match parts.as_slice() {
                     // What was deleted meanwhile has no fields.
-                    [id, Value::List(fields)] => (id.text()?, fields.as_slice()),
+                    [id, RespValue::List(fields)] => (id.text()?, fields.as_slice()),
                     _ => return None,
                 },
                 id => (id.text()?, &[][..]),
@@ -290,15 +292,15 @@ mod tests {
         Command::new(&words)
     }
 
-    fn text(text: &str) -> Value {
-        Value::Text(Bytes::copy_from_slice(text.as_bytes()))
+    fn text(text: &str) -> RespValue {
+        RespValue::Text(Bytes::copy_from_slice(text.as_bytes()))
     }
 
-    fn list(items: &[Value]) -> Value {
-        Value::List(items.to_vec())
+    fn list(items: &[RespValue]) -> RespValue {
+        RespValue::List(items.to_vec())
     }
 
-    fn received(line: &str, answer: &Value) -> Vec<(String, String)> {
+    fn received(line: &str, answer: &RespValue) -> Vec<(String, String)> {
         let shown = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let elements = command(line).received(answer).into_iter();
         elements
@@ -324,7 +326,7 @@ mod tests {
             two[..1]
         );
         assert_eq!(received("BLMOVE jobs p LEFT LEFT 0", &a), two[..1]);
-        assert_eq!(received("BLPOP jobs 1", &Value::Null), []);
+        assert_eq!(received("BLPOP jobs 1", &RespValue::Null), []);
         let popped = list(&[text("jobs"), list(&[a.clone(), b.clone()])]);
         assert_eq!(received("LMPOP 1 jobs LEFT COUNT 2", &popped), two);
         let flat = list(&[a.clone(), text("1"), b.clone(), text("2")]);
@@ -339,7 +341,7 @@ mod tests {
         let streams = list(&[list(&[text("s"), list(std::slice::from_ref(&entry))])]);
         let line = "XREADGROUP GROUP g c STREAMS s >";
         assert_eq!(received(line, &streams), [pair("s", "1-0")]);
-        let map = Value::Map(vec![(text("s"), list(std::slice::from_ref(&entry)))]);
+        let map = RespValue::Map(vec![(text("s"), list(std::slice::from_ref(&entry)))]);
         assert_eq!(received(line, &map), [pair("s", "1-0")]);
         let claimed = list(&[text("0-0"), list(&[entry]), list(&[])]);
         assert_eq!(

@@ -5,36 +5,40 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::connection::{Connection, Ending, for_client, next_frame, reply_to};
-use crate::tap::wire::Side;
+use super::connection::{RedisConnection, RedisEnding, for_client, next_frame, reply_to};
+use crate::tap::wire::BufferedSocket;
 use crate::tap::{Discard, Side as Boundary};
 
-impl Connection {
+impl RedisConnection {
     /// Ends both sides, and says why.
-    pub(super) async fn end(mut self, ending: Ending) -> String {
+    pub(super) async fn end(mut self, ending: RedisEnding) -> String {
         match &ending {
-            Ending::Malformed(malformed) => {
+            RedisEnding::Malformed(malformed) => {
                 let answer = format!("-ERR Protocol error: {malformed}\r\n");
                 // It may be gone, or not listening; its connection ends either way.
                 let _ = self.client.stream.write(answer.as_bytes()).now_or_never();
                 self.client.finish().await;
             }
-            Ending::Upstream(_) | Ending::Discarded(Discard::Close) => self.client.finish().await,
+            RedisEnding::Upstream(_) | RedisEnding::Discarded(Discard::Close) => {
+                self.client.finish().await;
+            }
             // A client that is about to be killed must not see its connection end before.
-            Ending::GateClosed => tokio::select! {
+            RedisEnding::GateClosed => tokio::select! {
                 () = self.client.drained() => {}
                 () = self.context.closing.cancelled() => {}
             },
-            Ending::Closing if !self.context.cut.is_cancelled() => {}
-            Ending::Closing | Ending::Discarded(Discard::Reset) => {
+            RedisEnding::Closing if !self.context.cut.is_cancelled() => {}
+            RedisEnding::Closing | RedisEnding::Discarded(Discard::Reset) => {
                 // Closing sends a reset when nothing may linger.
                 let _ = self.client.stream.set_zero_linger();
             }
-            Ending::Client(_) => {}
+            RedisEnding::Client(_) => {}
         }
         let stays = matches!(
             ending,
-            Ending::Malformed(_) | Ending::Upstream(_) | Ending::Discarded(Discard::Close)
+            RedisEnding::Malformed(_)
+                | RedisEnding::Upstream(_)
+                | RedisEnding::Discarded(Discard::Close)
         );
         let Self {
             context,
@@ -90,21 +94,21 @@ impl Connection {
 }
 
 /// Waits for the client's own end, so that closing in order does not become a reset.
-async fn drained(client: &mut Option<Side>) {
+async fn drained(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drained().await,
         None => std::future::pending().await,
     }
 }
 
-fn reason(ending: &Ending) -> String {
+fn reason(ending: &RedisEnding) -> String {
     match ending {
-        Ending::Client(reason) => format!("the client {reason}"),
-        Ending::Closing => "the tap was closed".to_owned(),
-        Ending::Upstream(reason) => format!("the dependency {reason}"),
-        Ending::Discarded(Discard::Close) => "closed by a fault".to_owned(),
-        Ending::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
-        Ending::GateClosed => "the gate was closed".to_owned(),
-        Ending::Malformed(malformed) => format!("the client was refused: {malformed}"),
+        RedisEnding::Client(reason) => format!("the client {reason}"),
+        RedisEnding::Closing => "the tap was closed".to_owned(),
+        RedisEnding::Upstream(reason) => format!("the dependency {reason}"),
+        RedisEnding::Discarded(Discard::Close) => "closed by a fault".to_owned(),
+        RedisEnding::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
+        RedisEnding::GateClosed => "the gate was closed".to_owned(),
+        RedisEnding::Malformed(malformed) => format!("the client was refused: {malformed}"),
     }
 }

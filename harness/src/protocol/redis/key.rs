@@ -7,11 +7,11 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPattern {
     written: String,
-    pieces: Vec<Piece>,
+    pieces: Vec<KeyPiece>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece {
+enum KeyPiece {
     Literal(String),
     Anything,
     Id,
@@ -27,19 +27,19 @@ impl KeyPattern {
         while !rest.is_empty() {
             let end = rest.find(['*', '{']).unwrap_or(rest.len());
             if end > 0 {
-                pieces.push(Piece::Literal(rest[..end].to_owned()));
+                pieces.push(KeyPiece::Literal(rest[..end].to_owned()));
                 rest = &rest[end..];
             } else if let Some(after) = rest.strip_prefix('*') {
-                pieces.push(Piece::Anything);
+                pieces.push(KeyPiece::Anything);
                 rest = after;
             } else {
                 let close = rest.find('}').ok_or_else(|| rest.to_owned())?;
                 let (segment, after) = rest.split_at(close + 1);
                 match segment {
-                    "{job}" | "{message}" => pieces.push(Piece::Id),
+                    "{job}" | "{message}" => pieces.push(KeyPiece::Id),
                     // Where a cluster looks for the part that it hashes.
                     _ if !segment.contains(['*']) => {
-                        pieces.push(Piece::Literal(segment.to_owned()));
+                        pieces.push(KeyPiece::Literal(segment.to_owned()));
                     }
                     _ => return Err(segment.to_owned()),
                 }
@@ -52,7 +52,7 @@ impl KeyPattern {
 
     /// Whether it names an id.
     pub fn has_id(&self) -> bool {
-        self.pieces.contains(&Piece::Id)
+        self.pieces.contains(&KeyPiece::Id)
     }
 
     /// Holds a key against it; gives the id that it names.
@@ -65,8 +65,8 @@ impl KeyPattern {
         let mut glob = String::new();
         for piece in &self.pieces {
             match piece {
-                Piece::Literal(text) => glob.push_str(&Self::escaped(text)),
-                Piece::Anything | Piece::Id => glob.push('*'),
+                KeyPiece::Literal(text) => glob.push_str(&Self::escaped(text)),
+                KeyPiece::Anything | KeyPiece::Id => glob.push('*'),
             }
         }
         glob
@@ -87,26 +87,26 @@ impl KeyPattern {
     /// The key that it stands for, where the id is known.
     pub fn with_id(&self, id: &str) -> String {
         let pieces = self.pieces.iter().map(|piece| match piece {
-            Piece::Literal(text) => text.as_str(),
-            Piece::Anything => "*",
-            Piece::Id => id,
+            KeyPiece::Literal(text) => text.as_str(),
+            KeyPiece::Anything => "*",
+            KeyPiece::Id => id,
         });
         pieces.collect()
     }
 }
 
 #[expect(clippy::option_option, reason = "a key may fit and hold no id")]
-fn matches(pieces: &[Piece], key: &str) -> Option<Option<String>> {
+fn matches(pieces: &[KeyPiece], key: &str) -> Option<Option<String>> {
     let Some((first, rest)) = pieces.split_first() else {
         return key.is_empty().then_some(None);
     };
     match first {
-        Piece::Literal(text) => matches(rest, key.strip_prefix(text.as_str())?),
-        Piece::Anything => {
+        KeyPiece::Literal(text) => matches(rest, key.strip_prefix(text.as_str())?),
+        KeyPiece::Anything => {
             let ends = key.char_indices().map(|(at, _)| at).chain([key.len()]);
             ends.into_iter().find_map(|end| matches(rest, &key[end..]))
         }
-        Piece::Id => {
+        KeyPiece::Id => {
             let longest = key.find(':').unwrap_or(key.len());
             let ends = key.char_indices().map(|(at, _)| at).chain([key.len()]);
             let mut ends: Vec<usize> = ends.filter(|at| *at > 0 && *at <= longest).collect();

@@ -12,7 +12,7 @@ const MANY: u32 = 1_000;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RedisQueue {
     /// What kind of key it is.
-    pub kind: Kind,
+    pub kind: KeyKind,
     /// Where elements are while somebody works on them: lists, sorted sets or hashes.
     pub processing: Vec<KeyPattern>,
     /// The queue of the manifest that takes what was given up.
@@ -23,7 +23,7 @@ pub struct RedisQueue {
 
 /// What kind of key a queue is.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Kind {
+pub enum KeyKind {
     /// A list: elements are pushed and popped.
     List { key: String },
     /// A stream that a group of consumers reads.
@@ -44,15 +44,17 @@ pub enum Kind {
 impl RedisQueue {
     pub fn key(&self) -> &str {
         match &self.kind {
-            Kind::List { key } | Kind::Stream { key, .. } | Kind::Sorted { key, .. } => key,
+            KeyKind::List { key } | KeyKind::Stream { key, .. } | KeyKind::Sorted { key, .. } => {
+                key
+            }
         }
     }
 
     /// What it is called at its dependency: several groups may read one stream.
     pub fn name(&self) -> String {
         match &self.kind {
-            Kind::Stream { key, group } => format!("{key}/{group}"),
-            Kind::List { key } | Kind::Sorted { key, .. } => key.clone(),
+            KeyKind::Stream { key, group } => format!("{key}/{group}"),
+            KeyKind::List { key } | KeyKind::Sorted { key, .. } => key.clone(),
         }
     }
 
@@ -60,7 +62,7 @@ impl RedisQueue {
     pub fn has_visibility(&self) -> bool {
         matches!(
             self.kind,
-            Kind::Stream { .. } | Kind::Sorted { claim: Some(_), .. }
+            KeyKind::Stream { .. } | KeyKind::Sorted { claim: Some(_), .. }
         )
     }
 
@@ -68,8 +70,8 @@ impl RedisQueue {
     pub fn is_asked_by(&self, command: &Command) -> Option<u32> {
         let named = command.reaches(self.key());
         let asks = match &self.kind {
-            Kind::List { .. } => command.is_receive() || command.is_script(),
-            Kind::Stream { group, .. } => {
+            KeyKind::List { .. } => command.is_receive() || command.is_script(),
+            KeyKind::Stream { group, .. } => {
                 let wanted = match command.name.as_str() {
                     "XREADGROUP" => command.option("GROUP").map(|at| at + 1),
                     "XCLAIM" | "XAUTOCLAIM" => Some(1),
@@ -78,7 +80,7 @@ impl RedisQueue {
                 let asked = wanted.and_then(|at| command.arguments.get(at));
                 asked.is_some_and(|asked| asked.as_ref() == group.as_bytes())
             }
-            Kind::Sorted { .. } => {
+            KeyKind::Sorted { .. } => {
                 command.is_receive() || command.name.starts_with("ZRANGE") || command.is_script()
             }
         };

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
 use super::client::written;
-use super::value::{Scanner, Value};
+use super::value::{RespValue, Scanner};
 
 /// Lists key, type, member and score or value of everything in the keys that match its arguments.
 const READING: &str = include_str!("reading.lua");
@@ -36,7 +36,7 @@ pub(super) struct Readings {
 
 /// A script that was sent between two readings.
 pub(super) struct Script {
-    answers: Vec<(Bytes, Value)>,
+    answers: Vec<(Bytes, RespValue)>,
     /// None where the server refused them.
     pub(super) readings: Option<Readings>,
     /// Held until the script's effects are recorded.
@@ -66,7 +66,7 @@ impl Script {
     }
 
     /// Takes one answer of the server. With the last it gives back the answer for the client.
-    pub(super) fn take(&mut self, answer: (Bytes, Value)) -> Option<(Bytes, Value)> {
+    pub(super) fn take(&mut self, answer: (Bytes, RespValue)) -> Option<(Bytes, RespValue)> {
         self.answers.push(answer);
         let [opened, _, queued, _, executed] = self.answers.first_chunk::<ANSWERS>()?;
         // Without a transaction it ran by itself.
@@ -97,11 +97,11 @@ fn second(list: &Bytes) -> Option<Bytes> {
     Some(list.slice_ref(&rest[..length(rest)?]))
 }
 
-fn members(reading: &Value) -> Option<Vec<Member>> {
-    let Value::List(rows) = reading else {
+fn members(reading: &RespValue) -> Option<Vec<Member>> {
+    let RespValue::List(rows) = reading else {
         return None;
     };
-    let member = |row: &Value| {
+    let member = |row: &RespValue| {
         let text = |at: usize| row.items().get(at)?.text().cloned();
         Some(Member {
             key: text(0)?,

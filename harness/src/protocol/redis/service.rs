@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use indexmap::IndexMap;
 
-use super::client::{Access, Client, ClientError};
-use super::queue::{Kind, RedisQueue};
-use super::value::Value;
+use super::client::{ClientError, RedisAccess, RedisClient};
+use super::queue::{KeyKind, RedisQueue};
+use super::value::RespValue;
 use super::view::{Orphan, View};
 use crate::ids::CallId;
 use crate::url::encode;
@@ -22,13 +22,13 @@ const DATABASES: u32 = 16;
 /// The Redis of one rehearsal.
 pub(crate) struct RedisService {
     address: SocketAddr,
-    access: Access,
+    access: RedisAccess,
     pub(crate) queues: IndexMap<String, RedisQueue>,
     /// What becomes of their elements.
     pub(crate) view: Arc<View>,
     /// Ports of the harness's own connections.
     own: Mutex<BTreeSet<u16>>,
-    client: tokio::sync::Mutex<Option<Client>>,
+    client: tokio::sync::Mutex<Option<RedisClient>>,
     /// Whether the database was claimed, and is to be emptied.
     claimed: bool,
 }
@@ -60,7 +60,7 @@ pub enum ClaimError {
 impl RedisService {
     pub(crate) fn new(
         address: SocketAddr,
-        access: Access,
+        access: RedisAccess,
         queues: IndexMap<String, RedisQueue>,
     ) -> Self {
         Self {
@@ -77,21 +77,21 @@ impl RedisService {
     /// Takes an empty database of a server that is somebody else's.
     pub(crate) async fn claim(
         address: SocketAddr,
-        access: &Access,
+        access: &RedisAccess,
         queues: IndexMap<String, RedisQueue>,
         run: &str,
     ) -> Result<Self, ClaimError> {
         for database in 0..DATABASES {
-            let access = Access {
+            let access = RedisAccess {
                 database,
                 ..access.clone()
             };
-            let mut client = match Client::open(address, &access).await {
+            let mut client = match RedisClient::open(address, &access).await {
                 Ok(client) => client,
                 Err(ClientError::Refused(_)) if database > 0 => break,
                 Err(error) => return Err(error.into()),
             };
-            if !matches!(client.ask(&[b"DBSIZE"]).await?, Value::Integer(0)) {
+            if !matches!(client.ask(&[b"DBSIZE"]).await?, RespValue::Integer(0)) {
                 continue;
             }
             let claim = client.ask(&[b"SET", CLAIM, run.as_bytes(), b"NX"]).await?;
@@ -99,7 +99,7 @@ impl RedisService {
                 continue;
             }
             // Somebody may have written between the two.
-            if !matches!(client.ask(&[b"DBSIZE"]).await?, Value::Integer(1)) {
+            if !matches!(client.ask(&[b"DBSIZE"]).await?, RespValue::Integer(1)) {
                 client.ask(&[b"DEL", CLAIM]).await?;
                 continue;
             }
@@ -120,7 +120,7 @@ impl RedisService {
 
     /// Its URL for one who reaches it at `at`.
     pub(crate) fn url(&self, at: SocketAddr) -> String {
-        let Access {
+        let RedisAccess {
             user,
             password,
             database,
@@ -145,7 +145,7 @@ impl RedisService {
     }
 
     /// Asks the server, on a connection that is kept.
-    pub(crate) async fn ask(&self, words: &[&[u8]]) -> Result<Value, ClientError> {
+    pub(crate) async fn ask(&self, words: &[&[u8]]) -> Result<RespValue, ClientError> {
         let mut kept = self.client.lock().await;
         if let Some(client) = kept.as_mut() {
             match client.ask(words).await {
@@ -153,14 +153,14 @@ impl RedisService {
                 answered => return answered,
             }
         }
-        let mut client = Client::open(self.address, &self.access).await?;
+        let mut client = RedisClient::open(self.address, &self.access).await?;
         self.note_own(&client);
         let answer = client.ask(words).await;
         *kept = Some(client);
         answer
     }
 
-    fn note_own(&self, client: &Client) {
+    fn note_own(&self, client: &RedisClient) {
         let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
         own.extend(client.port());
     }
@@ -184,16 +184,16 @@ impl RedisService {
         let key = queue.key().as_bytes();
         let text = Bytes::copy_from_slice(body.as_bytes());
         match &queue.kind {
-            Kind::Stream { .. } => {
+            KeyKind::Stream { .. } => {
                 let added = self.ask(&[b"XADD", key, b"*", b"body", &text]).await?;
                 let entry = added.text().cloned().unwrap_or_default();
                 Ok(self.view.put_entry(queue, &entry))
             }
-            Kind::List { .. } => {
+            KeyKind::List { .. } => {
                 let copy = self.view.put(queue, &text);
                 self.ask(&[b"RPUSH", key, &text]).await.map(|_| copy)
             }
-            Kind::Sorted { .. } => {
+            KeyKind::Sorted { .. } => {
                 let copy = self.view.put(queue, &text);
                 self.ask(&[b"ZADD", key, b"0", &text]).await.map(|_| copy)
             }
@@ -208,12 +208,12 @@ impl RedisService {
         let key = queue.key().as_bytes();
         let in_work = self.in_work(queue).await?;
         match &queue.kind {
-            Kind::List { .. } => Ok((self.count(&[b"LLEN", key]).await?, in_work, 0)),
-            Kind::Stream { group, .. } => {
+            KeyKind::List { .. } => Ok((self.count(&[b"LLEN", key]).await?, in_work, 0)),
+            KeyKind::Stream { group, .. } => {
                 let (waiting, pending) = self.of_group(key, group.as_bytes()).await?;
                 Ok((waiting, pending, 0))
             }
-            Kind::Sorted { .. } => Ok((self.count(&[b"ZCARD", key]).await?, in_work, 0)),
+            KeyKind::Sorted { .. } => Ok((self.count(&[b"ZCARD", key]).await?, in_work, 0)),
         }
     }
 
@@ -221,7 +221,7 @@ impl RedisService {
         let mut all = 0;
         for pattern in &queue.processing {
             let keys = self.ask(&[b"KEYS", pattern.glob().as_bytes()]).await?;
-            for key in keys.items().iter().filter_map(Value::text) {
+            for key in keys.items().iter().filter_map(RespValue::text) {
                 let kind = self.ask(&[b"TYPE", key]).await?;
                 let count: &[u8] = match kind.text().map(std::convert::AsRef::as_ref) {
                     Some(b"list") => b"LLEN",
@@ -238,7 +238,7 @@ impl RedisService {
 
     async fn count(&self, words: &[&[u8]]) -> Result<i64, ClientError> {
         match self.ask(words).await? {
-            Value::Integer(count) => Ok(count),
+            RespValue::Integer(count) => Ok(count),
             _ => Ok(0),
         }
     }
@@ -255,25 +255,25 @@ impl RedisService {
         for one in groups.items() {
             let pairs = one.pairs();
             let of = |name: &[u8]| {
-                let named = |(key, _): &&(&Value, &Value)| {
+                let named = |(key, _): &&(&RespValue, &RespValue)| {
                     key.text().is_some_and(|key| key.as_ref() == name)
                 };
                 pairs.iter().find(named).map(|(_, value)| *value)
             };
             if of(b"name")
-                .and_then(Value::text)
+                .and_then(RespValue::text)
                 .is_none_or(|name| name.as_ref() != group)
             {
                 continue;
             }
-            let Some(Value::Integer(pending)) = of(b"pending") else {
+            let Some(RespValue::Integer(pending)) = of(b"pending") else {
                 return Ok((0, 0));
             };
-            let waiting = if let Some(Value::Integer(lag)) = of(b"lag") {
+            let waiting = if let Some(RespValue::Integer(lag)) = of(b"lag") {
                 *lag
             } else {
                 // It cannot tell once entries were deleted: then they are looked at.
-                let last = of(b"last-delivered-id").and_then(Value::text).cloned();
+                let last = of(b"last-delivered-id").and_then(RespValue::text).cloned();
                 let from = last.map(|last| [&b"("[..], &last].concat());
                 let from = from.unwrap_or_else(|| b"-".to_vec());
                 let rest = self.ask(&[b"XRANGE", stream, &from, b"+"]).await?;

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::call::RedisRequest;
 use super::command::Command;
-use super::value::Value;
+use super::value::RespValue;
 
 /// What becomes of a command that a client sent.
 #[derive(Debug, PartialEq)]
@@ -73,8 +73,8 @@ impl Session {
     }
 
     /// A command was answered.
-    pub(super) fn answered(&mut self, command: &Command, sent: &Bytes, answer: &Value) {
-        let failed = matches!(answer, Value::Error(_));
+    pub(super) fn answered(&mut self, command: &Command, sent: &Bytes, answer: &RespValue) {
+        let failed = matches!(answer, RespValue::Error(_));
         match command.name.as_str() {
             "EXEC" | "DISCARD" | "RESET" if !failed || command.name == "EXEC" => {
                 self.close_transaction();
@@ -125,25 +125,25 @@ impl Session {
     }
 
     /// Whether a frame of the dependency answers nothing; if so, it is noted.
-    pub(super) fn takes_push(&mut self, frame: &Value) -> bool {
+    pub(super) fn takes_push(&mut self, frame: &RespValue) -> bool {
         let subscribed = self.channels > 0 || self.unconfirmed > 0;
         let kind = match frame {
-            Value::Push(items) => items.first(),
-            Value::List(items) if subscribed && !self.version3 => items.first(),
+            RespValue::Push(items) => items.first(),
+            RespValue::List(items) if subscribed && !self.version3 => items.first(),
             _ => return false,
         };
-        let kind = kind.and_then(Value::text).map_or(&b""[..], |kind| kind);
+        let kind = kind.and_then(RespValue::text).map_or(&b""[..], |kind| kind);
         match kind {
             b"subscribe" | b"unsubscribe" | b"psubscribe" | b"punsubscribe" | b"ssubscribe"
             | b"sunsubscribe" => {
                 self.unconfirmed = self.unconfirmed.saturating_sub(1);
-                if let Some(Value::Integer(channels)) = frame.items().last() {
+                if let Some(RespValue::Integer(channels)) = frame.items().last() {
                     self.channels = *channels;
                 }
                 true
             }
             b"message" | b"pmessage" | b"smessage" => true,
-            _ => matches!(frame, Value::Push(_)),
+            _ => matches!(frame, RespValue::Push(_)),
         }
     }
 }
@@ -157,11 +157,11 @@ mod tests {
         Command::new(&words)
     }
 
-    fn status(text: &'static str) -> Value {
-        Value::Status(Bytes::from_static(text.as_bytes()))
+    fn status(text: &'static str) -> RespValue {
+        RespValue::Status(Bytes::from_static(text.as_bytes()))
     }
 
-    fn does(session: &mut Session, line: &str, answer: &Value) -> Class {
+    fn does(session: &mut Session, line: &str, answer: &RespValue) -> Class {
         let command = command(line);
         let class = session.class(&command);
         session.answered(&command, &Bytes::copy_from_slice(line.as_bytes()), answer);
@@ -180,7 +180,11 @@ mod tests {
             session.once_more(),
             (Bytes::from_static(b"MULTILPUSH a b"), 2)
         );
-        let executed = does(&mut session, "EXEC", &Value::List(vec![Value::Integer(1)]));
+        let executed = does(
+            &mut session,
+            "EXEC",
+            &RespValue::List(vec![RespValue::Integer(1)]),
+        );
         let commands = vec![command("LPUSH a b")];
         let transaction = true;
         assert_eq!(
@@ -204,7 +208,7 @@ mod tests {
         does(
             &mut session,
             "NOSUCH",
-            &Value::Error(Bytes::from_static(b"ERR unknown")),
+            &RespValue::Error(Bytes::from_static(b"ERR unknown")),
         );
         does(&mut session, "LPUSH a b", &status("QUEUED"));
         assert_eq!(session.class(&command("EXEC")), Class::Aside);
@@ -221,8 +225,8 @@ mod tests {
         let list = |words: &[&'static str], number: Option<i64>| {
             let words = words
                 .iter()
-                .map(|word| Value::Text(Bytes::from_static(word.as_bytes())));
-            Value::List(words.chain(number.map(Value::Integer)).collect())
+                .map(|word| RespValue::Text(Bytes::from_static(word.as_bytes())));
+            RespValue::List(words.chain(number.map(RespValue::Integer)).collect())
         };
         assert!(
             !session.takes_push(&list(&["message", "c", "text"], None)),
@@ -235,7 +239,7 @@ mod tests {
         session.subscribing(&command("UNSUBSCRIBE c"));
         assert!(session.takes_push(&list(&["unsubscribe", "c"], Some(0))));
         assert!(!session.takes_push(&list(&["message", "c", "text"], None)));
-        let tracked = Value::Push(vec![Value::Text(Bytes::from_static(b"invalidate"))]);
+        let tracked = RespValue::Push(vec![RespValue::Text(Bytes::from_static(b"invalidate"))]);
         assert!(session.takes_push(&tracked));
     }
 

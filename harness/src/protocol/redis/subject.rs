@@ -8,7 +8,7 @@ use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::elements::Part;
 use super::key::KeyPattern;
-use super::value::Value;
+use super::value::RespValue;
 use super::view::Item;
 use crate::call::{Concerns, Subject, WITHIN, Wire, text_with_ids};
 use crate::ids::DependencyName;
@@ -168,7 +168,7 @@ pub(crate) fn effective_ids(
 }
 
 /// What a command was about, now that it was answered.
-fn answered(command: &Command, answer: &Value) -> Vec<Part> {
+fn answered(command: &Command, answer: &RespValue) -> Vec<Part> {
     if !command.is_receive() {
         return command.parts();
     }

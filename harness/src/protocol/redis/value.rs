@@ -11,7 +11,7 @@ const LONGEST_LINE: usize = 1024 * 1024;
 
 /// What one frame says.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub enum RespValue {
     /// A short string: `OK`, `QUEUED`.
     Status(Bytes),
     /// An error, with its code in front.
@@ -25,16 +25,16 @@ pub enum Value {
     /// No value.
     Null,
     /// An array or a set.
-    List(Vec<Value>),
+    List(Vec<RespValue>),
     /// Keys with values.
-    Map(Vec<(Value, Value)>),
+    Map(Vec<(RespValue, RespValue)>),
     /// What comes without being asked for (RESP3).
-    Push(Vec<Value>),
+    Push(Vec<RespValue>),
 }
 
 /// Bytes that are no frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
+pub enum MalformedResp {
     /// A first byte that begins no frame.
     #[error("a frame cannot begin with the byte {0:#04x}")]
     Kind(u8),
@@ -83,13 +83,13 @@ impl Scanner {
     ///
     /// # Errors
     /// When there is no frame.
-    pub(super) fn frame(&mut self, buffer: &[u8]) -> Result<Option<usize>, Malformed> {
+    pub(super) fn frame(&mut self, buffer: &[u8]) -> Result<Option<usize>, MalformedResp> {
         loop {
             let Some((line, after)) = line(buffer, self.at)? else {
                 return Ok(None);
             };
             let Some((&kind, rest)) = line.split_first() else {
-                return Err(Malformed::Line);
+                return Err(MalformedResp::Line);
             };
             match kind {
                 b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => self.at = after,
@@ -101,7 +101,7 @@ impl Scanner {
                             return Ok(None);
                         }
                         if &buffer[end..end + 2] != b"\r\n" {
-                            return Err(Malformed::End);
+                            return Err(MalformedResp::End);
                         }
                         self.at = end + 2;
                     }
@@ -113,7 +113,7 @@ impl Scanner {
                     let attributes = kind == b'|';
                     if left > 0 {
                         if self.open.len() == DEEPEST {
-                            return Err(Malformed::Depth);
+                            return Err(MalformedResp::Depth);
                         }
                         self.open.push(Level { left, attributes });
                         continue;
@@ -122,7 +122,7 @@ impl Scanner {
                         continue;
                     }
                 }
-                other => return Err(Malformed::Kind(other)),
+                other => return Err(MalformedResp::Kind(other)),
             }
             if self.ends() {
                 return Ok(Some(std::mem::take(self).at));
@@ -146,17 +146,17 @@ impl Scanner {
 }
 
 /// The line that begins at `at` without its end, and where the next byte stands.
-fn line(buffer: &[u8], at: usize) -> Result<Option<(&[u8], usize)>, Malformed> {
+fn line(buffer: &[u8], at: usize) -> Result<Option<(&[u8], usize)>, MalformedResp> {
     let rest = &buffer[at..];
     match rest.windows(2).position(|pair| pair == b"\r\n") {
         Some(end) => Ok(Some((&rest[..end], at + end + 2))),
-        None if rest.len() > LONGEST_LINE => Err(Malformed::Line),
+        None if rest.len() > LONGEST_LINE => Err(MalformedResp::Line),
         None => Ok(None),
     }
 }
 
 /// A length; nothing for -1.
-fn length(text: &[u8]) -> Result<Option<usize>, Malformed> {
+fn length(text: &[u8]) -> Result<Option<usize>, MalformedResp> {
     if text == b"-1" {
         return Ok(None);
     }
@@ -164,31 +164,31 @@ fn length(text: &[u8]) -> Result<Option<usize>, Malformed> {
         .and_then(|number| usize::try_from(number).ok())
         .filter(|length| *length <= LONGEST_STRING)
         .map(Some)
-        .ok_or(Malformed::Length)
+        .ok_or(MalformedResp::Length)
 }
 
 fn number(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-impl Value {
+impl RespValue {
     /// Reads a frame whose end a `Scanner` has found.
     ///
     /// # Errors
     /// When it is none after all.
-    pub fn read(frame: &Bytes) -> Result<Self, Malformed> {
+    pub fn read(frame: &Bytes) -> Result<Self, MalformedResp> {
         let mut at = 0;
         Self::read_at(frame, &mut at)
     }
 
-    fn read_at(frame: &Bytes, at: &mut usize) -> Result<Self, Malformed> {
-        let (text, after) = line(frame, *at)?.ok_or(Malformed::Line)?;
+    fn read_at(frame: &Bytes, at: &mut usize) -> Result<Self, MalformedResp> {
+        let (text, after) = line(frame, *at)?.ok_or(MalformedResp::Line)?;
         let Some((&kind, rest)) = text.split_first() else {
-            return Err(Malformed::Line);
+            return Err(MalformedResp::Line);
         };
         let rest = frame.slice_ref(rest);
         *at = after;
-        let mut many = |per: usize| -> Result<Option<Vec<Self>>, Malformed> {
+        let mut many = |per: usize| -> Result<Option<Vec<Self>>, MalformedResp> {
             let Some(count) = length(&rest)? else {
                 return Ok(None);
             };
@@ -202,7 +202,7 @@ impl Value {
         Ok(match kind {
             b'+' => Self::Status(rest),
             b'-' => Self::Error(rest),
-            b':' => Self::Integer(number(&rest).ok_or(Malformed::Length)?),
+            b':' => Self::Integer(number(&rest).ok_or(MalformedResp::Length)?),
             b'_' => Self::Null,
             b'#' | b',' | b'(' => Self::Scalar(rest),
             b'$' | b'!' | b'=' => match length(&rest)? {
@@ -212,7 +212,7 @@ impl Value {
                     let text = if end <= frame.len() {
                         frame.slice(*at..end)
                     } else {
-                        return Err(Malformed::End);
+                        return Err(MalformedResp::End);
                     };
                     *at = end + 2;
                     match kind {
@@ -237,7 +237,7 @@ impl Value {
                 many(2)?;
                 return Self::read_at(frame, at);
             }
-            other => return Err(Malformed::Kind(other)),
+            other => return Err(MalformedResp::Kind(other)),
         })
     }
 

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use indexmap::IndexMap;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::names::Names;
+use super::names::QueueNames;
 
 /// Who is to read a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reader {
+pub(super) enum Audience {
     Server,
     System,
 }
@@ -20,9 +20,9 @@ pub(super) enum Reader {
 /// What a body has to be rewritten for: who reads it, where that one finds the service,
 /// and the names of its queues.
 pub(super) struct Rewriting<'r> {
-    pub(super) reader: Reader,
+    pub(super) reader: Audience,
     pub(super) origin: &'r Origin,
-    pub(super) names: &'r Names,
+    pub(super) names: &'r QueueNames,
 }
 
 /// Scheme and authority of a server's URLs.
@@ -46,7 +46,7 @@ type Members<'b> = IndexMap<Cow<'b, str>, Cow<'b, RawValue>>;
 impl Rewriting<'_> {
     /// The body as its reader must see it; nothing if that is as it is.
     pub(super) fn of(&self, action: &str, body: &Bytes) -> Option<Bytes> {
-        let lists = action == "ListQueues" && self.reader == Reader::Server;
+        let lists = action == "ListQueues" && self.reader == Audience::Server;
         // Most replies name no queue, and need not be parsed for it.
         if !lists && !TRACES.iter().any(|trace| contains(body, trace)) {
             return None;
@@ -98,8 +98,8 @@ impl Rewriting<'_> {
 
     fn name(&self, name: &str) -> Option<String> {
         let new = match self.reader {
-            Reader::Server => self.names.at_server(name),
-            Reader::System => self.names.of_system(name)?,
+            Audience::Server => self.names.at_server(name),
+            Audience::System => self.names.of_system(name)?,
         };
         (new != name).then_some(new)
     }
@@ -199,7 +199,7 @@ fn read(body: &[u8]) -> Option<Members<'_>> {
 mod tests {
     use super::*;
 
-    fn rewritten(reader: Reader, names: &Names, action: &str, body: &str) -> Option<String> {
+    fn rewritten(reader: Audience, names: &QueueNames, action: &str, body: &str) -> Option<String> {
         let rewriting = Rewriting {
             reader,
             origin: &Origin("http://127.0.0.1:9".to_owned()),
@@ -210,7 +210,12 @@ mod tests {
     }
 
     fn plainly(body: &str) -> Option<String> {
-        rewritten(Reader::Server, &Names::default(), "SendMessage", body)
+        rewritten(
+            Audience::Server,
+            &QueueNames::default(),
+            "SendMessage",
+            body,
+        )
     }
 
     #[test]
@@ -240,7 +245,7 @@ mod tests {
 
     #[test]
     fn names_prefixes_and_arns_become_those_of_the_server_and_back() {
-        let names = Names::beginning_with("run-1");
+        let names = QueueNames::beginning_with("run-1");
         let policy = r#"{\"deadLetterTargetArn\":\"arn:aws:sqs:r:1:NAME\",\"maxReceiveCount\":3}"#;
         for (action, body) in [
             ("CreateQueue", format!(r#"{{"QueueName":"NAME","Attributes":{{"RedrivePolicy":"{policy}"}}}}"#)),
@@ -250,16 +255,16 @@ mod tests {
         ] {
             let ours = body.replace("NAME", "jobs");
             let theirs = body.replace("NAME", "run-1-jobs");
-            assert_eq!(rewritten(Reader::Server, &names, action, &ours).unwrap(), theirs);
-            assert_eq!(rewritten(Reader::Server, &names, action, &theirs), None);
-            assert_eq!(rewritten(Reader::System, &names, action, &theirs).unwrap(), ours);
+            assert_eq!(rewritten(Audience::Server, &names, action, &ours).unwrap(), theirs);
+            assert_eq!(rewritten(Audience::Server, &names, action, &theirs), None);
+            assert_eq!(rewritten(Audience::System, &names, action, &theirs).unwrap(), ours);
         }
     }
 
     #[test]
     fn a_list_holds_the_scenario_s_own_queues() {
-        let names = Names::beginning_with("run-1");
-        let asked = |body| rewritten(Reader::Server, &names, "ListQueues", body);
+        let names = QueueNames::beginning_with("run-1");
+        let asked = |body| rewritten(Audience::Server, &names, "ListQueues", body);
         assert_eq!(asked("{}").unwrap(), r#"{"QueueNamePrefix":"run-1-"}"#);
         let with = r#"{"MaxResults":3,"QueueNamePrefix":"jo"}"#;
         assert_eq!(
@@ -270,14 +275,14 @@ mod tests {
 
     #[test]
     fn of_a_dead_letter_only_its_source_changes() {
-        let names = Names::beginning_with("run-1");
+        let names = QueueNames::beginning_with("run-1");
         let message = |name: &str| {
             format!(
                 r#"{{"Messages":[{{"Body":"DeadLetterQueueSourceArn arn:aws:sqs:r:1:run-1-jobs \u00e4","Attributes":{{"DeadLetterQueueSourceArn":"arn:aws:sqs:r:1:{name}","SentTimestamp":"1"}}}}]}}"#
             )
         };
         let seen = rewritten(
-            Reader::System,
+            Audience::System,
             &names,
             "ReceiveMessage",
             &message("run-1-jobs"),

@@ -3,7 +3,7 @@
 //! Each wire attempt is one call that carries the SDK's invocation id, so that whoever
 //! counts calls can tell a repetition from a new one. Queue URLs, names and ARNs are
 //! rewritten in both directions: clients see the tap's address and the names they gave,
-//! the dependency its own address and the [`Names`] of the scenario. All other bytes of a
+//! the dependency its own address and the [`QueueNames`] of the scenario. All other bytes of a
 //! request and of a reply stay as they are, so the checksums that SDKs verify hold; a header
 //! by which the embedded queue tells what became of deletions is for the harness alone.
 //!
@@ -29,13 +29,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 
-use self::bodies::{Origin, Reader, Rewriting};
+use self::bodies::{Audience, Origin, Rewriting};
 pub(crate) use self::call::is_the_queues_fault;
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub(crate) use self::config::QUEUE_ATTRIBUTES;
 pub use self::config::{DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SqsConfig};
 pub use self::definition::SQS;
-pub use self::names::{Names, Undeclared};
+pub use self::names::{QueueNames, Undeclared};
 pub(crate) use self::signer::Signer;
 use super::http::connection::serve;
 use super::http::dialect::{Dialect, Plain, Refusal};
@@ -47,14 +47,14 @@ use crate::tap::{Call, Reply, Request, Tap, TapContext};
 ///
 /// # Errors
 /// When no port can be had.
-pub async fn open(context: TapContext, names: Arc<Names>) -> io::Result<Tap> {
+pub async fn open(context: TapContext, names: Arc<QueueNames>) -> io::Result<Tap> {
     open_signing(context, names, None).await
 }
 
 /// The same, where the server may want requests signed.
 pub(crate) async fn open_signing(
     context: TapContext,
-    names: Arc<Names>,
+    names: Arc<QueueNames>,
     signer: Option<Arc<Signer>>,
 ) -> io::Result<Tap> {
     Tap::open(context, move |stream, connection| {
@@ -64,7 +64,7 @@ pub(crate) async fn open_signing(
                 Ok(address) => address,
                 Err(error) => return format!("the client was gone at once: {error}"),
             };
-            let dialect = Sqs {
+            let dialect = SqsDialect {
                 own: if stream.is_encrypted() {
                     Origin::https(own)
                 } else {
@@ -87,17 +87,17 @@ const TARGET: &str = "AmazonSQS.";
 const MEDIA_TYPE: &str = "application/x-amz-json-1.0";
 
 /// The SQS JSON protocol.
-struct Sqs {
+struct SqsDialect {
     own: Origin,
     dependency: Origin,
-    names: Arc<Names>,
+    names: Arc<QueueNames>,
     signer: Option<Arc<Signer>>,
 }
 
-impl Sqs {
+impl SqsDialect {
     fn to_server(&self, action: &str, body: &Bytes) -> Option<Bytes> {
         let rewriting = Rewriting {
-            reader: Reader::Server,
+            reader: Audience::Server,
             origin: &self.dependency,
             names: &self.names,
         };
@@ -106,7 +106,7 @@ impl Sqs {
 
     fn to_system(&self, action: &str, body: &Bytes) -> Option<Bytes> {
         let rewriting = Rewriting {
-            reader: Reader::System,
+            reader: Audience::System,
             origin: &self.own,
             names: &self.names,
         };
@@ -125,7 +125,7 @@ impl Sqs {
     }
 }
 
-impl Dialect for Sqs {
+impl Dialect for SqsDialect {
     fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal> {
         let Some(target) = message.headers.get("x-amz-target") else {
             return if is_query_protocol(message) {
@@ -217,7 +217,7 @@ impl Dialect for Sqs {
     }
 }
 
-impl Sqs {
+impl SqsDialect {
     fn response(&self, reply: &SqsReply) -> ResponseMessage {
         let (body, query_error) = match &reply.error {
             Some(name) => error::body_and_header(name, reply),

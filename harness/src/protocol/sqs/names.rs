@@ -16,14 +16,14 @@ const FIFO: &str = ".fifo";
 
 /// The names of one scenario at one queue service.
 #[derive(Debug, Default)]
-pub struct Names {
+pub struct QueueNames {
     /// What all names at the server begin with; nothing if they are the system's own.
     prefix: String,
-    seen: Mutex<Seen>,
+    seen: Mutex<SeenNames>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct SeenNames {
     /// The system's name for each name at the server that was made of it.
     own: BTreeMap<String, String>,
     declared: BTreeSet<String>,
@@ -37,7 +37,7 @@ pub struct Undeclared {
     pub taken: usize,
 }
 
-impl Names {
+impl QueueNames {
     /// Names that begin with this at the server.
     pub fn beginning_with(prefix: &str) -> Self {
         Self {
@@ -46,7 +46,7 @@ impl Names {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, SeenNames> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_name_goes_to_the_server_and_comes_back() {
-        let names = Names::beginning_with("run-1");
+        let names = QueueNames::beginning_with("run-1");
         for name in [
             "jobs",
             "jobs.fifo",
@@ -148,13 +148,13 @@ mod tests {
 
     #[test]
     fn what_is_too_long_anyway_is_the_server_s_to_refuse() {
-        let names = Names::beginning_with("run-1");
+        let names = QueueNames::beginning_with("run-1");
         assert!(names.at_server(&"x".repeat(81)).len() > 80);
     }
 
     #[test]
     fn without_a_prefix_all_stays() {
-        let names = Names::default();
+        let names = QueueNames::default();
         assert_eq!(names.at_server("jobs"), "jobs");
         assert_eq!(names.of_system("jobs").as_deref(), Some("jobs"));
         names.note("jobs", 1);
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn only_what_is_not_declared_is_noted() {
-        let names = Names::beginning_with("run-1");
+        let names = QueueNames::beginning_with("run-1");
         let jobs = names.declare("jobs");
         names.note(&jobs, 3);
         names.note("run-1-other", 0);

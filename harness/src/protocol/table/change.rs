@@ -2,12 +2,12 @@
 
 use super::TableQueue;
 use super::evidence::Evidence;
-use super::state::{At, Copy, Row, Rows};
+use super::state::{Row, RowAt, RowCopy, Rows};
 use crate::call::QueueEffect;
 use crate::ids::{Author, ConnectionId};
 
 /// Who may have done it.
-pub(super) struct By<'a> {
+pub(super) struct Suspects<'a> {
     pub(super) author: &'a Author,
     pub(super) connection: ConnectionId,
     pub(super) evidence: &'a Evidence,
@@ -16,16 +16,16 @@ pub(super) struct By<'a> {
 /// Whether anything became of a row that one who said this could have done.
 pub(super) fn is_changed(
     queue: &TableQueue,
-    copy: Option<&Copy>,
+    copy: Option<&RowCopy>,
     now: Option<&Row>,
-    by: &By<'_>,
+    by: &Suspects<'_>,
 ) -> bool {
     match (copy, now) {
         (None, None) => false,
         (Some(copy), Some(now)) => match &copy.at {
-            At::Waiting => now.in_hand,
-            At::Hand => !now.in_hand || is_claimed_again(queue, copy, now, by),
-            At::Taken(on, _) => *on == by.connection,
+            RowAt::Waiting => now.in_hand,
+            RowAt::Hand => !now.in_hand || is_claimed_again(queue, copy, now, by),
+            RowAt::Taken(on, _) => *on == by.connection,
         },
         _ => true,
     }
@@ -33,7 +33,7 @@ pub(super) fn is_changed(
 
 /// Whether a row in hand was claimed once more: what is another with each claim is another,
 /// or, where nobody says what that is, a reply handed it over that wrote it.
-fn is_claimed_again(queue: &TableQueue, copy: &Copy, now: &Row, by: &By<'_>) -> bool {
+fn is_claimed_again(queue: &TableQueue, copy: &RowCopy, now: &Row, by: &Suspects<'_>) -> bool {
     if queue.claim.is_some() {
         // Who only forgets whose it was claims nothing.
         return now.turn.is_some() && copy.seen.turn != now.turn;
@@ -50,7 +50,7 @@ pub(super) fn apply(
     (name, queue): (&str, &TableQueue),
     rows: &mut Rows,
     (id, now): (&str, Option<&Row>),
-    by: &By<'_>,
+    by: &Suspects<'_>,
     may_claim: bool,
 ) -> Vec<QueueEffect> {
     let mut effects = Vec::new();
@@ -59,28 +59,28 @@ pub(super) fn apply(
             let copy = rows.come(name, id, now);
             effects.push(QueueEffect::Sent(copy.item(name)));
             if now.in_hand && may_claim {
-                effects.push(copy.deliver(name, by.author, At::Hand));
+                effects.push(copy.deliver(name, by.author, RowAt::Hand));
             }
         }
         return effects;
     };
     let Some(now) = now else {
-        let popped = matches!(copy.at, At::Waiting) && by.evidence.brought(queue, id);
+        let popped = matches!(copy.at, RowAt::Waiting) && by.evidence.brought(queue, id);
         if popped {
-            effects.push(copy.deliver(name, by.author, At::Hand));
+            effects.push(copy.deliver(name, by.author, RowAt::Hand));
         }
         effects.push(QueueEffect::Deleted(copy.item(name), copy.receipt()));
         rows.copies.remove(id);
         return effects;
     };
     match (&copy.at, now.in_hand) {
-        (At::Waiting, true) => effects.push(copy.deliver(name, by.author, At::Hand)),
-        (At::Hand | At::Taken(..), false) => effects.push(copy.release()),
-        (At::Taken(..), true) => copy.at = At::Hand,
-        (At::Hand, true) if is_claimed_again(queue, copy, now, by) => {
-            effects.push(copy.deliver(name, by.author, At::Hand));
+        (RowAt::Waiting, true) => effects.push(copy.deliver(name, by.author, RowAt::Hand)),
+        (RowAt::Hand | RowAt::Taken(..), false) => effects.push(copy.release()),
+        (RowAt::Taken(..), true) => copy.at = RowAt::Hand,
+        (RowAt::Hand, true) if is_claimed_again(queue, copy, now, by) => {
+            effects.push(copy.deliver(name, by.author, RowAt::Hand));
         }
-        (At::Hand, true) | (At::Waiting, false) => {}
+        (RowAt::Hand, true) | (RowAt::Waiting, false) => {}
     }
     let turn = now.turn.clone().or(copy.seen.turn.take());
     copy.seen = Row {

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::state::{At, Row, Rows};
+use super::state::{Row, RowAt, Rows};
 use super::watch::Told;
 use crate::call::QueueEffect;
 use crate::ids::CallId;
@@ -47,7 +47,7 @@ impl Fleeting {
         }
         let copy = rows.come(&queue, &row, &Row::default());
         let sent = QueueEffect::Sent(copy.item(&queue));
-        let delivered = copy.deliver(&queue, &call.author, At::Hand);
+        let delivered = copy.deliver(&queue, &call.author, RowAt::Hand);
         let deleted = QueueEffect::Deleted(copy.item(&queue), copy.receipt());
         rows.copies.remove(&row);
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]

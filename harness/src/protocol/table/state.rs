@@ -24,10 +24,10 @@ pub(super) struct Row {
 
 /// A row that is not done.
 #[derive(Clone, Debug)]
-pub(super) struct Copy {
+pub(super) struct RowCopy {
     pub(super) id: String,
     pub(super) row: String,
-    pub(super) at: At,
+    pub(super) at: RowAt,
     pub(super) seen: Row,
     pub(super) deliveries: u32,
     pub(super) owner: Option<Author>,
@@ -35,14 +35,14 @@ pub(super) struct Copy {
 
 /// Where a row is.
 #[derive(Clone, Debug)]
-pub(super) enum At {
+pub(super) enum RowAt {
     Waiting,
     Hand,
     /// Taken in a transaction that is open.
     Taken(ConnectionId, Arc<Call>),
 }
 
-impl Copy {
+impl RowCopy {
     pub(super) fn item(&self, queue: &str) -> Item {
         Item {
             queue: queue.to_owned(),
@@ -61,7 +61,7 @@ impl Copy {
         }
     }
 
-    pub(super) fn deliver(&mut self, queue: &str, author: &Author, at: At) -> QueueEffect {
+    pub(super) fn deliver(&mut self, queue: &str, author: &Author, at: RowAt) -> QueueEffect {
         self.deliveries += 1;
         self.owner = Some(author.clone());
         self.at = at;
@@ -69,19 +69,19 @@ impl Copy {
     }
 
     pub(super) fn release(&mut self) -> QueueEffect {
-        self.at = At::Waiting;
+        self.at = RowAt::Waiting;
         QueueEffect::Released(self.receipt())
     }
 
     pub(super) fn is_taken_on(&self, connection: ConnectionId) -> bool {
-        matches!(self.at, At::Taken(on, _) if on == connection)
+        matches!(self.at, RowAt::Taken(on, _) if on == connection)
     }
 }
 
 /// One queue.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
-    pub(super) copies: BTreeMap<String, Copy>,
+    pub(super) copies: BTreeMap<String, RowCopy>,
     /// How often a row of this id came.
     came: HashMap<String, u32>,
 }
@@ -92,17 +92,17 @@ impl Rows {
     }
 
     /// A row came: again, if it was done before.
-    pub(super) fn come(&mut self, queue: &str, id: &str, row: &Row) -> &mut Copy {
+    pub(super) fn come(&mut self, queue: &str, id: &str, row: &Row) -> &mut RowCopy {
         let came = self.came.entry(id.to_owned()).or_default();
         *came += 1;
         let mut name = copy_id(queue, id);
         if *came > 1 {
             name = format!("{name}#{came}");
         }
-        let copy = Copy {
+        let copy = RowCopy {
             id: name,
             row: id.to_owned(),
-            at: At::Waiting,
+            at: RowAt::Waiting,
             seen: row.clone(),
             deliveries: 0,
             owner: None,

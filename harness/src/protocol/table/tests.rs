@@ -1,6 +1,6 @@
-use super::change::{By, apply, is_changed};
+use super::change::{Suspects, apply, is_changed};
 use super::evidence::{Evidence, Returned, may_write};
-use super::state::{At, Row, Rows};
+use super::state::{Row, RowAt, Rows};
 use super::*;
 use crate::call::QueueEffect;
 use crate::ids::{Author, ConnectionId, Incarnation};
@@ -50,7 +50,7 @@ fn course(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<String>
     let author = author();
     let mut told = Vec::new();
     for (now, evidence) in states {
-        let by = By {
+        let by = Suspects {
             author: &author,
             connection: ConnectionId(1),
             evidence,
@@ -209,7 +209,7 @@ fn the_ids_in_a_row_are_its_own_and_all_that_stands_in_it_but_small_numbers() {
         ..row(false, "1")
     };
     let copy = rows.come("jobs", "17", &now);
-    assert!(matches!(copy.at, At::Waiting));
+    assert!(matches!(copy.at, RowAt::Waiting));
     let ids = ids_in_item(&copy.item("jobs"));
     for id in ["17", "o-77", "k-1", "1234567"] {
         assert!(ids.iter().any(|one| one == id), "{id}");
@@ -233,7 +233,7 @@ fn a_row_that_was_claimed_before_its_insert_was_looked_at_is_received_by_who_cla
     let author = author();
     let mut told = Vec::new();
     for (evidence, may_claim) in [(&inserted, false), (&claimed, true)] {
-        let by = By {
+        let by = Suspects {
             author: &author,
             connection: ConnectionId(1),
             evidence,

@@ -11,10 +11,10 @@ use indexmap::IndexMap;
 use sqlx::PgPool;
 
 use super::TableQueue;
-use super::change::{self, By};
+use super::change::{self, Suspects};
 use super::evidence::{Evidence, Returned, may_write};
 use super::fleeting::{Fleeting, Mention};
-use super::state::{At, Copy, Row, Rows};
+use super::state::{Row, RowAt, RowCopy, Rows};
 use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
 use crate::protocol::postgres::PgRequest;
@@ -39,11 +39,11 @@ pub(crate) struct Watch {
     served: Mutex<HashMap<ConnectionId, i32>>,
     /// Rows that no queue's `where` takes in, seen since this was last told.
     nobodys: Mutex<Vec<String>>,
-    state: tokio::sync::Mutex<State>,
+    state: tokio::sync::Mutex<WatchState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct WatchState {
     rows: HashMap<String, Rows>,
     open: HashMap<ConnectionId, Evidence>,
     /// Calls after which the tables could not be read.
@@ -185,7 +185,7 @@ impl Watch {
         for rows in state.rows.values_mut() {
             let taken = rows.copies.values_mut();
             for copy in taken.filter(|copy| copy.is_taken_on(connection)) {
-                if let At::Taken(_, call) = copy.at.clone() {
+                if let RowAt::Taken(_, call) = copy.at.clone() {
                     told.push((call, vec![copy.release()]));
                 }
             }
@@ -197,7 +197,7 @@ impl Watch {
     /// Rows that the open transaction of a call took.
     fn taken(
         &self,
-        state: &mut State,
+        state: &mut WatchState,
         looks: &Looks,
         call: &Arc<Call>,
         evidence: &Evidence,
@@ -212,11 +212,11 @@ impl Watch {
                 continue;
             };
             let held = |row: &str| now.get(row).is_some_and(|row| row.holder == Some(holder));
-            let waits = |at: &At| matches!(at, At::Waiting);
+            let waits = |at: &RowAt| matches!(at, RowAt::Waiting);
             let copies = rows.copies.values_mut().filter(|copy| waits(&copy.at));
-            let taken = |copy: &&mut Copy| held(&copy.row) && evidence.brought(queue, &copy.row);
+            let taken = |copy: &&mut RowCopy| held(&copy.row) && evidence.brought(queue, &copy.row);
             for copy in copies.filter(taken) {
-                let at = At::Taken(call.connection, Arc::clone(call));
+                let at = RowAt::Taken(call.connection, Arc::clone(call));
                 effects.push(copy.deliver(name, &call.author, at));
             }
         }
@@ -226,7 +226,7 @@ impl Watch {
     /// What became of each row, and whose doing it was.
     fn compare(
         &self,
-        state: &mut State,
+        state: &mut WatchState,
         looks: &Looks,
         call: &Arc<Call>,
         evidence: &Evidence,
@@ -306,7 +306,7 @@ impl Watch {
     /// What became of rows that a call's replies name and that no look has shown.
     fn fleeting(
         &self,
-        state: &mut State,
+        state: &mut WatchState,
         looks: &Looks,
         by: &(Arc<Call>, Evidence),
         flying: &HashSet<CallId>,
@@ -392,7 +392,7 @@ fn told_by_wire(
     able: &[&(Arc<Call>, Evidence)],
     queue: &TableQueue,
     id: &str,
-    copy: Option<&Copy>,
+    copy: Option<&RowCopy>,
     row: Option<&Row>,
 ) -> Option<usize> {
     let owner = copy.and_then(|copy| copy.owner.as_ref());
@@ -408,8 +408,8 @@ fn told_by_wire(
     })
 }
 
-fn by<'a>(call: &'a Call, evidence: &'a Evidence) -> By<'a> {
-    By {
+fn by<'a>(call: &'a Call, evidence: &'a Evidence) -> Suspects<'a> {
+    Suspects {
         author: &call.author,
         connection: call.connection,
         evidence,

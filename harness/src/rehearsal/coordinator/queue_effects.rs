@@ -1,6 +1,6 @@
 //! What a queue's answers prove: deliveries, aliases, effects.
 
-use super::super::unattributed::Kind;
+use super::super::unattributed::Sighting;
 use super::Coordinator;
 use super::deferred::About;
 use super::state::{DeliveredMessage, State};
@@ -123,7 +123,7 @@ impl Coordinator {
             mut ids,
             item,
         } = copy;
-        let kind = Kind::Sent {
+        let kind = Sighting::Sent {
             queue: queue.clone(),
         };
         let mut all = ids.clone();
@@ -176,7 +176,7 @@ impl Coordinator {
         {
             state.learn(&message_id, &message);
         }
-        let kind = Kind::Delivered {
+        let kind = Sighting::Delivered {
             queue: queue.clone(),
         };
         let message = self.name_or_note(state, call, kind, &ids, &item);

@@ -9,7 +9,7 @@ use super::Coordinator;
 use super::state::{Receive, State};
 use crate::ids::Author;
 use crate::protocol::postgres::{PgConfig, PgRequest};
-use crate::sql::Kind;
+use crate::sql::StatementKind;
 use crate::tap::Call;
 
 /// So many texts are kept: those with values in them would grow for ever.
@@ -82,16 +82,19 @@ impl Coordinator {
 
 /// What a call says, without what only marks a transaction.
 fn text_of(request: &PgRequest) -> Option<String> {
-    let marks = |kind: &Kind| {
+    let marks = |kind: &StatementKind| {
         matches!(
             kind,
-            Kind::Begin | Kind::Commit { .. } | Kind::Rollback { .. } | Kind::Savepoint(_)
+            StatementKind::Begin
+                | StatementKind::Commit { .. }
+                | StatementKind::Rollback { .. }
+                | StatementKind::Savepoint(_)
         )
     };
     let statements = request.statements.iter();
     let texts: Vec<&str> = statements
         .map(|statement| &*statement.sql)
-        .filter(|sql| !marks(&Kind::of(sql)))
+        .filter(|sql| !marks(&StatementKind::of(sql)))
         .collect();
     (!texts.is_empty()).then(|| texts.join("; "))
 }

@@ -1,7 +1,7 @@
 //! What is not recognised is not innocent: whatever could not be named by the end is a
 //! doubt, told once for each queue or route, with the place where it would be mended.
 
-use super::super::unattributed::{Content, Kind, Telling};
+use super::super::unattributed::{Content, Sighting, Telling};
 use super::Coordinator;
 use super::state::State;
 use crate::dependency::stub::Performed;
@@ -38,7 +38,7 @@ impl Coordinator {
             return;
         }
         state.unattributed.note(
-            (call.dependency.clone(), Kind::Called),
+            (call.dependency.clone(), Sighting::Called),
             call.author.to_string(),
             ids.to_vec(),
             || Content::Request(request.clone()),
@@ -62,7 +62,7 @@ impl Coordinator {
         if route.job.is_none() {
             return;
         }
-        let kind = Kind::Written {
+        let kind = Sighting::Written {
             route: format!("{} {}", route.method, route.path),
         };
         let mut state = self.state();
@@ -108,22 +108,24 @@ impl Coordinator {
         };
         let who = who.join(" and ");
         let mut seen = match kind {
-            Kind::Delivered { queue } => {
+            Sighting::Delivered { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
                     "`{queue}` of `{dependency}` delivered {times} what belongs to no message of the scenario, to {who}"
                 )
             }
-            Kind::Sent { queue } => {
+            Sighting::Sent { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
                     "`{queue}` of `{dependency}` took {times} what belongs to no message of the scenario, from {who}"
                 )
             }
-            Kind::Written { route } => {
+            Sighting::Written { route } => {
                 format!("`{dependency}` performed `{route}` {times} for no message of the scenario")
             }
-            Kind::Called => format!("none of the calls of {who} to `{dependency}` was recognised"),
+            Sighting::Called => {
+                format!("none of the calls of {who} to `{dependency}` was recognised")
+            }
         };
         if let Some(shape) = shape {
             seen.push_str(", like this: ");
@@ -140,7 +142,7 @@ impl Coordinator {
             ..
         } = telling;
         let (table, proposal): (String, fn(&str) -> String) = match kind {
-            Kind::Written { route } => (format!("`job` of the route `{route}`"), |place| {
+            Sighting::Written { route } => (format!("`job` of the route `{route}`"), |place| {
                 format!("job: {place}")
             }),
             _ => (format!("`messages.recognise.{dependency}`"), |place| {
@@ -151,7 +153,7 @@ impl Coordinator {
         match finds.first() {
             Some(find) if find.exact => {
                 let proposal = match kind {
-                    Kind::Written { .. } => proposal(&find.place),
+                    Sighting::Written { .. } => proposal(&find.place),
                     _ => format!("{dependency}: {}", proposal(&find.place)),
                 };
                 format!(
@@ -173,7 +175,7 @@ impl Coordinator {
     fn places_now(&self, telling: &Telling) -> String {
         let messages = &self.0.manifest.messages;
         let places: Vec<String> = match &telling.kind {
-            Kind::Written { route } => self.route_place(&telling.dependency, route),
+            Sighting::Written { route } => self.route_place(&telling.dependency, route),
             _ => match messages.recognise.get(&telling.dependency) {
                 Some(Recognise::Places(places)) => places.iter().map(Place::to_string).collect(),
                 Some(Recognise::AnyValue) => vec!["any-value".to_owned()],
@@ -209,7 +211,7 @@ impl Coordinator {
         &self,
         state: &mut State,
         call: &Call,
-        kind: Kind,
+        kind: Sighting,
         ids: &[String],
         item: &serde_json::Value,
     ) -> Option<MessageName> {

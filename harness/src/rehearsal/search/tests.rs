@@ -8,8 +8,8 @@ use super::*;
 
 const JOB: &str = "0198c9ae-77aa-7d51-b0c8-1d4f0e3a2b11";
 
-fn known() -> Known {
-    Known::from([
+fn known() -> KnownIds {
+    KnownIds::from([
         (JOB.to_owned(), "M1".into()),
         ("M1".to_owned(), "M1".into()),
         ("7".to_owned(), "M2".into()),
@@ -93,7 +93,7 @@ fn an_id_within_other_bytes_is_told_only_where_none_stands_alone() {
 
 #[test]
 fn the_place_that_names_most_messages_comes_first() {
-    let known = Known::from([("1".to_owned(), "M1".into()), ("2".to_owned(), "M2".into())]);
+    let known = KnownIds::from([("1".to_owned(), "M1".into()), ("2".to_owned(), "M2".into())]);
     let bodies = [json!({"v": 1, "job": 1}), json!({"v": 1, "job": 2})];
     let finds = bodies
         .iter()

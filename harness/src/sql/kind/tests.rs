@@ -3,42 +3,54 @@ use super::*;
 #[test]
 fn the_kind_is_known_behind_comments_and_in_any_case() {
     for (sql, kind) in [
-        ("/* x */ begin isolation level serializable", Kind::Begin),
-        ("start transaction", Kind::Begin),
-        ("COMMIT", Kind::Commit { chain: false }),
-        ("end work and chain", Kind::Commit { chain: true }),
-        ("commit and no chain", Kind::Commit { chain: false }),
+        (
+            "/* x */ begin isolation level serializable",
+            StatementKind::Begin,
+        ),
+        ("start transaction", StatementKind::Begin),
+        ("COMMIT", StatementKind::Commit { chain: false }),
+        ("end work and chain", StatementKind::Commit { chain: true }),
+        (
+            "commit and no chain",
+            StatementKind::Commit { chain: false },
+        ),
         (
             "commit prepared 'it''s'",
-            Kind::CommitPrepared("it's".into()),
+            StatementKind::CommitPrepared("it's".into()),
         ),
-        ("rollback prepared 'x'", Kind::RollbackPrepared("x".into())),
-        ("abort", Kind::Rollback { chain: false }),
+        (
+            "rollback prepared 'x'",
+            StatementKind::RollbackPrepared("x".into()),
+        ),
+        ("abort", StatementKind::Rollback { chain: false }),
         (
             "rollback transaction to savepoint \"A\"\"b\"",
-            Kind::RollbackTo("A\"b".into()),
+            StatementKind::RollbackTo("A\"b".into()),
         ),
-        ("rollback to S1", Kind::RollbackTo("s1".into())),
+        ("rollback to S1", StatementKind::RollbackTo("s1".into())),
         (
             "savepoint _sqlx_savepoint_1",
-            Kind::Savepoint("_sqlx_savepoint_1".into()),
+            StatementKind::Savepoint("_sqlx_savepoint_1".into()),
         ),
-        ("release savepoint s", Kind::Release("s".into())),
+        ("release savepoint s", StatementKind::Release("s".into())),
         (
             "prepare transaction 'x'",
-            Kind::PrepareTransaction("x".into()),
+            StatementKind::PrepareTransaction("x".into()),
         ),
         (
             "prepare q (int) as select $1",
-            Kind::Prepare { name: "q".into() },
+            StatementKind::Prepare { name: "q".into() },
         ),
-        ("deallocate prepare q", Kind::Deallocate("q".into())),
-        ("deallocate all", Kind::DeallocateAll),
-        ("discard all", Kind::DiscardAll),
-        ("beginning", Kind::Plain),
-        ("", Kind::Plain),
+        (
+            "deallocate prepare q",
+            StatementKind::Deallocate("q".into()),
+        ),
+        ("deallocate all", StatementKind::DeallocateAll),
+        ("discard all", StatementKind::DiscardAll),
+        ("beginning", StatementKind::Plain),
+        ("", StatementKind::Plain),
     ] {
-        assert_eq!(Kind::of(sql), kind, "{sql}");
+        assert_eq!(StatementKind::of(sql), kind, "{sql}");
     }
 }
 
@@ -47,14 +59,20 @@ fn execute_says_its_arguments() {
     let arguments = vec![Cell::Literal("7".into()), Cell::Parameter(2), Cell::Other];
     let name = "Q".to_owned();
     let sql = "execute \"Q\" (7, $2::text, now())";
-    assert_eq!(Kind::of(sql), Kind::Execute { name, arguments });
+    assert_eq!(
+        StatementKind::of(sql),
+        StatementKind::Execute { name, arguments }
+    );
     let (name, arguments) = ("q".to_owned(), Vec::new());
-    assert_eq!(Kind::of("EXECUTE q"), Kind::Execute { name, arguments });
+    assert_eq!(
+        StatementKind::of("EXECUTE q"),
+        StatementKind::Execute { name, arguments }
+    );
 }
 
 #[test]
 fn tables_that_come_and_go_are_named_as_the_server_resolves_them() {
-    let temporary = |name: &str, until_commit| Kind::CreateTemporary {
+    let temporary = |name: &str, until_commit| StatementKind::CreateTemporary {
         name: name.into(),
         until_commit,
     };
@@ -68,31 +86,34 @@ fn tables_that_come_and_go_are_named_as_the_server_resolves_them() {
             temporary("x", true),
         ),
         ("create table pg_temp.x (a int)", temporary("x", false)),
-        ("create table x (a int)", Kind::Plain),
-        ("create temp view x as select 1", Kind::Plain),
+        ("create table x (a int)", StatementKind::Plain),
+        ("create temp view x as select 1", StatementKind::Plain),
         (
             "insert into public.\"invoices\" values (1)",
-            Kind::Insert("invoices".into()),
+            StatementKind::Insert("invoices".into()),
         ),
         (
             "delete from only a.b where c = 1",
-            Kind::Delete(vec!["a.b".into()]),
+            StatementKind::Delete(vec!["a.b".into()]),
         ),
         (
             "truncate table a, only b cascade",
-            Kind::Truncate(vec!["a".into(), "b".into()]),
+            StatementKind::Truncate(vec!["a".into(), "b".into()]),
         ),
-        ("drop table if exists a", Kind::Drop(vec!["a".into()])),
+        (
+            "drop table if exists a",
+            StatementKind::Drop(vec!["a".into()]),
+        ),
         (
             "with x as (delete from a returning b) insert into c select b from x",
-            Kind::Insert("c".into()),
+            StatementKind::Insert("c".into()),
         ),
         (
             "with x as (delete from a returning b) select b from x",
-            Kind::Delete(vec!["a".into()]),
+            StatementKind::Delete(vec!["a".into()]),
         ),
     ] {
-        assert_eq!(Kind::of(sql), kind, "{sql}");
+        assert_eq!(StatementKind::of(sql), kind, "{sql}");
     }
 }
 
@@ -121,13 +142,17 @@ fn copy_says_how_its_rows_are_written() {
         ("copy t from stdin with (format binary)", CopyFormat::Binary),
         ("copy binary t from stdin", CopyFormat::Binary),
     ] {
-        assert_eq!(Kind::of(sql), Kind::CopyIn(format), "{sql}");
+        assert_eq!(
+            StatementKind::of(sql),
+            StatementKind::CopyIn(format),
+            "{sql}"
+        );
     }
     for sql in [
         "copy t to stdout",
         "copy (select 1) to stdout",
         "copy t from '/x'",
     ] {
-        assert_eq!(Kind::of(sql), Kind::Plain, "{sql}");
+        assert_eq!(StatementKind::of(sql), StatementKind::Plain, "{sql}");
     }
 }

@@ -1,6 +1,6 @@
 //! What happens at queues, in words.
 
-use super::{Context, Draft, Kind, Weight};
+use super::{Context, Draft, LineKind, Weight};
 use crate::history::Event;
 use crate::ids::CallId;
 
@@ -16,7 +16,7 @@ pub(super) fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> 
             ..
         } => by(
             Draft::new(
-                Kind::Sent,
+                LineKind::Sent,
                 Notable,
                 format!("sent a copy to {}", context.bare(queue)),
             )
@@ -30,7 +30,7 @@ pub(super) fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> 
             ..
         } => by(
             Draft::new(
-                Kind::Detail,
+                LineKind::Detail,
                 Noise,
                 format!("it puts it into group {group} as {sequence}"),
             ),
@@ -58,7 +58,7 @@ pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 ", and was gone before it arrived"
             };
             Draft::new(
-                Kind::Delivered,
+                LineKind::Delivered,
                 Notable,
                 format!("received a copy from {}{lost}", context.bare(queue)),
             )
@@ -75,7 +75,7 @@ pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 Some(true) => "deleted its copy by a receipt that was over: the queue kept it",
                 _ => "deleted its copy",
             };
-            Draft::new(Kind::Deleted, Notable, what)
+            Draft::new(LineKind::Deleted, Notable, what)
                 .of_author(Some(author))
                 .about(message)
         }
@@ -90,22 +90,22 @@ pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 _ => format!("hides its copy for {seconds} s more"),
             };
             by(
-                Draft::new(Kind::Visible, Notable, what).about(message),
+                Draft::new(LineKind::Visible, Notable, what).about(message),
                 *call,
             )
         }
         Event::Orphaned { receipts } => Draft::new(
-            Kind::Visible,
+            LineKind::Visible,
             Weight::Noise,
             format!("deliveries that nobody has any more: {}", receipts.len()),
         ),
         Event::Revoked { receipts } => Draft::new(
-            Kind::Visible,
+            LineKind::Visible,
             Weight::Noise,
             format!("deliveries taken from their receivers: {}", receipts.len()),
         ),
         Event::Expired { message, owner, .. } => Draft::new(
-            Kind::Visible,
+            LineKind::Visible,
             Notable,
             format!("makes the copy of {owner}, which is gone, visible at once"),
         )

@@ -1,6 +1,6 @@
 //! What the scenario itself does, in words.
 
-use super::{Draft, Kind, Weight};
+use super::{Draft, LineKind, Weight};
 use crate::history::Event;
 
 /// What the client does, and what is known of its messages.
@@ -16,23 +16,23 @@ pub(super) fn of_client(event: &Event) -> Option<Draft> {
             let kills = kills
                 .as_ref()
                 .map_or_else(String::new, |role| format!(", and kills the {role}"));
-            Draft::new(Kind::Client, Noise, format!("is {kind}{kills}")).about([message])
+            Draft::new(LineKind::Client, Noise, format!("is {kind}{kills}")).about([message])
         }
-        Event::Submitting { message, .. } => Draft::new(Kind::Client, Noise, "submits it")
+        Event::Submitting { message, .. } => Draft::new(LineKind::Client, Noise, "submits it")
             .by("client")
             .about([message]),
         Event::Accepted { message, job } => {
-            Draft::new(Kind::Client, Notable, format!("knows it as job {job}"))
+            Draft::new(LineKind::Client, Notable, format!("knows it as job {job}"))
                 .by("client")
                 .about([message])
         }
         Event::Refused { message, reason } => {
-            Draft::new(Kind::Client, Notable, format!("was refused: {reason}"))
+            Draft::new(LineKind::Client, Notable, format!("was refused: {reason}"))
                 .by("client")
                 .about([message])
         }
         Event::Alias { id, message } => {
-            Draft::new(Kind::Detail, Noise, format!("is also known as {id}")).about([message])
+            Draft::new(LineKind::Detail, Noise, format!("is also known as {id}")).about([message])
         }
         _ => return None,
     })
@@ -56,7 +56,12 @@ pub(super) fn of_count(event: &Event) -> Option<Draft> {
             } else {
                 "harness"
             };
-            Draft::new(Kind::Counted, Plain, format!("counts {total}{of}: {value}")).by(who)
+            Draft::new(
+                LineKind::Counted,
+                Plain,
+                format!("counts {total}{of}: {value}"),
+            )
+            .by(who)
         }
         Event::Observed {
             message,
@@ -64,7 +69,7 @@ pub(super) fn of_count(event: &Event) -> Option<Draft> {
             value,
             ..
         } => Draft::new(
-            Kind::Counted,
+            LineKind::Counted,
             Plain,
             match value {
                 Some(value) => format!("its {observation} reads {value:?}"),
@@ -74,7 +79,7 @@ pub(super) fn of_count(event: &Event) -> Option<Draft> {
         .by("system")
         .about([message]),
         Event::Exhausted { message, limit, .. } => Draft::new(
-            Kind::Counted,
+            LineKind::Counted,
             Plain,
             format!("has a record at the limit of {limit} attempts"),
         )
@@ -89,47 +94,49 @@ pub(super) fn of_course(event: &Event) -> Draft {
     use Weight::{Grave, Noise, Notable, Plain};
     match event {
         Event::Began { scenario, seed, .. } => Draft::new(
-            Kind::Course,
+            LineKind::Course,
             Notable,
             format!("begins: {scenario} (seed {seed})"),
         ),
-        Event::Step { text } => Draft::new(Kind::Step, Notable, text),
+        Event::Step { text } => Draft::new(LineKind::Step, Notable, text),
         Event::Operator { command, code, .. } => {
             let code = code.map_or_else(String::new, |code| format!(" → {code}"));
-            Draft::new(Kind::Course, Plain, format!("{command}{code}")).by("operator")
+            Draft::new(LineKind::Course, Plain, format!("{command}{code}")).by("operator")
         }
         Event::Consumption { mode, .. } => {
-            Draft::new(Kind::Course, Notable, format!("consumption is {mode}")).by("system")
+            Draft::new(LineKind::Course, Notable, format!("consumption is {mode}")).by("system")
         }
-        Event::StopExpected => Draft::new(Kind::Course, Plain, "consumption may stop now"),
+        Event::StopExpected => Draft::new(LineKind::Course, Plain, "consumption may stop now"),
         Event::DeathExpected { role, instance } => {
             let which = instance.map_or(String::new(), |instance| format!("-{instance}"));
             Draft::new(
-                Kind::Course,
+                LineKind::Course,
                 Plain,
                 format!("the {role}{which} may die now"),
             )
         }
         Event::LeftStanding { incarnation } => {
-            Draft::new(Kind::Signal, Grave, "stands still for good").of_process(incarnation)
+            Draft::new(LineKind::Signal, Grave, "stands still for good").of_process(incarnation)
         }
         Event::CutOff { incarnation } => {
-            Draft::new(Kind::Fault, Grave, "is cut off").of_process(incarnation)
+            Draft::new(LineKind::Fault, Grave, "is cut off").of_process(incarnation)
         }
         Event::Reached { role, instance } => {
-            Draft::new(Kind::Fault, Grave, "is reached again").by(format!("{role}-{instance}"))
+            Draft::new(LineKind::Fault, Grave, "is reached again").by(format!("{role}-{instance}"))
         }
-        Event::Redriven { from, to, message } => {
-            Draft::new(Kind::Sent, Notable, format!("sends {from} again as {to}"))
-                .by("harness")
-                .about(message)
-        }
+        Event::Redriven { from, to, message } => Draft::new(
+            LineKind::Sent,
+            Notable,
+            format!("sends {from} again as {to}"),
+        )
+        .by("harness")
+        .about(message),
         Event::Concluded { verdict, .. } => {
-            Draft::new(Kind::Course, Notable, format!("its steps: {verdict}"))
+            Draft::new(LineKind::Course, Notable, format!("its steps: {verdict}"))
         }
-        Event::Quiet => Draft::new(Kind::Course, Notable, "everything is quiet"),
-        Event::Lingers => Draft::new(Kind::Course, Plain, "watches what comes later"),
-        Event::Ended { .. } => Draft::new(Kind::Course, Plain, "ended"),
-        _ => Draft::new(Kind::Detail, Noise, "something else"),
+        Event::Quiet => Draft::new(LineKind::Course, Notable, "everything is quiet"),
+        Event::Lingers => Draft::new(LineKind::Course, Plain, "watches what comes later"),
+        Event::Ended { .. } => Draft::new(LineKind::Course, Plain, "ended"),
+        _ => Draft::new(LineKind::Detail, Noise, "something else"),
     }
 }

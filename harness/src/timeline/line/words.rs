@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Context, Draft, Kind, Weight};
+use super::{Context, Draft, LineKind, Weight};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, CallId, MessageName};
 use crate::tap::{Extent, Side};
@@ -12,11 +12,11 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
     use Weight::{Grave, Noise, Notable};
     Some(match event {
         Event::Started { incarnation, pid } => {
-            Draft::new(Kind::Started, Notable, format!("started (pid {pid})"))
+            Draft::new(LineKind::Started, Notable, format!("started (pid {pid})"))
                 .of_process(incarnation)
         }
         Event::Ready { incarnation } => {
-            Draft::new(Kind::Started, Noise, "ready").of_process(incarnation)
+            Draft::new(LineKind::Started, Noise, "ready").of_process(incarnation)
         }
         Event::Signalled {
             incarnation,
@@ -26,7 +26,8 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
             let by =
                 fault.map_or_else(String::new, |fault| format!(" by {}", context.fault(fault)));
             let weight = if fault.is_some() { Grave } else { Noise };
-            Draft::new(Kind::Signal, weight, format!("gets {signal}{by}")).of_process(incarnation)
+            Draft::new(LineKind::Signal, weight, format!("gets {signal}{by}"))
+                .of_process(incarnation)
         }
         Event::Exited {
             incarnation,
@@ -53,7 +54,7 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
             } else {
                 format!(", with {} in hand", joined(in_hand))
             };
-            Draft::new(Kind::Exited, weight, format!("{how}{why}{held}"))
+            Draft::new(LineKind::Exited, weight, format!("{how}{why}{held}"))
                 .of_process(incarnation)
                 .about(in_hand)
         }
@@ -61,15 +62,16 @@ pub(super) fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> 
             incarnation, lines, ..
         } => {
             let last = lines.last().map_or("nothing", |line| line.trim());
-            Draft::new(Kind::LastWords, Grave, format!("wrote last: {last}"))
+            Draft::new(LineKind::LastWords, Grave, format!("wrote last: {last}"))
                 .of_process(incarnation)
         }
         Event::ChildKilled { incarnation, pid } => {
             let text = format!("its child (pid {pid}) died of SIGKILL, as ordered");
-            Draft::new(Kind::Signal, Grave, text).of_process(incarnation)
+            Draft::new(LineKind::Signal, Grave, text).of_process(incarnation)
         }
         Event::Drained { incarnation } => {
-            Draft::new(Kind::Detail, Noise, "its connections have ended").of_process(incarnation)
+            Draft::new(LineKind::Detail, Noise, "its connections have ended")
+                .of_process(incarnation)
         }
         _ => return None,
     })
@@ -90,7 +92,7 @@ pub(super) fn of_handling(event: &Event) -> Option<Draft> {
             for (name, value) in captured {
                 let _ = write!(what, ", {name} {value}");
             }
-            Draft::new(Kind::Stage, Notable, what)
+            Draft::new(LineKind::Stage, Notable, what)
                 .of_process(incarnation)
                 .about(message)
         }
@@ -99,7 +101,7 @@ pub(super) fn of_handling(event: &Event) -> Option<Draft> {
             at_most,
             ..
         } => Draft::new(
-            Kind::Detail,
+            LineKind::Detail,
             Noise,
             format!("asks for at most {at_most} messages"),
         )
@@ -114,11 +116,17 @@ pub(super) fn of_dependency(event: &Event) -> Option<Draft> {
     Some(match event {
         Event::Connected {
             author, dependency, ..
-        } => Draft::new(Kind::Detail, Noise, format!("connected to {dependency}"))
-            .of_author(Some(author)),
-        Event::Disconnected { reason, .. } => {
-            Draft::new(Kind::Detail, Noise, format!("a connection ended: {reason}"))
-        }
+        } => Draft::new(
+            LineKind::Detail,
+            Noise,
+            format!("connected to {dependency}"),
+        )
+        .of_author(Some(author)),
+        Event::Disconnected { reason, .. } => Draft::new(
+            LineKind::Detail,
+            Noise,
+            format!("a connection ended: {reason}"),
+        ),
         Event::Notified {
             author,
             channel,
@@ -127,7 +135,7 @@ pub(super) fn of_dependency(event: &Event) -> Option<Draft> {
             ..
         } => {
             let what = one_line(&format!("is notified on `{channel}` {payload}"));
-            Draft::new(Kind::Detail, Plain, what)
+            Draft::new(LineKind::Detail, Plain, what)
                 .of_process(author.incarnation()?)
                 .about(messages)
         }
@@ -146,7 +154,7 @@ pub(super) fn of_dependency(event: &Event) -> Option<Draft> {
                 (false, false) => format!("{request}, answers {status}"),
             };
             let weight = if *write || *repeated { Notable } else { Plain };
-            Draft::new(Kind::Performed, weight, what)
+            Draft::new(LineKind::Performed, weight, what)
                 .by(dependency.as_str())
                 .about(message)
         }
@@ -165,7 +173,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
     let cut = |what: &str, call: CallId| {
         let is_poll = context.asked(call).1.is_empty();
         let weight = if is_poll { Noise } else { Plain };
-        of(Draft::new(Kind::Injected, weight, what), call)
+        of(Draft::new(LineKind::Injected, weight, what), call)
     };
     Some(match event {
         Event::Called {
@@ -181,7 +189,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
             // Polls and pings of nobody's message are the noise of every system.
             let weight = if messages.is_empty() { Noise } else { Plain };
             Draft::new(
-                Kind::Call,
+                LineKind::Call,
                 weight,
                 format!("{dependency}: {}{reply}", context.bare(&one_line(summary))),
             )
@@ -193,7 +201,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
         } => {
             let weight = if *ok { Noise } else { Plain };
             of(
-                Draft::new(Kind::Reply, weight, format!("is answered {summary}")),
+                Draft::new(LineKind::Reply, weight, format!("is answered {summary}")),
                 *call,
             )
         }
@@ -218,7 +226,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
             let by =
                 fault.map_or_else(String::new, |fault| format!(" by {}", context.fault(fault)));
             of(
-                Draft::new(Kind::Injected, Grave, format!("{side}: {what}{by}")),
+                Draft::new(LineKind::Injected, Grave, format!("{side}: {what}{by}")),
                 *call,
             )
         }
@@ -231,14 +239,14 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
 pub(super) fn of_fault(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::{Grave, Noise, Notable};
     Some(match event {
-        Event::Armed { text, .. } => Draft::new(Kind::Fault, Notable, format!("arms `{text}`")),
+        Event::Armed { text, .. } => Draft::new(LineKind::Fault, Notable, format!("arms `{text}`")),
         Event::Triggered {
             fault,
             call,
             message,
         } => {
             let draft = Draft::new(
-                Kind::Fault,
+                LineKind::Fault,
                 Grave,
                 format!("triggers {}", context.fault(*fault)),
             );
@@ -247,23 +255,23 @@ pub(super) fn of_fault(event: &Event, context: &Context<'_>) -> Option<Draft> {
             Draft { process, ..draft }.about(message)
         }
         Event::Landed { evidence, .. } => {
-            Draft::new(Kind::Fault, Grave, format!("landed: {evidence}"))
+            Draft::new(LineKind::Fault, Grave, format!("landed: {evidence}"))
         }
         Event::Missed { fault, reason } => Draft::new(
-            Kind::Fault,
+            LineKind::Fault,
             Grave,
             format!("missed {}: {reason}", context.fault(*fault)),
         ),
         Event::Disarmed { fault } => Draft::new(
-            Kind::Fault,
+            LineKind::Fault,
             Noise,
             format!("{} is over", context.fault(*fault)),
         ),
         Event::Doubt { reason } => {
-            Draft::new(Kind::Trouble, Grave, format!("cannot tell: {reason}"))
+            Draft::new(LineKind::Trouble, Grave, format!("cannot tell: {reason}"))
         }
-        Event::Trouble { reason } => Draft::new(Kind::Trouble, Grave, reason),
-        Event::Warned { warning } => Draft::new(Kind::Trouble, Notable, warning),
+        Event::Trouble { reason } => Draft::new(LineKind::Trouble, Grave, reason),
+        Event::Warned { warning } => Draft::new(LineKind::Trouble, Notable, warning),
         _ => return None,
     })
 }

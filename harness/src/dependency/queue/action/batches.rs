@@ -111,14 +111,17 @@ pub(super) struct SendEntry {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Sent {
+pub(super) struct SentEntry {
     #[serde(rename = "Id")]
     id: String,
     #[serde(flatten)]
     receipt: Accepted,
 }
 
-pub(super) fn send(shared: &Shared, request: Batch<SendEntry>) -> Result<Outcome<Sent>, Refusal> {
+pub(super) fn send(
+    shared: &Shared,
+    request: Batch<SendEntry>,
+) -> Result<Outcome<SentEntry>, Refusal> {
     let queue = queue_in(shared, request.queue_url.as_ref())?.to_owned();
     let entries = request.entries.unwrap_or_default();
     check_ids(entries.iter().map(|entry| &entry.id))?;
@@ -157,7 +160,7 @@ pub(super) fn send(shared: &Shared, request: Batch<SendEntry>) -> Result<Outcome
         let named = accepted
             .into_iter()
             .zip(sent)
-            .map(|((id, receipt), sent)| Sent {
+            .map(|((id, receipt), sent)| SentEntry {
                 id,
                 receipt: receipt.named(sent),
             });

@@ -32,7 +32,7 @@ pub(super) struct Receive {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Received<'a> {
+struct ReceiveAnswer<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     messages: Vec<Shown<'a>>,
 }
@@ -115,7 +115,7 @@ pub(super) async fn receive(
         .iter()
         .map(|delivery| show(delivery, shared, &system, &custom))
         .collect();
-    render(&Received { messages })
+    render(&ReceiveAnswer { messages })
 }
 
 fn show<'a>(

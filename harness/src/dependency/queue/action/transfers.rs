@@ -83,14 +83,14 @@ pub(super) fn cancel(shared: &Shared, request: &Cancel) -> Result<Cancelled, Ref
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct List {
+pub(super) struct ListTasks {
     source_arn: Option<String>,
     max_results: Option<i64>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Listed {
+pub(super) struct ListedTasks {
     results: Vec<Task>,
 }
 
@@ -113,7 +113,7 @@ struct Task {
     started_timestamp: u64,
 }
 
-pub(super) fn list(shared: &Shared, request: &List) -> Result<Listed, Refusal> {
+pub(super) fn list(shared: &Shared, request: &ListTasks) -> Result<ListedTasks, Refusal> {
     let source = require("SourceArn", request.source_arn.as_ref())?;
     let count = within("MaxResults", request.max_results, 1..=10)?.unwrap_or(1);
     shared.broker.read(|state, now| {
@@ -135,6 +135,6 @@ pub(super) fn list(shared: &Shared, request: &List) -> Result<Listed, Refusal> {
                 started_timestamp: task.started.millis(),
             })
             .collect();
-        Ok(Listed { results })
+        Ok(ListedTasks { results })
     })
 }

@@ -2,8 +2,8 @@ use bytes::{Bytes, BytesMut};
 use rand::prelude::*;
 
 use super::super::field::{Writer, get};
-use super::super::frame::{self, Command, Commands, HEARTBEAT, Malformed};
-use super::super::message::Message;
+use super::super::frame::{self, AmqpCommand, AmqpCommands, HEARTBEAT, MalformedAmqp};
+use super::super::message::AmqpMessage;
 use super::super::method::id;
 
 /// As many as `PROPTEST_CASES` asks of the other parsers.
@@ -41,7 +41,7 @@ fn command(random: &mut StdRng) -> Vec<u8> {
             .u16(random.random::<u16>() & 0x3FFF)
             .long(&noise(random, 16));
         let size = [0, 1, 50, 9000][random.random_range(0..4)];
-        let message = Message::new(&properties.0, vec![0xCE; size].into());
+        let message = AmqpMessage::new(&properties.0, vec![0xCE; size].into());
         frames.extend_from_slice(&frame::content(channel, &message));
     }
     frames
@@ -50,8 +50,9 @@ fn command(random: &mut StdRng) -> Vec<u8> {
 fn read(
     mut input: &[u8],
     mut split: impl FnMut(usize) -> usize,
-) -> Result<Vec<Command>, Malformed> {
-    let (mut commands, mut buffer, mut found) = (Commands::default(), BytesMut::new(), Vec::new());
+) -> Result<Vec<AmqpCommand>, MalformedAmqp> {
+    let (mut commands, mut buffer, mut found) =
+        (AmqpCommands::default(), BytesMut::new(), Vec::new());
     while !input.is_empty() {
         let (part, rest) = input.split_at(split(input.len()));
         input = rest;
@@ -92,19 +93,19 @@ fn damaged_input_reads_the_same_however_it_is_split() {
 #[test]
 fn channels_may_interleave_their_frames() {
     let publish = |channel| frame::method(channel, id::PUBLISH, |it| it.u32(0).u8(0));
-    let content = |channel, body| frame::content(channel, &Message::json(body));
+    let content = |channel, body| frame::content(channel, &AmqpMessage::json(body));
     let input = [publish(1), publish(2), content(2, "b"), content(1, "a")].concat();
     let found = read(&input, |_| 1).unwrap();
     assert_eq!(found[0].bytes, [publish(2), content(2, "b")].concat());
     assert_eq!(found[1].message.as_ref().unwrap().body, "a");
-    assert_eq!(read(&content(1, "a"), |_| 1), Err(Malformed::Order));
+    assert_eq!(read(&content(1, "a"), |_| 1), Err(MalformedAmqp::Order));
 }
 
 #[test]
 fn a_message_is_the_same_with_the_headers_that_a_broker_adds() {
     let with = |headers| {
         let properties = Writer::default().u16(0x2080).table(headers).name("seven");
-        Message::new(&properties.0, "body".into())
+        AmqpMessage::new(&properties.0, "body".into())
     };
     let sent = with(&[("a", "1"), ("b", "2")]);
     assert_eq!(get(&sent.fields, "message_id").as_deref(), Some("seven"));

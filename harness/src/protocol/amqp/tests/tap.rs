@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::super::frame::{self, GREETING, HEARTBEAT};
-use super::super::message::Message;
+use super::super::message::AmqpMessage;
 use super::super::method::id;
 use super::super::upward::BARRIER;
 use crate::ids::Author;
@@ -98,7 +98,7 @@ async fn bench(permits: usize) -> Bench {
 
 fn publish(body: &str) -> Vec<u8> {
     let method = frame::method(1, id::PUBLISH, |it| it.u16(0).name("").name("jobs").u8(0));
-    [method, frame::content(1, &Message::json(body))].concat()
+    [method, frame::content(1, &AmqpMessage::json(body))].concat()
 }
 
 fn barrier() -> (Bytes, Bytes) {

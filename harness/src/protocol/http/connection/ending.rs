@@ -4,12 +4,12 @@ use crate::protocol::http::client::Parting;
 use crate::tap::Discard;
 
 /// How a connection comes to its end.
-pub(crate) struct Ending {
+pub(crate) struct HttpEnding {
     pub(crate) parting: Parting,
     pub(crate) reason: String,
 }
 
-impl Ending {
+impl HttpEnding {
     pub(crate) fn new(parting: Parting, reason: impl Into<String>) -> Self {
         Self {
             parting,

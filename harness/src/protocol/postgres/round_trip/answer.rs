@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::super::call::ReturnedRow;
 use super::super::columns::Columns;
 use super::super::copied::RowReader;
-use super::super::frame::{self, Body, Malformed, lossy};
+use super::super::frame::{self, Body, MalformedPg, lossy};
 use super::super::names::Executed;
-use super::super::segment::End;
+use super::super::segment::SegmentEnd;
 use super::super::{PgError, TransactionStatus};
-use super::{Progress, RoundTrip, Rows, Session, Step};
-use crate::sql::{CopyFormat, Kind};
+use super::{PgSession, Progress, RoundTrip, RowHandling, Step};
+use crate::sql::{CopyFormat, StatementKind};
 
 impl RoundTrip {
     /// Takes note of one frame of the answer.
@@ -18,15 +18,20 @@ impl RoundTrip {
         &mut self,
         tag: u8,
         body: &[u8],
-        session: &mut Session,
-    ) -> Result<Progress, Malformed> {
+        session: &mut PgSession,
+    ) -> Result<Progress, MalformedPg> {
         let progress = self.note(tag, body, session)?;
         self.whole |= progress == Progress::Whole;
         Ok(progress)
     }
 
-    fn note(&mut self, tag: u8, body: &[u8], session: &mut Session) -> Result<Progress, Malformed> {
-        if session.rows != Rows::Passed {
+    fn note(
+        &mut self,
+        tag: u8,
+        body: &[u8],
+        session: &mut PgSession,
+    ) -> Result<Progress, MalformedPg> {
+        if session.rows != RowHandling::Passed {
             self.read_rows(tag, body, session)?;
         }
         match (tag, self.steps.front_mut()) {
@@ -52,7 +57,7 @@ impl RoundTrip {
                 let count = body.u16("the count of types")?;
                 let oids = (0..count)
                     .map(|_| body.u32("a type"))
-                    .collect::<Result<_, Malformed>>()?;
+                    .collect::<Result<_, MalformedPg>>()?;
                 session.names.described(name, oids);
             }
             (b'C', _) => {
@@ -74,7 +79,7 @@ impl RoundTrip {
                 self.rows = format.map(RowReader::new);
                 return Ok(Progress::CopyIn);
             }
-            (b'W', _) => return Err(Malformed::Replication),
+            (b'W', _) => return Err(MalformedPg::Replication),
             (b'E', _) => return Ok(self.failed(frame::read_error(body), session)),
             (b'Z', _) => {
                 let status = match Body::new(tag, body).byte("the status")? {
@@ -95,7 +100,7 @@ impl RoundTrip {
             }
             _ => {}
         }
-        let whole = self.end == End::Flush && self.steps.is_empty();
+        let whole = self.end == SegmentEnd::Flush && self.steps.is_empty();
         Ok(if whole {
             Progress::Whole
         } else {
@@ -103,7 +108,7 @@ impl RoundTrip {
         })
     }
 
-    fn command_complete(&mut self, tag: String, session: &mut Session) {
+    fn command_complete(&mut self, tag: String, session: &mut PgSession) {
         let executed = match self.steps.front_mut() {
             Some(Step::Query(statements)) => statements.pop_front(),
             Some(Step::Execute(_)) => match self.advance() {
@@ -122,7 +127,12 @@ impl RoundTrip {
     }
 
     /// Reads what rows consist of, and their values.
-    fn read_rows(&mut self, tag: u8, body: &[u8], session: &mut Session) -> Result<(), Malformed> {
+    fn read_rows(
+        &mut self,
+        tag: u8,
+        body: &[u8],
+        session: &mut PgSession,
+    ) -> Result<(), MalformedPg> {
         match (tag, self.steps.front()) {
             (b'T', Some(Step::DescribeStatement(name))) => {
                 session.names.described_rows(name, Columns::read(body)?);
@@ -135,7 +145,7 @@ impl RoundTrip {
                 };
                 if let Some(columns) = self.columns.as_ref().or(described) {
                     let row = columns.values(body)?;
-                    if session.rows == Rows::Kept {
+                    if session.rows == RowHandling::Kept {
                         self.kept.push(row.clone());
                     }
                     for (column, value) in row {
@@ -158,15 +168,15 @@ impl RoundTrip {
         self.steps.pop_front()
     }
 
-    fn completed(&mut self, executed: Executed, tag: &str, session: &mut Session) {
+    fn completed(&mut self, executed: Executed, tag: &str, session: &mut PgSession) {
         session.names.completed(&executed);
         match &executed.kind {
             // A transaction that had failed is rolled back, as the tag says.
-            Kind::PrepareTransaction(name) if tag != "ROLLBACK" => {
+            StatementKind::PrepareTransaction(name) if tag != "ROLLBACK" => {
                 session.prepared.put(name, session.transaction.prepared());
             }
-            Kind::CommitPrepared(name) => self.durable.extend(session.prepared.take(name)),
-            Kind::RollbackPrepared(name) => drop(session.prepared.take(name)),
+            StatementKind::CommitPrepared(name) => self.durable.extend(session.prepared.take(name)),
+            StatementKind::RollbackPrepared(name) => drop(session.prepared.take(name)),
             _ => {}
         }
         session
@@ -174,12 +184,12 @@ impl RoundTrip {
             .completed(executed, tag, &mut self.durable);
     }
 
-    fn failed(&mut self, error: PgError, session: &mut Session) -> Progress {
+    fn failed(&mut self, error: PgError, session: &mut PgSession) -> Progress {
         session.names.undo_from(self.answered);
         self.error.get_or_insert(error);
         // After an error the extended protocol skips up to the next Sync, whatever comes.
         let simple = matches!(self.steps.front(), Some(Step::Query(_) | Step::Function(_)));
-        let has_sync = self.end == End::Sync;
+        let has_sync = self.end == SegmentEnd::Sync;
         self.steps.clear();
         if simple || has_sync {
             Progress::More
@@ -190,9 +200,9 @@ impl RoundTrip {
     }
 }
 
-fn copy_format(kind: &Kind) -> Option<CopyFormat> {
+fn copy_format(kind: &StatementKind) -> Option<CopyFormat> {
     match kind {
-        Kind::CopyIn(format) => Some(*format),
+        StatementKind::CopyIn(format) => Some(*format),
         _ => None,
     }
 }

@@ -15,7 +15,7 @@ fn query(sql: &str) -> Segment {
 }
 
 /// Plays a server's frames.
-fn play(round_trip: &mut RoundTrip, session: &mut Session, frames: &[(u8, &[u8])]) -> Progress {
+fn play(round_trip: &mut RoundTrip, session: &mut PgSession, frames: &[(u8, &[u8])]) -> Progress {
     frames.iter().fold(Progress::More, |_, (tag, body)| {
         round_trip.frame(*tag, body, session).unwrap()
     })
@@ -23,7 +23,7 @@ fn play(round_trip: &mut RoundTrip, session: &mut Session, frames: &[(u8, &[u8])
 
 #[test]
 fn an_answer_is_whole_at_ready_for_query_and_not_at_an_error() {
-    let mut session = Session::default();
+    let mut session = PgSession::default();
     let mut round_trip = RoundTrip::begin(&query("insert"), &mut session).unwrap();
     let error = b"SERROR\0C23505\0Mtaken\0\0";
     assert_eq!(
@@ -42,7 +42,7 @@ fn an_answer_is_whole_at_ready_for_query_and_not_at_an_error() {
 
 #[test]
 fn a_tag_alone_makes_nothing_durable() {
-    let mut session = Session::default();
+    let mut session = PgSession::default();
     let mut round_trip = RoundTrip::begin(&query("insert"), &mut session).unwrap();
     play(&mut round_trip, &mut session, &[(b'C', b"INSERT 0 1\0")]);
     assert!(round_trip.reply().durable.is_empty());
@@ -52,7 +52,7 @@ fn a_tag_alone_makes_nothing_durable() {
 
 #[test]
 fn strings_are_split_as_the_session_reads_them() {
-    let mut session = Session::default();
+    let mut session = PgSession::default();
     session.parameter(b"standard_conforming_strings\0off\0");
     let round_trip = RoundTrip::begin(&query(r"select '\';'"), &mut session).unwrap();
     assert_eq!(round_trip.executed().count(), 1);
@@ -84,7 +84,7 @@ proptest! {
                 frame::put(&mut bytes, tag, |into| into.put_slice(body));
             }
         }
-        let mut session = Session::default();
+        let mut session = PgSession::default();
         let segment = segments(bytes).remove(0);
         let mut round_trip = RoundTrip::begin(&segment, &mut session).unwrap();
         for (tag, body) in &frames {

@@ -9,7 +9,7 @@ const MOST: usize = 100_000;
 
 /// The text form of an array in binary, if its elements are of a known type.
 pub(super) fn text(bytes: &[u8]) -> Option<String> {
-    let mut reader = Reader(bytes);
+    let mut reader = ArrayReader(bytes);
     let dimensions = usize::try_from(reader.number()?).ok()?;
     let _has_nulls = reader.number()?;
     let oid = reader.number()?.cast_unsigned();
@@ -44,9 +44,9 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
     reader.0.is_empty().then_some(text)
 }
 
-struct Reader<'a>(&'a [u8]);
+struct ArrayReader<'a>(&'a [u8]);
 
-impl Reader<'_> {
+impl ArrayReader<'_> {
     fn number(&mut self) -> Option<i32> {
         let (number, rest) = self.0.split_at_checked(4)?;
         self.0 = rest;

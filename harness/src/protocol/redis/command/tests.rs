@@ -39,15 +39,21 @@ fn keys_stand_where_each_command_has_them() {
 
 #[test]
 fn an_answer_says_whether_something_was_done() {
-    let did = |line: &str, answer: Value| command(line).wrote(&answer);
-    assert!(did("SETNX a b", Value::Integer(1)));
-    assert!(!did("SETNX a b", Value::Integer(0)));
-    assert!(did("HSET a b c", Value::Integer(0)), "it changed a field");
-    assert!(!did("SET a b NX", Value::Null));
-    assert!(!did("LPOP a", Value::Null));
-    assert!(!did("GET a", Value::Text(Bytes::from_static(b"b"))));
-    assert!(!did("LPUSH a b", Value::Error(Bytes::from_static(b"OOM"))));
-    assert!(command("GET a").took_effect(&Value::Null));
+    let did = |line: &str, answer: RespValue| command(line).wrote(&answer);
+    assert!(did("SETNX a b", RespValue::Integer(1)));
+    assert!(!did("SETNX a b", RespValue::Integer(0)));
+    assert!(
+        did("HSET a b c", RespValue::Integer(0)),
+        "it changed a field"
+    );
+    assert!(!did("SET a b NX", RespValue::Null));
+    assert!(!did("LPOP a", RespValue::Null));
+    assert!(!did("GET a", RespValue::Text(Bytes::from_static(b"b"))));
+    assert!(!did(
+        "LPUSH a b",
+        RespValue::Error(Bytes::from_static(b"OOM"))
+    ));
+    assert!(command("GET a").took_effect(&RespValue::Null));
 }
 
 proptest! {
@@ -120,5 +126,5 @@ fn a_command_in_one_line_is_read_as_the_server_does() {
         "PING"
     );
     let mut open = BytesMut::from(&b"set \"a\r\n"[..]);
-    assert_eq!(commands.next(&mut open), Err(Malformed::Quotes));
+    assert_eq!(commands.next(&mut open), Err(MalformedResp::Quotes));
 }

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn written(value: &Value, into: &mut Vec<u8>) {
+fn written(value: &RespValue, into: &mut Vec<u8>) {
     let line = |into: &mut Vec<u8>, kind: char, text: &[u8]| {
         into.push(kind as u8);
         into.extend_from_slice(text);
@@ -12,18 +12,18 @@ fn written(value: &Value, into: &mut Vec<u8>) {
         line(into, kind, count.to_string().as_bytes());
     };
     match value {
-        Value::Status(text) => line(into, '+', text),
-        Value::Error(text) => line(into, '-', text),
-        Value::Integer(number) => line(into, ':', number.to_string().as_bytes()),
-        Value::Scalar(text) => line(into, ',', text),
-        Value::Null => line(into, '_', b""),
-        Value::Text(text) => {
+        RespValue::Status(text) => line(into, '+', text),
+        RespValue::Error(text) => line(into, '-', text),
+        RespValue::Integer(number) => line(into, ':', number.to_string().as_bytes()),
+        RespValue::Scalar(text) => line(into, ',', text),
+        RespValue::Null => line(into, '_', b""),
+        RespValue::Text(text) => {
             count(into, '$', text.len());
             into.extend_from_slice(text);
             into.extend_from_slice(b"\r\n");
         }
-        Value::List(items) | Value::Push(items) => {
-            let kind = if matches!(value, Value::Push(_)) {
+        RespValue::List(items) | RespValue::Push(items) => {
+            let kind = if matches!(value, RespValue::Push(_)) {
                 '>'
             } else {
                 '*'
@@ -33,7 +33,7 @@ fn written(value: &Value, into: &mut Vec<u8>) {
                 written(item, into);
             }
         }
-        Value::Map(pairs) => {
+        RespValue::Map(pairs) => {
             count(into, '%', pairs.len());
             for (key, value) in pairs {
                 written(key, into);
@@ -43,22 +43,22 @@ fn written(value: &Value, into: &mut Vec<u8>) {
     }
 }
 
-fn values() -> impl Strategy<Value = Value> {
+fn values() -> impl Strategy<Value = RespValue> {
     let text = || prop::collection::vec(any::<u8>(), 0..12).prop_map(Bytes::from);
     let plain = || "[ -~]{0,12}".prop_map(|text: String| Bytes::from(text));
     let leaf = prop_oneof![
-        plain().prop_map(Value::Status),
-        plain().prop_map(Value::Error),
-        any::<i64>().prop_map(Value::Integer),
-        text().prop_map(Value::Text),
-        Just(Value::Null),
-        Just(Value::Scalar(Bytes::from_static(b"1.5"))),
+        plain().prop_map(RespValue::Status),
+        plain().prop_map(RespValue::Error),
+        any::<i64>().prop_map(RespValue::Integer),
+        text().prop_map(RespValue::Text),
+        Just(RespValue::Null),
+        Just(RespValue::Scalar(Bytes::from_static(b"1.5"))),
     ];
     leaf.prop_recursive(4, 24, 4, |inner| {
         prop_oneof![
-            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::List),
-            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::Push),
-            prop::collection::vec((inner.clone(), inner), 0..3).prop_map(Value::Map),
+            prop::collection::vec(inner.clone(), 0..4).prop_map(RespValue::List),
+            prop::collection::vec(inner.clone(), 0..4).prop_map(RespValue::Push),
+            prop::collection::vec((inner.clone(), inner), 0..3).prop_map(RespValue::Map),
         ]
     })
 }
@@ -88,7 +88,7 @@ proptest! {
                 while !buffer.is_empty() {
                     let Some(length) = scanner.frame(&buffer).unwrap() else { break };
                     let frame: Vec<u8> = buffer.drain(..length).collect();
-                    found.push(Value::read(&Bytes::from(frame)).unwrap());
+                    found.push(RespValue::read(&Bytes::from(frame)).unwrap());
                 }
             }
             prop_assert_eq!(&found, &all);
@@ -108,38 +108,38 @@ proptest! {
     ) {
         let mut scanner = Scanner::default();
         if let Ok(Some(length)) = scanner.frame(&bytes) {
-            let _ = Value::read(&Bytes::copy_from_slice(&bytes[..length]));
+            let _ = RespValue::read(&Bytes::copy_from_slice(&bytes[..length]));
         }
     }
 }
 
-fn read(text: &str) -> Value {
+fn read(text: &str) -> RespValue {
     let mut scanner = Scanner::default();
     assert_eq!(
         scanner.frame(text.as_bytes()),
         Ok(Some(text.len())),
         "{text}"
     );
-    Value::read(&Bytes::copy_from_slice(text.as_bytes())).unwrap()
+    RespValue::read(&Bytes::copy_from_slice(text.as_bytes())).unwrap()
 }
 
 #[test]
 fn both_protocols_say_the_same() {
-    let pair = Value::List(vec![
-        Value::Text(Bytes::from_static(b"a")),
-        Value::Integer(1),
+    let pair = RespValue::List(vec![
+        RespValue::Text(Bytes::from_static(b"a")),
+        RespValue::Integer(1),
     ]);
     assert_eq!(read("*2\r\n$1\r\na\r\n:1\r\n"), pair);
     assert_eq!(read("%1\r\n$1\r\na\r\n:1\r\n").pairs().len(), 1);
     assert_eq!(pair.pairs().len(), 1);
-    assert_eq!(read("$-1\r\n"), Value::Null);
-    assert_eq!(read("*-1\r\n"), Value::Null);
-    assert_eq!(read("_\r\n"), Value::Null);
+    assert_eq!(read("$-1\r\n"), RespValue::Null);
+    assert_eq!(read("*-1\r\n"), RespValue::Null);
+    assert_eq!(read("_\r\n"), RespValue::Null);
     assert_eq!(
         read("=5\r\ntxt:a\r\n"),
-        Value::Text(Bytes::from_static(b"a"))
+        RespValue::Text(Bytes::from_static(b"a"))
     );
-    assert_eq!(read("|1\r\n+ttl\r\n:3\r\n:7\r\n"), Value::Integer(7));
+    assert_eq!(read("|1\r\n+ttl\r\n:3\r\n:7\r\n"), RespValue::Integer(7));
     assert_eq!(read("!5\r\nERR x\r\n").error().as_deref(), Some("ERR x"));
     assert!(read("*0\r\n").is_nothing());
 }
@@ -147,11 +147,11 @@ fn both_protocols_say_the_same() {
 #[test]
 fn what_is_no_frame_is_refused() {
     let scan = |text: &str| Scanner::default().frame(text.as_bytes());
-    assert_eq!(scan("x\r\n"), Err(Malformed::Kind(b'x')));
-    assert_eq!(scan("$x\r\n"), Err(Malformed::Length));
-    assert_eq!(scan("$-2\r\n"), Err(Malformed::Length));
-    assert_eq!(scan("$1\r\nabc"), Err(Malformed::End));
-    assert_eq!(scan("\r\n"), Err(Malformed::Line));
-    assert_eq!(scan(&"*1\r\n".repeat(100)), Err(Malformed::Depth));
-    assert_eq!(scan("*99999999999\r\n"), Err(Malformed::Length));
+    assert_eq!(scan("x\r\n"), Err(MalformedResp::Kind(b'x')));
+    assert_eq!(scan("$x\r\n"), Err(MalformedResp::Length));
+    assert_eq!(scan("$-2\r\n"), Err(MalformedResp::Length));
+    assert_eq!(scan("$1\r\nabc"), Err(MalformedResp::End));
+    assert_eq!(scan("\r\n"), Err(MalformedResp::Line));
+    assert_eq!(scan(&"*1\r\n".repeat(100)), Err(MalformedResp::Depth));
+    assert_eq!(scan("*99999999999\r\n"), Err(MalformedResp::Length));
 }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::super::call::{RedisReply, RedisRequest};
 use super::super::command::Command;
 use super::super::elements::Element;
-use super::super::queue::Kind;
-use super::super::value::Value;
-use super::copy::{At, Copy};
+use super::super::queue::KeyKind;
+use super::super::value::RespValue;
+use super::copy::{ElementAt, ElementCopy};
 use super::places::at_key;
-use super::{QueueEffect, State, View, moves, removals};
+use super::{QueueEffect, View, ViewState, moves, removals};
 use crate::ids::{Author, CallId};
 
 /// Commands that change no element of a queue, though they write.
@@ -61,13 +61,13 @@ impl View {
     /// the one without the other.
     pub(super) fn apply(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         by: By<'_>,
         request: &RedisRequest,
         reply: &RedisReply,
     ) -> Vec<QueueEffect> {
         let mut effects = Vec::new();
-        let done: Vec<(&Command, &Value)> = request.effective(reply).collect();
+        let done: Vec<(&Command, &RespValue)> = request.effective(reply).collect();
         for (command, answer) in &done {
             for (queue, text) in self.pushed(command) {
                 effects.extend(state.arrived(queue, &text, by));
@@ -84,7 +84,7 @@ impl View {
                 self.gone(state, by, (&key, &handle), answer, &mut effects);
             }
             for (key, member) in state.in_range(command) {
-                let once = Value::Integer(1);
+                let once = RespValue::Integer(1);
                 self.gone(state, by, (&key, &member), &once, &mut effects);
             }
         }
@@ -129,10 +129,10 @@ impl View {
     /// Elements that were popped, or moved.
     fn taken(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         by: By<'_>,
         command: &Command,
-        answer: &Value,
+        answer: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
         if command.name.starts_with('X') {
@@ -172,7 +172,7 @@ impl View {
             match (onward, &to) {
                 // From where it was worked on, back to a queue.
                 (Some(queue), _) => {
-                    copy.at = At::Waiting;
+                    copy.at = ElementAt::Waiting;
                     copy.queue = queue.name();
                     copy.owner = None;
                     if known.is_some() {
@@ -190,7 +190,7 @@ impl View {
     /// A claim on a member of a sorted set.
     fn claimed(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         (author, _): By<'_>,
         command: &Command,
         effects: &mut Vec<QueueEffect>,
@@ -203,7 +203,8 @@ impl View {
                 continue;
             };
             let name = queue.name();
-            let meant = |copy: &&mut Copy| copy.queue == name && copy.is_meant_by(id.as_bytes());
+            let meant =
+                |copy: &&mut ElementCopy| copy.queue == name && copy.is_meant_by(id.as_bytes());
             let known = state
                 .copies
                 .iter()
@@ -213,7 +214,7 @@ impl View {
                 state.copies.push(copy);
             }
             if let Some(copy) = state.copies.iter_mut().find(meant) {
-                let held = At::Claimed(key.clone());
+                let held = ElementAt::Claimed(key.clone());
                 if copy.at != held || copy.owner.as_ref() != Some(author) {
                     effects.push(copy.deliver(author, held));
                 }
@@ -222,7 +223,7 @@ impl View {
     }
 
     /// What is put where elements are worked on.
-    fn placed(&self, state: &mut State, (author, _): By<'_>, command: &Command) {
+    fn placed(&self, state: &mut ViewState, (author, _): By<'_>, command: &Command) {
         let Some(key) = command.keys().first().map(|key| (*key).clone()) else {
             return;
         };
@@ -264,19 +265,19 @@ impl View {
             _ => return,
         };
         for (handle, content) in put {
-            let meant = |copy: &&mut Copy| {
+            let meant = |copy: &&mut ElementCopy| {
                 queues.contains(&copy.queue)
                     && copy.owner.as_ref() == Some(author)
-                    && matches!(copy.at, At::Hand(_) | At::Processing(_))
+                    && matches!(copy.at, ElementAt::Hand(_) | ElementAt::Processing(_))
                     && (copy.is_meant_by(&handle) || copy.is_meant_by(&content))
             };
             if let Some(copy) = state.copies.iter_mut().find(meant) {
-                let mut places = match std::mem::replace(&mut copy.at, At::Waiting) {
-                    At::Processing(places) => places,
+                let mut places = match std::mem::replace(&mut copy.at, ElementAt::Waiting) {
+                    ElementAt::Processing(places) => places,
                     _ => BTreeSet::new(),
                 };
                 places.insert((key.clone(), handle));
-                copy.at = At::Processing(places);
+                copy.at = ElementAt::Processing(places);
             }
         }
     }
@@ -284,14 +285,14 @@ impl View {
     /// Something was taken away by name.
     fn gone(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         (author, call): By<'_>,
         (key, handle): (&Bytes, &Bytes),
-        answer: &Value,
+        answer: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
         let times = match answer {
-            Value::Integer(times) => usize::try_from(*times).unwrap_or(0),
+            RespValue::Integer(times) => usize::try_from(*times).unwrap_or(0),
             _ => 1,
         };
         for _ in 0..times {
@@ -304,16 +305,16 @@ impl View {
             return;
         };
         let name = queue.name();
-        let is = |copy: &Copy| {
+        let is = |copy: &ElementCopy| {
             copy.queue == name
                 && copy.text == *handle
-                && matches!(copy.at, At::Waiting | At::Claimed(_))
+                && matches!(copy.at, ElementAt::Waiting | ElementAt::Claimed(_))
         };
         let Some(place) = state.copies.iter().position(is) else {
             return;
         };
         // Who takes a member out of a set that knows no claims takes it to work on it.
-        if matches!(&queue.kind, Kind::Sorted { claim: None, .. }) {
+        if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
             effects.extend(state.popped(queue, handle, (author, call), None));
             return;
         }
@@ -322,10 +323,10 @@ impl View {
     }
 
     /// A whole key was taken away.
-    fn key_gone(&self, state: &mut State, key: &Bytes, effects: &mut Vec<QueueEffect>) {
+    fn key_gone(&self, state: &mut ViewState, key: &Bytes, effects: &mut Vec<QueueEffect>) {
         for copy in &mut state.copies {
-            if copy.at == At::Claimed(key.clone()) {
-                copy.at = At::Waiting;
+            if copy.at == ElementAt::Claimed(key.clone()) {
+                copy.at = ElementAt::Waiting;
                 copy.owner = None;
                 effects.push(QueueEffect::Released(copy.receipt()));
             }
@@ -333,7 +334,8 @@ impl View {
         if let Some(queue) = self.queue_at(key) {
             let name = queue.name();
             let there = state.copies.iter().filter(|copy| {
-                copy.queue == name && !matches!(copy.at, At::Processing(_) | At::Hand(_))
+                copy.queue == name
+                    && !matches!(copy.at, ElementAt::Processing(_) | ElementAt::Hand(_))
             });
             let ids: Vec<String> = there.map(|copy| copy.id.clone()).collect();
             for id in ids {
@@ -342,11 +344,11 @@ impl View {
         }
         loop {
             let at = state.copies.iter().position(|copy| match &copy.at {
-                At::Processing(places) => places.iter().any(|(at, _)| at == key),
+                ElementAt::Processing(places) => places.iter().any(|(at, _)| at == key),
                 _ => false,
             });
             let Some(place) = at else { break };
-            let At::Processing(places) = &mut state.copies[place].at else {
+            let ElementAt::Processing(places) = &mut state.copies[place].at else {
                 break;
             };
             places.retain(|(at, _)| at != key);

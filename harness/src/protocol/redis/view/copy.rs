@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::super::queue::{Kind, RedisQueue};
+use super::super::queue::{KeyKind, RedisQueue};
 use super::super::subject::entry_id;
-use super::{Item, QueueEffect, State};
+use super::{Item, QueueEffect, ViewState};
 use crate::ids::{Author, CallId};
 
 /// Shorter texts stand in others by chance.
@@ -14,16 +14,16 @@ const SHORTEST_WITHIN: usize = 4;
 
 /// One element that is not done.
 #[derive(Clone, Debug)]
-pub(super) struct Copy {
+pub(super) struct ElementCopy {
     pub(super) id: String,
     /// The queue's name at its dependency.
     pub(super) queue: String,
     pub(super) text: Bytes,
     pub(super) fields: Vec<(Bytes, Bytes)>,
     pub(super) entry: Option<Bytes>,
-    pub(super) at: At,
+    pub(super) at: ElementAt,
     /// The push that is under way, and where it was before.
-    pub(super) pushing: Option<(CallId, Option<At>)>,
+    pub(super) pushing: Option<(CallId, Option<ElementAt>)>,
     /// How often it was delivered.
     pub(super) deliveries: u32,
     /// Who got it last; none once that one is gone.
@@ -32,7 +32,7 @@ pub(super) struct Copy {
 
 /// Where an element is.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum At {
+pub(super) enum ElementAt {
     /// In its queue, or on its way there.
     Waiting,
     /// Popped by this call, and in no key.
@@ -60,7 +60,7 @@ pub(crate) enum Orphan {
     Ask(Vec<Bytes>),
 }
 
-impl Copy {
+impl ElementCopy {
     pub(super) fn item(&self) -> Item {
         Item {
             queue: self.queue.clone(),
@@ -76,7 +76,7 @@ impl Copy {
     }
 
     /// It is handed over.
-    pub(super) fn deliver(&mut self, author: &Author, at: At) -> QueueEffect {
+    pub(super) fn deliver(&mut self, author: &Author, at: ElementAt) -> QueueEffect {
         self.deliveries += 1;
         self.owner = Some(author.clone());
         self.at = at;
@@ -107,16 +107,16 @@ pub(super) fn stands_in(short: &[u8], long: &[u8]) -> bool {
     })
 }
 
-impl State {
-    pub(super) fn new_copy(&mut self, queue: &RedisQueue, text: Bytes) -> Copy {
+impl ViewState {
+    pub(super) fn new_copy(&mut self, queue: &RedisQueue, text: Bytes) -> ElementCopy {
         self.named += 1;
-        Copy {
+        ElementCopy {
             id: format!("{}-{}", queue.name(), self.named),
             queue: queue.name(),
             text,
             fields: Vec::new(),
             entry: None,
-            at: At::Waiting,
+            at: ElementAt::Waiting,
             pushing: None,
             deliveries: 0,
             owner: None,
@@ -133,18 +133,19 @@ impl State {
         removed: &[(Bytes, Bytes)],
     ) {
         let name = queue.name();
-        let is_set = matches!(queue.kind, Kind::Sorted { .. });
+        let is_set = matches!(queue.kind, KeyKind::Sorted { .. });
         // It may come back with a mark in it, and still bear the name that it was kept by.
-        let rewritten = |copy: &Copy| match &copy.at {
-            At::Processing(places) if copy.queue == name => removed
+        let rewritten = |copy: &ElementCopy| match &copy.at {
+            ElementAt::Processing(places) if copy.queue == name => removed
                 .iter()
                 .any(|at| places.contains(at) && at.1 != copy.text && stands_in(&at.1, &text)),
             _ => false,
         };
-        let free =
-            |copy: &&mut Copy| copy.pushing.is_none() && (copy.text == text || rewritten(copy));
-        let there = |copy: &Copy| copy.queue == name && copy.at == At::Waiting;
-        let known = |copy: &Copy| there(copy) || matches!(copy.at, At::Claimed(_));
+        let free = |copy: &&mut ElementCopy| {
+            copy.pushing.is_none() && (copy.text == text || rewritten(copy))
+        };
+        let there = |copy: &ElementCopy| copy.queue == name && copy.at == ElementAt::Waiting;
+        let known = |copy: &ElementCopy| there(copy) || matches!(copy.at, ElementAt::Claimed(_));
         if is_set
             && self
                 .copies
@@ -158,19 +159,19 @@ impl State {
             .iter_mut()
             .filter(free)
             .find(|copy| match &copy.at {
-                At::Hand(_) => copy.owner.as_ref().is_none_or(|owner| owner == author),
-                At::Processing(places) => {
+                ElementAt::Hand(_) => copy.owner.as_ref().is_none_or(|owner| owner == author),
+                ElementAt::Processing(places) => {
                     copy.owner.as_ref().is_none_or(|owner| owner == author)
                         || removed.iter().any(|removed| places.contains(removed))
                 }
-                At::Waiting => {
+                ElementAt::Waiting => {
                     copy.queue != name && removed.iter().any(|(_, handle)| *handle == text)
                 }
-                At::Claimed(_) | At::Read { .. } => false,
+                ElementAt::Claimed(_) | ElementAt::Read { .. } => false,
             });
         if let Some(copy) = back {
             copy.pushing = Some((call, Some(copy.at.clone())));
-            copy.at = At::Waiting;
+            copy.at = ElementAt::Waiting;
             copy.text = text;
             return;
         }
@@ -201,9 +202,9 @@ impl State {
         queue: &RedisQueue,
         entry: &Bytes,
         fields: Vec<(Bytes, Bytes)>,
-    ) -> &mut Copy {
+    ) -> &mut ElementCopy {
         let name = queue.name();
-        let is = |copy: &Copy| copy.queue == name && copy.entry.as_ref() == Some(entry);
+        let is = |copy: &ElementCopy| copy.queue == name && copy.entry.as_ref() == Some(entry);
         let place = self.copies.iter().position(is).unwrap_or_else(|| {
             let mut copy = self.new_copy(queue, Bytes::new());
             copy.id = entry_id(queue.key().as_bytes(), entry);
@@ -219,23 +220,23 @@ impl State {
     }
 
     pub(super) fn orphan(&mut self, receipt: &str) -> Orphan {
-        let is = |copy: &Copy| copy.deliveries > 0 && copy.receipt() == receipt;
+        let is = |copy: &ElementCopy| copy.deliveries > 0 && copy.receipt() == receipt;
         let Some(place) = self.copies.iter().position(is) else {
             return Orphan::Stays;
         };
         let copy = &mut self.copies[place];
         copy.owner = None;
         match copy.at.clone() {
-            At::Waiting | At::Processing(_) => Orphan::Stays,
-            At::Hand(call) => {
+            ElementAt::Waiting | ElementAt::Processing(_) => Orphan::Stays,
+            ElementAt::Hand(call) => {
                 self.copies.remove(place);
                 Orphan::Lost(call)
             }
-            At::Claimed(key) => {
-                copy.at = At::Waiting;
+            ElementAt::Claimed(key) => {
+                copy.at = ElementAt::Waiting;
                 Orphan::Ask(vec![Bytes::from_static(b"DEL"), key])
             }
-            At::Read {
+            ElementAt::Read {
                 stream,
                 group,
                 consumer,

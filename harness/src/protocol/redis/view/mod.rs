@@ -29,11 +29,11 @@ use bytes::Bytes;
 use indexmap::IndexMap;
 
 pub(crate) use self::copy::Orphan;
-use self::copy::{At, Copy};
+use self::copy::{ElementAt, ElementCopy};
 use self::moves::{Moving, Outrun};
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
-use super::queue::{Kind, RedisQueue};
+use super::queue::{KeyKind, RedisQueue};
 pub use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId};
 
@@ -41,15 +41,15 @@ use crate::ids::{Author, CallId, ConnectionId};
 #[derive(Debug, Default)]
 pub(crate) struct View {
     queues: IndexMap<String, RedisQueue>,
-    state: Mutex<State>,
+    state: Mutex<ViewState>,
     /// Held while a script is under way.
     scripts: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ViewState {
     /// All that are not done, in the order in which they became known.
-    copies: Vec<Copy>,
+    copies: Vec<ElementCopy>,
     named: u64,
     /// Entries of streams that are done: their adding may be answered later.
     done: HashSet<String>,
@@ -72,7 +72,7 @@ impl View {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ViewState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -110,7 +110,7 @@ impl View {
         let mut state = self.state();
         let mut effects = self.let_go(&mut state, (author, connection), request);
         effects.extend(self.apply(&mut state, (author, call), request, reply));
-        let popped = |copy: &&Copy| copy.at == At::Hand(call);
+        let popped = |copy: &&ElementCopy| copy.at == ElementAt::Hand(call);
         if state.copies.iter().any(|copy| popped(&copy)) {
             state.popped_on.insert(call, connection);
         }
@@ -123,8 +123,8 @@ impl View {
         let mut state = self.state();
         let copy = state.new_copy(queue, text.clone());
         let id = copy.id.clone();
-        state.copies.push(Copy {
-            at: At::Waiting,
+        state.copies.push(ElementCopy {
+            at: ElementAt::Waiting,
             ..copy
         });
         id
@@ -140,8 +140,9 @@ impl View {
     pub(crate) fn waiting(&self, queue: &RedisQueue) -> i64 {
         let name = queue.name();
         let state = self.state();
-        let waits =
-            |copy: &&Copy| copy.queue == name && copy.at == At::Waiting && copy.pushing.is_none();
+        let waits = |copy: &&ElementCopy| {
+            copy.queue == name && copy.at == ElementAt::Waiting && copy.pushing.is_none()
+        };
         let count = state.copies.iter().filter(waits).count();
         i64::try_from(count).unwrap_or(i64::MAX)
     }
@@ -154,7 +155,7 @@ impl View {
     /// Who asks for more on the same connection has not kept what it popped there before.
     fn let_go(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         (author, connection): (&Author, ConnectionId),
         request: &RedisRequest,
     ) -> Vec<QueueEffect> {
@@ -171,7 +172,7 @@ impl View {
             return effects;
         }
         let left = state.copies.iter().filter(|copy| match copy.at {
-            At::Hand(popped) => {
+            ElementAt::Hand(popped) => {
                 copy.owner.as_ref() == Some(author)
                     && asked.contains(&copy.queue)
                     && state.popped_on.get(&popped) == Some(&connection)
@@ -205,7 +206,7 @@ impl View {
     fn claimed_by(&self, key: &[u8]) -> Option<(&RedisQueue, String)> {
         let key = String::from_utf8_lossy(key);
         self.queues.values().find_map(|queue| match &queue.kind {
-            Kind::Sorted {
+            KeyKind::Sorted {
                 claim: Some(pattern),
                 ..
             } => Some((queue, pattern.matches(&key)?.unwrap_or_default())),
@@ -220,13 +221,13 @@ impl View {
             return Vec::new();
         };
         let elements: Vec<Bytes> = match (command.name.as_str(), &queue.kind) {
-            ("LPUSH" | "RPUSH" | "LPUSHX" | "RPUSHX", Kind::List { .. }) => {
+            ("LPUSH" | "RPUSH" | "LPUSHX" | "RPUSHX", KeyKind::List { .. }) => {
                 command.values().into_iter().cloned().collect()
             }
-            ("LINSERT", Kind::List { .. }) => {
+            ("LINSERT", KeyKind::List { .. }) => {
                 command.arguments.last().cloned().into_iter().collect()
             }
-            ("ZADD", Kind::Sorted { .. }) => command
+            ("ZADD", KeyKind::Sorted { .. }) => command
                 .scored()
                 .into_iter()
                 .map(|(member, _)| member)

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::super::command::Command;
 use super::super::queue::RedisQueue;
-use super::copy::{At, Copy};
-use super::{Item, QueueEffect, State, View};
+use super::copy::{ElementAt, ElementCopy};
+use super::{Item, QueueEffect, View, ViewState};
 use crate::ids::CallId;
 
 /// A move of one element that is not answered yet. Which element it is, its answer tells.
@@ -51,7 +51,7 @@ pub(super) fn ends(command: &Command) -> Option<(Bytes, Bytes)> {
 impl View {
     /// What the move that a call was answered for had done before its answer was seen.
     pub(super) fn outrun(
-        state: &mut State,
+        state: &mut ViewState,
         call: CallId,
         text: &Bytes,
     ) -> Option<Vec<QueueEffect>> {
@@ -71,15 +71,16 @@ impl View {
     /// somebody took it from there. It counts as waiting now.
     pub(super) fn handed_over(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         key: &Bytes,
         text: &Bytes,
     ) -> Option<usize> {
         let (at, copy, queue) = state.moving.iter().enumerate().find_map(|(at, moving)| {
             let queue = self.queue_at(&moving.from).filter(|_| moving.to == *key)?;
             let name = queue.name();
-            let waits =
-                |copy: &Copy| copy.queue == name && copy.at == At::Waiting && copy.text == *text;
+            let waits = |copy: &ElementCopy| {
+                copy.queue == name && copy.at == ElementAt::Waiting && copy.text == *text
+            };
             Some((at, state.copies.iter().position(waits)?, queue))
         })?;
         let moving = state.moving.remove(at);
@@ -92,7 +93,7 @@ impl View {
     }
 }
 
-impl State {
+impl ViewState {
     /// A request that moves elements is about to be forwarded.
     pub(super) fn moves(&mut self, call: CallId, command: &Command) {
         if let Some((from, to)) = ends(command) {
@@ -114,9 +115,9 @@ impl State {
                 return None;
             }
             let handle = (moving.from.clone(), text.clone());
-            let there = |copy: &Copy| match &copy.at {
-                At::Processing(places) => places.contains(&handle),
-                At::Waiting => copy.text == *text && copy.queue.as_bytes() == moving.from,
+            let there = |copy: &ElementCopy| match &copy.at {
+                ElementAt::Processing(places) => places.contains(&handle),
+                ElementAt::Waiting => copy.text == *text && copy.queue.as_bytes() == moving.from,
                 _ => false,
             };
             Some((at, self.copies.iter().position(there)?))
@@ -124,12 +125,12 @@ impl State {
         let moving = self.moving.remove(at);
         let moved = &mut self.copies[copy];
         moved.queue = queue.name();
-        let did = if moved.at == At::Waiting {
+        let did = if moved.at == ElementAt::Waiting {
             Did::PassedOn(moved.item())
         } else {
             Did::Returned
         };
-        moved.at = At::Waiting;
+        moved.at = ElementAt::Waiting;
         moved.owner = None;
         self.outrun(moving.call, text, did);
         Some(copy)

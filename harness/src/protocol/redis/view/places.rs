@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::super::queue::RedisQueue;
 use super::apply::By;
-use super::copy::{At, Copy};
-use super::{QueueEffect, State};
+use super::copy::{ElementAt, ElementCopy};
+use super::{QueueEffect, ViewState};
 
-impl State {
+impl ViewState {
     /// A push was answered.
     pub(super) fn arrived(
         &mut self,
@@ -17,20 +17,20 @@ impl State {
         text: &Bytes,
         (_, call): By<'_>,
     ) -> Option<QueueEffect> {
-        let of_call = |copy: &&mut Copy| {
+        let of_call = |copy: &&mut ElementCopy| {
             copy.text == *text && copy.pushing.as_ref().is_some_and(|(by, _)| *by == call)
         };
         let copy = self.copies.iter_mut().find(of_call)?;
         let (_, before) = copy.pushing.take()?;
         match before {
             // From one queue to another.
-            Some(At::Waiting) => {
+            Some(ElementAt::Waiting) => {
                 copy.queue = queue.name();
                 Some(QueueEffect::Sent(copy.item()))
             }
             Some(_) => {
                 let receipt = copy.receipt();
-                if copy.at == At::Waiting {
+                if copy.at == ElementAt::Waiting {
                     copy.owner = None;
                     copy.queue = queue.name();
                     return Some(QueueEffect::Released(receipt));
@@ -45,16 +45,18 @@ impl State {
     /// The element of a queue that is taken first, made known if it is not.
     pub(super) fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> usize {
         let name = queue.name();
-        let is = |copy: &Copy| copy.at == At::Waiting && copy.text == *text && copy.queue == name;
-        let settled = |copy: &Copy| is(copy) && copy.pushing.is_none();
+        let is = |copy: &ElementCopy| {
+            copy.at == ElementAt::Waiting && copy.text == *text && copy.queue == name
+        };
+        let settled = |copy: &ElementCopy| is(copy) && copy.pushing.is_none();
         let found = self.copies.iter().position(settled);
         // One that is being pushed to this queue may stand under the queue it comes from.
-        let pushed = |copy: &Copy| {
+        let pushed = |copy: &ElementCopy| {
             let comes = copy
                 .pushing
                 .as_ref()
                 .is_some_and(|(_, before)| before.is_some() || copy.queue == name);
-            copy.at == At::Waiting && copy.text == *text && comes
+            copy.at == ElementAt::Waiting && copy.text == *text && comes
         };
         let found = found.or_else(|| self.copies.iter().position(pushed));
         let found = found.or_else(|| self.put_there(queue, text));
@@ -77,9 +79,9 @@ impl State {
         copy.queue = queue.name();
         let at = match kept {
             Some(key) => at_key(&key, text),
-            None => At::Hand(call),
+            None => ElementAt::Hand(call),
         };
-        let done = matches!(at, At::Hand(_)) && queue.processing.is_empty();
+        let done = matches!(at, ElementAt::Hand(_)) && queue.processing.is_empty();
         let mut effects = vec![copy.deliver(author, at)];
         if done {
             let id = copy.id.clone();
@@ -104,7 +106,7 @@ impl State {
     pub(super) fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<usize> {
         let at = (key.clone(), handle.clone());
         self.copies.iter().position(|copy| match &copy.at {
-            At::Processing(places) => places.contains(&at),
+            ElementAt::Processing(places) => places.contains(&at),
             _ => false,
         })
     }
@@ -117,7 +119,7 @@ impl State {
         effects: &mut Vec<QueueEffect>,
     ) {
         let copy = &mut self.copies[place];
-        let At::Processing(places) = &mut copy.at else {
+        let ElementAt::Processing(places) = &mut copy.at else {
             return;
         };
         places.remove(&(key.clone(), handle.clone()));
@@ -139,6 +141,6 @@ impl State {
     }
 }
 
-pub(super) fn at_key(key: &Bytes, handle: &Bytes) -> At {
-    At::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
+pub(super) fn at_key(key: &Bytes, handle: &Bytes) -> ElementAt {
+    ElementAt::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
 }

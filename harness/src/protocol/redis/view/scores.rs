@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::super::command::Command;
-use super::super::value::Value;
-use super::{State, View};
+use super::super::value::RespValue;
+use super::{View, ViewState};
 
 impl View {
     /// Notes the scores that a command gives, in sets that belong to a queue.
-    pub(super) fn scored(&self, state: &mut State, command: &Command, answer: &Value) {
+    pub(super) fn scored(&self, state: &mut ViewState, command: &Command, answer: &RespValue) {
         if !matches!(command.name.as_str(), "ZADD" | "ZINCRBY") {
             return;
         }
@@ -35,7 +35,7 @@ impl View {
     }
 }
 
-impl State {
+impl ViewState {
     /// The members that a removal by score takes away, each with its key.
     pub(super) fn in_range(&mut self, command: &Command) -> Vec<(Bytes, Bytes)> {
         let [key, least, most] = command.arguments.as_slice() else {

@@ -11,15 +11,15 @@ use tokio::sync::OwnedMutexGuard;
 use super::super::call::{RedisReply, RedisRequest};
 use super::super::command::Command;
 use super::super::key::KeyPattern;
-use super::super::queue::{Kind, RedisQueue};
+use super::super::queue::{KeyKind, RedisQueue};
 use super::super::script::{Member, Readings};
-use super::super::value::Value;
+use super::super::value::RespValue;
 use super::copy::{is_meant, stands_in};
 use super::{QueueEffect, View};
 use crate::ids::{Author, CallId, ConnectionId};
 
 /// Commands with their answers.
-type Steps = Vec<(Command, Value)>;
+type Steps = Vec<(Command, RespValue)>;
 
 impl View {
     /// The patterns of the keys that are read around a script.
@@ -27,9 +27,9 @@ impl View {
         let mut globs = Vec::new();
         for queue in self.queues.values() {
             match &queue.kind {
-                Kind::Stream { .. } => continue,
-                Kind::Sorted { claim, .. } => globs.extend(claim.iter().map(KeyPattern::glob)),
-                Kind::List { .. } => {}
+                KeyKind::Stream { .. } => continue,
+                KeyKind::Sorted { claim, .. } => globs.extend(claim.iter().map(KeyPattern::glob)),
+                KeyKind::List { .. } => {}
             }
             globs.push(KeyPattern::escaped(queue.key()));
             globs.extend(queue.processing.iter().map(KeyPattern::glob));
@@ -48,7 +48,7 @@ impl View {
         &self,
         author: &Author,
         at: (CallId, ConnectionId),
-        (script, answer): (&Command, &Value),
+        (script, answer): (&Command, &RespValue),
         readings: Option<&Readings>,
     ) -> Vec<QueueEffect> {
         let unseen = |queue: &String| QueueEffect::Unseen {
@@ -71,7 +71,7 @@ impl View {
         };
         let mut effects = self.answered(author, at, &request, &reply);
         let streams = self.queues.iter().filter(|(_, queue)| {
-            matches!(queue.kind, Kind::Stream { .. }) && script.reaches(queue.key())
+            matches!(queue.kind, KeyKind::Stream { .. }) && script.reaches(queue.key())
         });
         effects.extend(streams.map(|(name, _)| unseen(name)));
         effects
@@ -103,7 +103,7 @@ impl View {
         &self,
         author: &Author,
         Readings { before, after }: &Readings,
-        answer: &Value,
+        answer: &RespValue,
     ) -> Option<Steps> {
         let place = |member: &Member| (member.key.clone(), member.name.clone());
         let new = lacking(after, before, place);
@@ -121,8 +121,8 @@ impl View {
         let mut steps = Steps::new();
         for member in gone {
             let Member { key, name, .. } = member;
-            let taking = |words: &[&[u8]]| (Command::new(words), Value::Text(name.clone()));
-            let removing = |member: &Member| (removal(member), Value::Integer(1));
+            let taking = |words: &[&[u8]]| (Command::new(words), RespValue::Text(name.clone()));
+            let removing = |member: &Member| (removal(member), RespValue::Integer(1));
             let is_answered = answer.texts().iter().any(|text| is_meant(name, text));
             let moves = new
                 .iter()
@@ -162,7 +162,7 @@ impl View {
         steps.extend(
             written
                 .into_iter()
-                .map(|member| (addition(member), Value::Integer(1))),
+                .map(|member| (addition(member), RespValue::Integer(1))),
         );
         Some(steps)
     }
@@ -170,7 +170,7 @@ impl View {
 
 /// Whether a worker takes an element out of the queue to work on it.
 fn is_popped(queue: &RedisQueue) -> bool {
-    !matches!(queue.kind, Kind::Sorted { claim: Some(_), .. })
+    !matches!(queue.kind, KeyKind::Sorted { claim: Some(_), .. })
 }
 
 /// Those of `these` that `others` lack. Equal ones are counted.
@@ -225,7 +225,7 @@ mod tests {
         let sorted = |key: &str, claim: Option<&str>| {
             let claim = claim.map(|claim| KeyPattern::parse(claim).unwrap());
             queue(
-                Kind::Sorted {
+                KeyKind::Sorted {
                     key: key.to_owned(),
                     claim,
                 },
@@ -253,7 +253,12 @@ mod tests {
             let after = state.split_terminator(", ").map(member).collect();
             let readings = Readings { before, after };
             let at = (CallId(call.into()), ConnectionId(1));
-            let done = view.scripted(&worker(call), at, (&script, &Value::Null), Some(&readings));
+            let done = view.scripted(
+                &worker(call),
+                at,
+                (&script, &RespValue::Null),
+                Some(&readings),
+            );
             all.push(done.iter().map(shown).collect::<Vec<_>>().join(", "));
             before = readings.after;
         }

@@ -3,24 +3,24 @@
 use bytes::Bytes;
 
 use super::super::command::Command;
-use super::super::queue::{Kind, RedisQueue};
-use super::super::value::Value;
+use super::super::queue::{KeyKind, RedisQueue};
+use super::super::value::RespValue;
 use super::apply::By;
-use super::copy::At;
-use super::{QueueEffect, State, View};
+use super::copy::ElementAt;
+use super::{QueueEffect, View, ViewState};
 
 impl View {
     pub(super) fn of_streams(
         &self,
-        state: &mut State,
+        state: &mut ViewState,
         (author, _): By<'_>,
         command: &Command,
-        answer: &Value,
+        answer: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
         let key = command.keys().first().map(|key| (*key).clone());
         let group = |queue: &&RedisQueue, wanted: Option<&Bytes>| {
-            matches!(&queue.kind, Kind::Stream { group, .. }
+            matches!(&queue.kind, KeyKind::Stream { group, .. }
                 if wanted.is_none_or(|wanted| group.as_bytes() == wanted))
         };
         let of = |key: &Bytes, wanted: Option<&Bytes>| -> Vec<&RedisQueue> {
@@ -62,7 +62,7 @@ impl View {
                     };
                     for queue in of(&element.key, named.as_ref()) {
                         let copy = state.entry(queue, entry, element.fields.clone());
-                        let at = At::Read {
+                        let at = ElementAt::Read {
                             stream: element.key.clone(),
                             group: named.clone().unwrap_or_default(),
                             consumer: consumer.clone(),
@@ -84,7 +84,7 @@ impl View {
     }
 }
 
-impl State {
+impl ViewState {
     /// An XACK is done with the entries that were read, an XDEL with any.
     fn settle_entries(
         &mut self,
@@ -98,7 +98,7 @@ impl State {
                 let known = self.copies.iter().find(|copy| {
                     copy.queue == name
                         && copy.entry == part.entry
-                        && (command.name == "XDEL" || matches!(copy.at, At::Read { .. }))
+                        && (command.name == "XDEL" || matches!(copy.at, ElementAt::Read { .. }))
                 });
                 if let Some(id) = known.map(|copy| copy.id.clone()) {
                     self.done(&id, effects);

@@ -1,6 +1,6 @@
 mod sets_and_streams;
 
-use super::super::value::Value;
+use super::super::value::RespValue;
 use super::*;
 use crate::ids::Incarnation;
 use crate::protocol::redis::KeyPattern;
@@ -13,7 +13,7 @@ pub(super) fn worker(start: u32) -> Author {
     })
 }
 
-pub(super) fn queue(kind: Kind, processing: &[&str]) -> RedisQueue {
+pub(super) fn queue(kind: KeyKind, processing: &[&str]) -> RedisQueue {
     RedisQueue {
         kind,
         processing: processing
@@ -27,7 +27,7 @@ pub(super) fn queue(kind: Kind, processing: &[&str]) -> RedisQueue {
 
 pub(super) fn list(key: &str, processing: &[&str]) -> RedisQueue {
     let key = key.to_owned();
-    queue(Kind::List { key }, processing)
+    queue(KeyKind::List { key }, processing)
 }
 
 struct Told {
@@ -63,7 +63,7 @@ impl Told {
         &self,
         by: &Author,
         (call, request): &(CallId, RedisRequest),
-        answers: Vec<Value>,
+        answers: Vec<RespValue>,
     ) -> Vec<String> {
         let reply = RedisReply {
             answers,
@@ -76,13 +76,13 @@ impl Told {
     }
 
     /// A call, with its answers.
-    fn does(&mut self, by: &Author, lines: &[&str], answers: Vec<Value>) -> Vec<String> {
+    fn does(&mut self, by: &Author, lines: &[&str], answers: Vec<RespValue>) -> Vec<String> {
         let asked = self.requested(lines);
         self.view.sending(by, asked.0, &asked.1);
         self.answered(by, &asked, answers)
     }
 
-    fn one(&mut self, by: &Author, line: &str, answer: Value) -> Vec<String> {
+    fn one(&mut self, by: &Author, line: &str, answer: RespValue) -> Vec<String> {
         self.does(by, &[line], vec![answer])
     }
 }
@@ -97,20 +97,20 @@ pub(super) fn shown(effect: &QueueEffect) -> String {
     }
 }
 
-fn text(text: &str) -> Value {
-    Value::Text(Bytes::copy_from_slice(text.as_bytes()))
+fn text(text: &str) -> RespValue {
+    RespValue::Text(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-fn pair(one: &str, other: &str) -> Value {
-    Value::List(vec![text(one), text(other)])
+fn pair(one: &str, other: &str) -> RespValue {
+    RespValue::List(vec![text(one), text(other)])
 }
 
-fn number(number: i64) -> Value {
-    Value::Integer(number)
+fn number(number: i64) -> RespValue {
+    RespValue::Integer(number)
 }
 
-fn status(text: &'static str) -> Value {
-    Value::Status(Bytes::from_static(text.as_bytes()))
+fn status(text: &'static str) -> RespValue {
+    RespValue::Status(Bytes::from_static(text.as_bytes()))
 }
 
 const NONE: [&str; 0] = [];
@@ -125,7 +125,7 @@ fn what_is_popped_without_a_second_list_is_done_at_once() {
     );
     let popped = told.one(&one, "BRPOP jobs 0", pair("jobs", "a"));
     assert_eq!(popped, ["jobs gave jobs-1~1", "jobs-1~1 is done"]);
-    assert_eq!(told.one(&one, "BRPOP jobs 1", Value::Null), NONE);
+    assert_eq!(told.one(&one, "BRPOP jobs 1", RespValue::Null), NONE);
     assert_eq!(told.one(&one, "LPUSH other a", number(1)), NONE);
 }
 
@@ -245,7 +245,7 @@ fn what_was_moved_may_be_taken_away_before_the_move_is_answered() {
 #[test]
 fn a_push_that_failed_pushed_nothing() {
     let mut told = Told::of(&[("jobs", list("jobs", &["doing"]))]);
-    let failed = Value::Error(Bytes::from_static(b"OOM"));
+    let failed = RespValue::Error(Bytes::from_static(b"OOM"));
     assert_eq!(told.one(&Author::Client, "LPUSH jobs a", failed), NONE);
     told.one(&Author::Client, "LPUSH jobs a", number(1));
     let popped = told.one(&worker(1), "RPOPLPUSH jobs doing", text("a"));
@@ -282,7 +282,7 @@ fn who_asks_for_more_on_the_same_connection_has_kept_nothing() {
     let connection = ConnectionId(told.calls);
     let (call, request) = told.requested(&["BRPOP jobs 1"]);
     let reply = RedisReply {
-        answers: vec![Value::Null],
+        answers: vec![RespValue::Null],
         ..RedisReply::default()
     };
     let effects = told
@@ -325,7 +325,7 @@ fn what_no_wire_tells_is_said() {
     assert_eq!(told.one(&one, "EVALSHA abc 1 other", number(1)), NONE);
     assert_eq!(told.one(&one, "EXPIRE jobs 5", number(1)), NONE);
     assert_eq!(
-        told.one(&one, "LRANGE jobs 0 -1", Value::List(Vec::new())),
+        told.one(&one, "LRANGE jobs 0 -1", RespValue::List(Vec::new())),
         NONE
     );
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Watch, by};
 use crate::protocol::redis::Expiry;
-use crate::protocol::table::state::At;
+use crate::protocol::table::state::RowAt;
 use crate::protocol::table::{change, copy_id};
 
 impl Watch {
@@ -95,12 +95,12 @@ impl Watch {
         };
         copy.owner = None;
         match copy.at {
-            At::Waiting => return Ok(Expiry::Visible),
-            At::Taken(..) => {
-                copy.at = At::Waiting;
+            RowAt::Waiting => return Ok(Expiry::Visible),
+            RowAt::Taken(..) => {
+                copy.at = RowAt::Waiting;
                 return Ok(Expiry::Visible);
             }
-            At::Hand => {}
+            RowAt::Hand => {}
         }
         let Some(expire) = &queue.expire else {
             return Ok(Expiry::Stays);
@@ -116,7 +116,7 @@ impl Watch {
         let Some(row) = now.get(&copy.row).filter(|row| !row.in_hand) else {
             return Ok(Expiry::Stays);
         };
-        copy.at = At::Waiting;
+        copy.at = RowAt::Waiting;
         copy.seen = row.clone();
         Ok(Expiry::Visible)
     }

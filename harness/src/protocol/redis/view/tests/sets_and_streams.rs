@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn a_member_moves_from_a_set_of_delays_to_a_list() {
     let later = queue(
-        Kind::Sorted {
+        KeyKind::Sorted {
             key: "later".to_owned(),
             claim: None,
         },
@@ -36,7 +36,7 @@ fn a_member_moves_from_a_set_of_delays_to_a_list() {
 fn a_claimed_member_stays_in_its_set_until_it_is_done() {
     let claim = Some(KeyPattern::parse("in-progress:{job}").unwrap());
     let key = "arq:queue".to_owned();
-    let mut told = Told::of(&[("jobs", queue(Kind::Sorted { key, claim }, &[]))]);
+    let mut told = Told::of(&[("jobs", queue(KeyKind::Sorted { key, claim }, &[]))]);
     let (one, two) = (worker(1), worker(2));
     told.does(
         &Author::Client,
@@ -67,7 +67,7 @@ fn a_claimed_member_stays_in_its_set_until_it_is_done() {
 
 #[test]
 fn an_entry_is_a_group_s_until_it_is_acknowledged() {
-    let kind = Kind::Stream {
+    let kind = KeyKind::Stream {
         key: "s".to_owned(),
         group: "g".to_owned(),
     };
@@ -77,10 +77,10 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
         told.one(&Author::Client, "XADD s * job a", text("1-0")),
         ["s/g got s/1-0"]
     );
-    let entry = Value::List(vec![text("1-0"), pair("job", "a")]);
-    let read = Value::List(vec![Value::List(vec![
+    let entry = RespValue::List(vec![text("1-0"), pair("job", "a")]);
+    let read = RespValue::List(vec![RespValue::List(vec![
         text("s"),
-        Value::List(vec![entry.clone()]),
+        RespValue::List(vec![entry.clone()]),
     ])]);
     let line = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
     assert_eq!(told.one(&one, line, read.clone()), ["s/g gave s/1-0~1"]);
@@ -92,10 +92,10 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
         panic!()
     };
     assert_eq!(words[..6], ["XCLAIM", "s", "g", "c", "0", "1-0"]);
-    let claimed = Value::List(vec![
+    let claimed = RespValue::List(vec![
         text("0-0"),
-        Value::List(vec![entry]),
-        Value::List(Vec::new()),
+        RespValue::List(vec![entry]),
+        RespValue::List(Vec::new()),
     ]);
     assert_eq!(
         told.one(&two, "XAUTOCLAIM s g d 0 0", claimed),
