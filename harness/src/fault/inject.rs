@@ -38,6 +38,13 @@ impl Injection {
     }
 }
 
+/// Whether a call is one that this effect has made itself, and so does not trigger it again.
+pub(crate) fn is_its_own(effect: &Effect, call: &Call) -> bool {
+    let is_repetition = |id: &str| id.starts_with(AGAIN);
+    matches!(effect, Effect::Again(_))
+        && call.request.asks().invocation().is_some_and(is_repetition)
+}
+
 /// What an effect makes of a call, or why it cannot happen to this one.
 pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, String> {
     let asks = call.request.asks();
@@ -76,9 +83,6 @@ pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, Strin
             };
             let body = body.ok_or_else(|| format!("no {effect} of such a call"))??;
             Injection::now(Before::ForwardInstead(body), "got there altered")
-        }
-        Effect::Again(_) if asks.invocation().is_some_and(|id| id.starts_with(AGAIN)) => {
-            return Err("it is the repetition itself".to_owned());
         }
         Effect::Again(later) if call.request.get::<SqsRequest>().is_some() => {
             Injection::by_tap(Before::ForwardAgain(Some(*later)))

@@ -11,6 +11,7 @@ use super::hands;
 use super::stage_hits::{Attributed, one_or_nobody};
 use super::{Coordinator, State};
 use crate::call::Subject;
+use crate::fault::inject;
 use crate::fault::{Point, Whose};
 use crate::ids::{Author, MessageName, RoleName, StageName};
 use crate::manifest::Binding;
@@ -218,6 +219,7 @@ impl Coordinator {
         let here = state.faults.waiting_for_hits();
         let here =
             here.filter(|armed| armed.side == side && spot.is(&armed.fault.scope.point, call));
+        let here = here.filter(|armed| !inject::is_its_own(&armed.fault.effect, call));
         for id in here.map(|armed| armed.id).collect::<Vec<_>>() {
             let in_hand = state.may_have_in_hand(&call.author);
             let in_flight = hands::in_flight(state, call, message);
