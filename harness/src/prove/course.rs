@@ -27,6 +27,8 @@ pub struct Request {
     pub names: Vec<String>,
     /// How many scenarios run side by side.
     pub jobs: NonZeroUsize,
+    /// How long a scenario waits for what may never come. A time that it promises is not cut.
+    pub patience: Duration,
     /// The share of variants that is tried here.
     pub shard: Option<Shard>,
     /// Whether scenarios that no variant names are tried where nothing was seen.
@@ -131,6 +133,7 @@ pub fn prove(
         scenarios: scenarios.to_vec(),
         info,
         jobs: request.jobs,
+        patience: request.patience,
         interrupt,
         tell,
         runs: 0,

@@ -11,8 +11,8 @@ use super::course::{Progress, ProveError};
 use super::variant::{Made, Variant};
 use super::{claim, wire};
 use crate::gherkin::{
-    self, Compiled, Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Scenario,
-    ScenarioOutcome, Selection, Selector, new_run_id,
+    self, Compiled, Exit, Interrupt, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions,
+    Scenario, ScenarioOutcome, Selection, Selector, new_run_id,
 };
 use crate::manifest::{Command, Manifest, Template};
 use crate::steps::ScenarioWorld;
@@ -28,6 +28,7 @@ pub(super) struct Runner<'a> {
     pub(super) scenarios: Vec<Arc<Scenario>>,
     pub(super) info: &'a RunInfo,
     pub(super) jobs: NonZeroUsize,
+    pub(super) patience: Duration,
     pub(super) interrupt: &'a Interrupt,
     pub(super) tell: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
@@ -133,6 +134,9 @@ impl Runner<'_> {
             return Ok(Vec::new());
         }
         let mut manifest = (**self.suite.manifest()).clone();
+        let limits = &mut manifest.limits;
+        limits.quiet = limits.quiet.min(self.patience);
+        limits.step = limits.step.min(self.patience.mul_f64(4.0 / 3.0));
         match made {
             Some(Made::Defect { build, prepare }) => with_defects(&mut manifest, &build, &prepare),
             Some(Made::Claim(name)) => claim::raise(&mut manifest, &name),
@@ -154,7 +158,11 @@ impl Runner<'_> {
         let options = RunOptions {
             fail_fast: None,
             jobs: self.jobs,
-            limits: suite.limits(),
+            // Steps give up by the limits above; this one cuts them off, a promised wait too.
+            limits: Limits {
+                step: self.suite.limits().step,
+                ..suite.limits()
+            },
         };
         let tell = &mut *self.tell;
         let mut listener = |event: &RunEvent| {

@@ -14,7 +14,6 @@ use crate::deployment::DriverKind;
 use crate::gherkin::{
     Exit, Project as _, RunInfo, RunOptions, Selection, SelectionError, Selector, Shard, new_run_id,
 };
-use crate::manifest::Manifest;
 use crate::prove::{
     Accepted, Progress, ProveError, Request, Results, VariantKind, merge, prove as run, unused,
 };
@@ -145,7 +144,6 @@ pub(super) fn prove<A: Application>(
     let suite = application
         .suite(&arguments.manifest.path())
         .map_err(Halt::invalid)?;
-    let suite = hastened(&suite, arguments.patience);
     let accepted = arguments.list(arguments.check.as_ref());
     let accepted = accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
@@ -228,15 +226,6 @@ fn merged(arguments: &ProveArguments) -> Result<Proved, Halt> {
     })
 }
 
-/// The suite with limits for systems that may never come to rest.
-fn hastened(suite: &Suite, patience: Duration) -> Suite {
-    let mut manifest: Manifest = (**suite.manifest()).clone();
-    let limits = &mut manifest.limits;
-    limits.quiet = limits.quiet.min(patience);
-    limits.step = limits.step.min(patience.mul_f64(4.0 / 3.0));
-    suite.with(manifest)
-}
-
 fn selection(arguments: &ProveArguments) -> Result<Selection, Halt> {
     fn all<T: std::str::FromStr<Err = SelectionError>>(texts: &[String]) -> Result<Vec<T>, Halt> {
         let parsed = texts.iter().map(|text| text.parse());
@@ -268,6 +257,7 @@ fn request(arguments: &ProveArguments) -> Result<Request, Halt> {
         kinds: kinds.copied().collect(),
         names: arguments.variant.clone(),
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
+        patience: arguments.patience,
         shard: arguments.shard,
         others: !arguments.meant_only,
         beyond: beyond.as_deref().map(so_far).transpose()?,
