@@ -99,9 +99,12 @@ impl Answer<'_> {
         text
     }
 
-    /// What the manifest names and nobody uses.
+    /// What the manifest names and nobody uses, and calls that have no text to alter.
     pub fn unused(&self) -> String {
         let mut text = String::new();
+        for name in &self.results.textless {
+            let _ = writeln!(text, "no mutant, for want of a text: {name}");
+        }
         for (kind, names) in &self.results.unused {
             let _ = writeln!(text, "no scenario uses {kind}: {}", names.join(", "));
         }
@@ -109,7 +112,7 @@ impl Answer<'_> {
     }
 
     /// The score in a line or two.
-    pub fn summary(&self) -> String {
+    pub fn score(&self) -> String {
         let Results {
             green,
             scenarios,

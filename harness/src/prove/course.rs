@@ -104,6 +104,8 @@ pub struct Course {
     pub green: (usize, usize),
     /// What became of each variant.
     pub results: Vec<VariantResult>,
+    /// The wire mutants that turned out to be none: their calls have no text to alter.
+    pub textless: Vec<String>,
     /// The keys of all variants of the kinds that were asked for, tried or not.
     pub known: BTreeSet<String>,
     pub took: Duration,
@@ -157,10 +159,15 @@ pub fn prove(
         variants.retain(|variant| !list.is_current(&variant.key(), &current));
     }
     let results = try_all(&mut runner, &variants, request.others)?;
+    let is_none = |(variant, result): &(&Variant, VariantResult)| {
+        variant.needs_text && result.mark == Mark::Untold && !result.tried.is_empty()
+    };
+    let (none, results): (Vec<_>, Vec<_>) = variants.iter().zip(results).partition(is_none);
     let green = runner.baseline.values().flatten().count();
     Ok(Course {
         green: (green, runner.baseline.len()),
-        results,
+        results: results.into_iter().map(|(_, result)| result).collect(),
+        textless: none.into_iter().map(|(_, result)| result.name).collect(),
         known,
         took: begun.elapsed(),
         interrupted: interrupt.is_raised(),

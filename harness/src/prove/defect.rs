@@ -60,5 +60,6 @@ pub(super) fn own(
                 BTreeMap::new()
             },
         }),
+        needs_text: false,
     })
 }

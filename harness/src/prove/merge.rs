@@ -51,6 +51,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<Results, MergeError> {
         merged.scenarios = merged.scenarios.max(results.scenarios);
         merged.took = merged.took.max(results.took);
         merged.variants.extend(results.variants);
+        merged.textless.extend(results.textless);
         if merged.unused.is_empty() {
             merged.unused = results.unused;
         }
@@ -117,6 +118,7 @@ mod tests {
 
     fn results(shard: (u32, u32), variants: &[&str]) -> Results {
         Results {
+            textless: Vec::new(),
             system: "shop".to_owned(),
             green: 3,
             scenarios: 4,

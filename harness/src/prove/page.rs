@@ -29,7 +29,7 @@ pub(super) fn page(results: &Results) -> String {
          <meta name=\"viewport\" content=\"width=device-width\">\
          <title>What the suite of {system} is worth</title><style>{STYLE}</style>\
          <h1>What the suite of {system} is worth</h1><p>{}</p>",
-        escaped(answer.summary().trim())
+        escaped(answer.score().trim())
     );
     page += "<p>";
     for mark in Mark::ALL {
@@ -266,6 +266,7 @@ mod tests {
             told: "2 > 1 & <b>".to_owned(),
         });
         let results = Results {
+            textless: Vec::new(),
             system: "a<b".to_owned(),
             green: 2,
             scenarios: 2,

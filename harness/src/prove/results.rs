@@ -69,6 +69,9 @@ pub struct Results {
     pub shard: Option<(u32, u32)>,
     /// What became of each variant.
     pub variants: Vec<VariantResult>,
+    /// The wire mutants that turned out to be none: their calls have no text to alter.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub textless: Vec<String>,
     /// What the manifest names and no scenario uses, by kind.
     pub unused: Vec<(String, Vec<String>)>,
     /// How long it took.

@@ -60,15 +60,7 @@ impl Runner<'_> {
             let reason = "what the system does without faults left no record".to_owned();
             return Err(ProveError::Broken { reason });
         };
-        let mut others: Vec<usize> = (0..self.scenarios.len()).collect();
-        others.sort_by_key(|place| self.scenarios[*place].steps.len());
-        let plain = self.scenarios.len();
-        let mut variants = wire::wire(self.suite.manifest(), &entries, plain, &others);
-        // What has no scenario of its own needs a pause or a signal: those that speak of one first.
-        for variant in variants.iter_mut().filter(|it| it.meant.is_empty()) {
-            let others = &mut variant.others;
-            others.sort_by_key(|place| !wire::pauses_or_stops(&self.scenarios[*place]));
-        }
+        let variants = wire::wire(self.suite.manifest(), &entries, &self.scenarios);
         Ok((scenario, variants))
     }
 

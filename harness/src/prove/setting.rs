@@ -53,6 +53,7 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
                 let given = roles.iter();
                 let given = given.map(|role| format!("the {setting} of the {role} is {moved}"));
                 variants.push(Variant {
+                    needs_text: false,
                     kind: VariantKind::Setting,
                     name: format!("{setting} {value} is {moved}"),
                     what: format!("what gets the {setting} {value} gets {moved}"),

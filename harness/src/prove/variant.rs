@@ -74,6 +74,8 @@ pub struct Variant {
     pub others: Vec<usize>,
     /// How a system with it is made, where that is otherwise than usual.
     pub made: Option<Made>,
+    /// It alters a text of a call: where the call has none, it is no variant.
+    pub needs_text: bool,
 }
 
 /// How a broken system is made.
@@ -103,6 +105,7 @@ impl Variant {
             meant: Vec::new(),
             others: Vec::new(),
             made: None,
+            needs_text: false,
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::variant::{Variant, VariantKind};
-use crate::gherkin::{FeatureText, Scenario, read};
+use crate::gherkin::{FeatureText, Scenario, StepText, read};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, RoleName, StageName};
 use crate::manifest::{Manifest, OPERATOR};
@@ -30,9 +30,16 @@ pub(super) fn plain() -> Arc<Scenario> {
     scenario.expect("the plain feature has a scenario")
 }
 
-pub(super) fn pauses_or_stops(scenario: &Scenario) -> bool {
-    let mut texts = scenario.steps.iter().map(|step| &step.text);
-    texts.any(|text| text.contains("SIGTERM") || text.contains("runs pause"))
+/// All scenarios by their places, those first that are likeliest to see a misdeed: whose steps
+/// have one of these words, and among them the shortest.
+fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
+    let has_one = |step: &StepText| step.text.split(' ').any(|word| words.contains(&word));
+    let mut places: Vec<usize> = (0..scenarios.len()).collect();
+    places.sort_by_cached_key(|place| {
+        let steps = &scenarios[*place].steps;
+        (!steps.iter().any(has_one), steps.len())
+    });
+    places
 }
 
 /// How a call misbehaves.
@@ -76,28 +83,37 @@ const ASKS_ON: Phrase = Phrase {
 /// Where calls are made, and what is known of them.
 type Sites = BTreeMap<(RoleName, Shape), Site>;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Site {
+    /// Some call of it was about a message.
+    carries: bool,
+    /// The stages that are passed at it.
+    stages: BTreeSet<StageName>,
     /// Its transaction makes an end, or an accepted job, durable.
     promises: bool,
 }
 
-/// One variant for each call site and misdeed.
+/// One variant for each call site and misdeed. The plain scenario stands behind all others.
 pub(super) fn wire(
     manifest: &Manifest,
     entries: &[Entry],
-    plain: usize,
-    others: &[usize],
+    scenarios: &[Arc<Scenario>],
 ) -> Vec<Variant> {
     let mut variants = Vec::new();
     for ((role, shape), site) in sites(manifest, entries) {
-        for misdeed in misdeeds(manifest, &shape, site) {
+        for misdeed in misdeeds(manifest, &shape, &site) {
             let Phrase { phrase, what } = misdeed;
             let given = format!(
                 "the {role} {phrase} \"{shape}\" of any message every time, if it gets there"
             );
             // Without faults nobody is told to end, and nothing pauses.
             let is_plain = misdeed != ASKS_ON;
+            let words = match misdeed {
+                ASKS_ON => vec!["stop", "pause"],
+                // What is hidden shows once its owner is gone.
+                HIDDEN => vec!["killed", "died"],
+                _ => site.stages.iter().map(StageName::as_str).collect(),
+            };
             variants.push(Variant {
                 kind: VariantKind::Wire,
                 name: format!("the {role} {what} {shape}"),
@@ -105,8 +121,9 @@ pub(super) fn wire(
                 given: vec![given],
                 changes: vec![format!("{role} {shape}")],
                 left_out: Vec::new(),
-                meant: is_plain.then_some(plain).into_iter().collect(),
-                others: others.to_vec(),
+                meant: is_plain.then_some(scenarios.len()).into_iter().collect(),
+                others: likeliest_first(scenarios, &words),
+                needs_text: misdeed == ALTERED,
                 made: None,
             });
         }
@@ -125,19 +142,21 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
                 call,
                 author,
                 shape: Some(shape),
+                messages,
                 ..
             } => {
                 let by = author.incarnation();
                 if let Some(by) = by.filter(|by| by.role.as_str() != OPERATOR) {
                     let site = (by.role.clone(), (**shape).clone());
-                    sites.entry(site.clone()).or_default();
+                    sites.entry(site.clone()).or_default().carries |= !messages.is_empty();
                     calls.insert(*call, site);
                 }
             }
-            Event::Stage { stage, call, .. } if ends.contains(stage) || Some(stage) == accepted => {
+            Event::Stage { stage, call, .. } => {
                 let site = calls.get(call).and_then(|of| sites.get_mut(of));
                 if let Some(site) = site {
-                    site.promises = true;
+                    site.promises |= ends.contains(stage) || Some(stage) == accepted;
+                    site.stages.insert(stage.clone());
                 }
             }
             _ => {}
@@ -147,7 +166,7 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
 }
 
 /// What can be done to such a call that breaks a right system.
-fn misdeeds(manifest: &Manifest, shape: &Shape, site: Site) -> Vec<Phrase> {
+fn misdeeds(manifest: &Manifest, shape: &Shape, site: &Site) -> Vec<Phrase> {
     let dependency = manifest.dependencies.get(&shape.dependency);
     let possible = dependency.map_or(&[][..], |one| one.protocol.misdeeds(&shape.asked));
     let told = possible.iter().filter_map(|misdeed| {
@@ -155,11 +174,11 @@ fn misdeeds(manifest: &Manifest, shape: &Shape, site: Site) -> Vec<Phrase> {
             Misdeed::Twice => AT_ONCE,
             Misdeed::Later => LATER,
             Misdeed::Pretence => PRETENCE,
-            Misdeed::Altered => ALTERED,
+            Misdeed::Altered if site.carries => ALTERED,
             Misdeed::Hidden => HIDDEN,
             Misdeed::AsksOn => ASKS_ON,
             Misdeed::Early if site.promises => EARLY,
-            Misdeed::Early => return None,
+            Misdeed::Early | Misdeed::Altered => return None,
         })
     });
     told.collect()
@@ -198,7 +217,12 @@ mod tests {
     }
 
     fn phrases(shape: &Shape, promises: bool) -> Vec<&'static str> {
-        let misdeeds = misdeeds(&MANIFEST, shape, Site { promises });
+        let site = Site {
+            promises,
+            carries: true,
+            ..Site::default()
+        };
+        let misdeeds = misdeeds(&MANIFEST, shape, &site);
         misdeeds.into_iter().map(|one| one.phrase).collect()
     }
 
@@ -219,18 +243,29 @@ mod tests {
     }
 
     #[test]
+    fn scenarios_that_speak_of_a_call_come_first_and_of_those_the_shortest() {
+        let text = "Feature: f\n  Scenario: a\n    When M1 is tried\n  \
+                    Scenario: b\n    When M1 is shipped\n    And so on\n    And on\n  \
+                    Scenario: c\n    When M1 is shipped\n    And so on\n";
+        let scenarios = read(&FeatureText::new("a.feature", text))
+            .unwrap()
+            .scenarios;
+        assert_eq!(likeliest_first(&scenarios, &["shipped"]), [2, 1, 0]);
+    }
+
+    #[test]
     fn each_call_site_has_its_misdeeds_once() {
         let story = Story::new()
             .called(&packer(1), "DeleteMessage orders")
             .called(&packer(1), "DeleteMessage orders")
             .called(&packer(1), "GetQueueUrl orders");
-        let variants = wire(&MANIFEST, &story.entries(), 7, &[1, 2]);
+        let variants = wire(&MANIFEST, &story.entries(), &[plain(), plain()]);
         let names: Vec<&str> = variants.iter().map(|one| one.name.as_str()).collect();
         assert_eq!(
             names,
             ["the packer goes on as if done, and never makes, DeleteMessage orders"]
         );
-        assert_eq!(variants[0].meant, [7]);
+        assert_eq!(variants[0].meant, [2]);
         assert!(variants[0].given[0].ends_with("of any message every time, if it gets there"));
     }
 }

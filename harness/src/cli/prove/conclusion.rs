@@ -36,7 +36,7 @@ pub(super) fn conclude(
     let answer = Answer { results };
     let mut text = format!("\n{}{}{}", answer.gaps(), answer.slow(), answer.unused());
     text += &answer.table();
-    text += &answer.summary();
+    text += &answer.score();
     let _ = writeln!(text, "results: {}", file.display());
     let _ = writeln!(
         text,

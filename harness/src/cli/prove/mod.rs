@@ -194,6 +194,7 @@ pub(super) fn prove<A: Application>(
             Vec::new()
         },
         variants: course.results,
+        textless: course.textless,
         took: course.took,
     };
     let is_whole_suite = arguments.is_whole_suite();
