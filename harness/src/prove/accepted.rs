@@ -95,8 +95,7 @@ impl Accepted {
     pub fn stale(&self, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
         let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
         current.insert(fingerprint(&wire::plain()));
-        let is_listed = |kind: VariantKind| self.variants.keys().any(|name| is_of(name, &[kind]));
-        let known = known.iter().filter(|variant| is_listed(variant.kind));
+        let known = known.iter().filter(|variant| self.has(variant.kind));
         let known: BTreeSet<String> = known.map(Variant::key).collect();
         let new = known.iter().filter(|it| !self.variants.contains_key(*it));
         let mut stale: Vec<String> = new.map(|name| format!("{name}: is new")).collect();
@@ -108,6 +107,11 @@ impl Accepted {
             }
         }
         stale
+    }
+
+    /// Whether it lists any variant of this kind.
+    pub fn has(&self, kind: VariantKind) -> bool {
+        self.variants.keys().any(|name| is_of(name, &[kind]))
     }
 
     /// Reads a list.

@@ -84,14 +84,25 @@ pub(super) fn so_far(file: &Path) -> Result<Accepted, Halt> {
 }
 
 fn write_figures(list: &Accepted, system: &str, page: &Path) -> Result<(), Halt> {
+    let (_, text) = with_figures(list, system, page)?;
+    let name = page.display();
+    fs::write(page, text)
+        .map_err(|error| Halt::broken(miette::miette!("cannot write {name}: {error}")))
+}
+
+/// A page as it is, and as it would be with the figures of the list.
+pub(super) fn with_figures(
+    list: &Accepted,
+    system: &str,
+    page: &Path,
+) -> Result<(String, String), Halt> {
     let name = page.display();
     let text = fs::read_to_string(page)
         .map_err(|error| Halt::invalid(miette::miette!("cannot read {name}: {error}")))?;
-    let text = list.figures_in(&text, system).map_err(|lacking| {
+    let filled = list.figures_in(&text, system).map_err(|lacking| {
         Halt::invalid(miette::miette!(
             "{name} has no place for figures: it needs {lacking}"
         ))
     })?;
-    fs::write(page, text)
-        .map_err(|error| Halt::broken(miette::miette!("cannot write {name}: {error}")))
+    Ok((text, filled))
 }

@@ -1,6 +1,7 @@
 //! `rehearse prove`: what a suite is worth.
 
 mod conclusion;
+mod current;
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,6 @@ use crate::gherkin::{
 use crate::prove::{
     Accepted, Progress, ProveError, Request, Results, VariantKind, merge, prove as run, unused,
 };
-use crate::suite::Suite;
 
 /// Where accepted variants are listed.
 const ACCEPTED: &str = "rehearsal-proved.json";
@@ -91,14 +91,19 @@ pub(super) struct ProveArguments {
     check: Option<PathBuf>,
     /// Write what is found to the list of accepted variants; what was not tried stays as it is
     /// there [default: as for --check]
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true)]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true, group = "list")]
     accept: Option<PathBuf>,
     /// With --accept: try only what the list lacks, or has from a scenario that changed since
     #[arg(long, requires = "accept", conflicts_with = "merge")]
     stale: bool,
-    /// With --accept: put the figures of the list into this page of Markdown, between
-    /// `<!-- figures of SYSTEM -->` and `<!-- end of figures -->`
-    #[arg(long, value_name = "FILE", requires = "accept")]
+    /// Try nothing: fail where the list of accepted variants lacks one, has one that is gone, or
+    /// rests on a scenario that changed since [default: as for --check]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true,
+        group = "list", conflicts_with_all = ["check", "merge", "shard", "places", "only", "variant", "tags"])]
+    current: Option<PathBuf>,
+    /// The page of Markdown with the figures of the list, between `<!-- figures of SYSTEM -->`
+    /// and `<!-- end of figures -->`: --accept writes them, --current compares them
+    #[arg(long, value_name = "FILE", requires = "list")]
     figures: Option<PathBuf>,
     /// Where each run gets a directory for its results [default: reports beside the manifest]
     #[arg(long, value_name = "DIR")]
@@ -166,6 +171,10 @@ pub(super) fn prove<A: Application>(
     }
     let mut scenarios = selection(arguments)?.pick().map_err(Halt::invalid)?;
     scenarios.retain(|scenario| suite.leaves_out(&info, &scenario.tags).is_none());
+    if let Some(list) = arguments.list(arguments.current.as_ref()) {
+        let page = arguments.figures.as_deref();
+        return current::check(&suite, &scenarios, &list, page, surroundings);
+    }
     let request = request(arguments)?;
     surroundings.say(&format!(
         "proving {}: {} scenarios, {} at a time, seed {}\n",
@@ -180,9 +189,6 @@ pub(super) fn prove<A: Application>(
     let course = course.map_err(|error| halt(&error))?;
     let vocabulary = suite.vocabulary().compile();
     let vocabulary = vocabulary.map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
-    let share = |shard: Shard| -> Option<(u32, u32)> {
-        Some((shard.number.try_into().ok()?, shard.of.try_into().ok()?))
-    };
     let results = Results {
         system: suite.manifest().name.clone(),
         green: course.green.0,
@@ -211,6 +217,10 @@ pub(super) fn prove<A: Application>(
     };
     let accepted = accepted.as_ref();
     conclude(arguments, accepted, &tried, &info.directory, surroundings)
+}
+
+fn share(shard: Shard) -> Option<(u32, u32)> {
+    Some((shard.number.try_into().ok()?, shard.of.try_into().ok()?))
 }
 
 /// The results of earlier runs as those of one.
