@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use crate::protocol::Protocol;
+
 /// A manifest that is being made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Draft {
@@ -46,6 +48,22 @@ pub(super) enum DependencyKind {
     Amqp(Vec<String>),
     /// An outside service that the harness plays.
     Outside,
+    /// Of a protocol whose queues, if it has any, are left to whoever writes the manifest.
+    Other(&'static dyn Protocol),
+}
+
+impl DependencyKind {
+    /// A server of this protocol, of whose queues nothing is known yet.
+    pub(super) fn of(protocol: &'static dyn Protocol) -> Self {
+        match protocol.key() {
+            "postgres" => Self::Postgres,
+            "sqs" => Self::Sqs(Vec::new()),
+            "redis" => Self::Redis(Vec::new()),
+            "amqp" => Self::Amqp(Vec::new()),
+            "http" => Self::Outside,
+            _ => Self::Other(protocol),
+        }
+    }
 }
 
 /// A queue in Redis: a list, or a stream where a group reads it.
@@ -183,6 +201,9 @@ impl Dependency {
                     "{{ protocol: {protocol}, {provide}, queues: {{ {} }} }}",
                     queues.join(", ")
                 )
+            }
+            DependencyKind::Other(protocol) => {
+                format!("{{ protocol: {}, {provide} }}", protocol.key())
             }
             DependencyKind::Outside => "{ protocol: http, provide: stub, routes: [] }".to_owned(),
         }

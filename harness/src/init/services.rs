@@ -9,6 +9,7 @@ use super::draft::{Dependency, DependencyKind, Draft, Process, Program};
 use super::image::{Start, inspected, of_dockerfile};
 use super::values::{Address, Became, Known};
 use super::{Refused, submit};
+use crate::protocol;
 
 /// Where an image of PostgreSQL looks for what it runs at its first start.
 const FIRST_START: &str = "/docker-entrypoint-initdb.d";
@@ -345,9 +346,10 @@ fn first_start(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Prog
 fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency {
     let image = service.image.clone();
     let (image, why) = match &kind {
-        DependencyKind::Postgres | DependencyKind::Redis(_) | DependencyKind::Amqp(_) => {
-            (image, None)
-        }
+        DependencyKind::Postgres
+        | DependencyKind::Redis(_)
+        | DependencyKind::Amqp(_)
+        | DependencyKind::Other(_) => (image, None),
         DependencyKind::Sqs(_) => (
             None,
             Some(format!(
@@ -382,24 +384,8 @@ fn part_of(service: &Service) -> Part {
         .to_lowercase();
     let is = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
     if service.build.is_some() {
-    } else if is(&["postgres", "postgis", "timescaledb", "pgvector"]) {
-        return Part::Dependency(DependencyKind::Postgres);
-    } else if is(&["redis", "valkey"]) {
-        return Part::Dependency(DependencyKind::Redis(Vec::new()));
-    } else if is(&["localstack", "elasticmq", "goaws", "moto"]) {
-        return Part::Dependency(DependencyKind::Sqs(Vec::new()));
-    } else if is(&[
-        "wiremock",
-        "mockserver",
-        "httpbin",
-        "nginx",
-        "mountebank",
-        "prism",
-        "caddy",
-    ]) {
-        return Part::Dependency(DependencyKind::Outside);
-    } else if is(&["rabbitmq"]) {
-        return Part::Dependency(DependencyKind::Amqp(Vec::new()));
+    } else if let Some(protocol) = protocol::all().find(|protocol| is(protocol.images())) {
+        return Part::Dependency(DependencyKind::of(protocol));
     } else if is(&["kafka", "cp-kafka", "redpanda"]) {
         return Part::Unknown("Kafka");
     } else if is(&["mysql", "mariadb"]) {

@@ -23,6 +23,12 @@ pub trait Protocol: Sync {
 
     fn grammar(&self) -> Grammar;
 
+    /// How the names of its servers' images begin: `rehearse init` knows a service of a compose
+    /// file by them.
+    fn images(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Reads its own keys of a dependency. None: a mistake was reported.
     fn read(&self, _section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
         Some(Arc::new(()))

@@ -23,6 +23,10 @@ impl Protocol for Line {
         "line"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &["lined"]
+    }
+
     fn wording(&self) -> Wording {
         Wording {
             title: "Line",

@@ -148,3 +148,29 @@ fn no_two_protocols_have_one_key() {
     assert!(protocol::register(&line::Line).is_err());
     assert!(protocol::register(protocol::http::HTTP).is_err());
 }
+
+#[test]
+fn a_server_of_a_compose_file_is_known_by_its_image() {
+    register();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    let services = "services:
+  shelf: { image: lined:2 }
+  api:
+    image: shop
+    entrypoint: [shop]
+    command: [api]
+    ports: ['8080']
+    environment: { PORT: '8080', SHELF: 'line://shelf:7000' }
+";
+    std::fs::write(&file, services).unwrap();
+    let compose =
+        rehearsal::init::Compose::read(&file, &std::collections::BTreeMap::new()).unwrap();
+    let draft = rehearsal::init::of_compose(&compose, Some("api POST /jobs")).unwrap();
+    let text = draft.text();
+    assert!(
+        text.contains("shelf: { protocol: line, provide: container"),
+        "{text}"
+    );
+    assert!(text.contains("${shelf.url}"), "{text}");
+}

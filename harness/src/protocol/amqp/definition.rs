@@ -26,6 +26,10 @@ impl Protocol for Amqp {
         "amqp"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &["rabbitmq"]
+    }
+
     fn wording(&self) -> Wording {
         Wording {
             title: "AMQP",

@@ -20,6 +20,18 @@ impl Protocol for Http {
         "http"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &[
+            "wiremock",
+            "mockserver",
+            "httpbin",
+            "nginx",
+            "mountebank",
+            "prism",
+            "caddy",
+        ]
+    }
+
     fn wording(&self) -> Wording {
         Wording {
             title: "HTTP",

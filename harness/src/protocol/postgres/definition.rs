@@ -25,6 +25,10 @@ impl Protocol for Postgres {
         "postgres"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &["postgres", "postgis", "timescaledb", "pgvector"]
+    }
+
     fn wording(&self) -> Wording {
         Wording {
             title: "PostgreSQL",

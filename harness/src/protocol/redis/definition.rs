@@ -23,6 +23,10 @@ impl Protocol for Redis {
         "redis"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &["redis", "valkey"]
+    }
+
     fn wording(&self) -> Wording {
         Wording {
             title: "Redis",

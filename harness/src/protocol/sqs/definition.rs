@@ -25,6 +25,10 @@ impl Protocol for Sqs {
         "sqs"
     }
 
+    fn images(&self) -> &'static [&'static str] {
+        &["localstack", "elasticmq", "goaws", "moto"]
+    }
+
     fn wording(&self) -> Wording {
         Wording {
             title: "SQS",
