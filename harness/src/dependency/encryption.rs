@@ -180,18 +180,7 @@ impl Secured {
                 variable,
             })?;
         let address = address_of(name, url)?;
-        let failed = |cause| ProvideError::Tls {
-            dependency: name.clone(),
-            address,
-            cause,
-        };
-        let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
-        remote.probe().await.map_err(failed)?;
-        let tls = Tls {
-            authority: None,
-            remote: Some(Arc::clone(&remote)),
-        };
-        let context = unwatched(name, address, tls);
+        let (remote, context) = probed(name, url, address, verification).await?;
         let relay = if dependency.protocol == SQS {
             // Like a tap of the system, it leads to the queues of this run only.
             let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
@@ -225,6 +214,18 @@ async fn https_relay(
     address: SocketAddr,
     verification: &Verification,
 ) -> Result<Tap, ProvideError> {
+    let (_, context) = probed(name, url, address, verification).await?;
+    let relay = protocol::http::open(context).await;
+    relay.map_err(ProvideError::Encryption)
+}
+
+/// A remote end that was verified once, and what a relay to it needs.
+async fn probed(
+    name: &DependencyName,
+    url: &str,
+    address: SocketAddr,
+    verification: &Verification,
+) -> Result<(Arc<Remote>, TapContext), ProvideError> {
     let failed = |cause| ProvideError::Tls {
         dependency: name.clone(),
         address,
@@ -234,10 +235,9 @@ async fn https_relay(
     remote.probe().await.map_err(failed)?;
     let tls = Tls {
         authority: None,
-        remote: Some(remote),
+        remote: Some(Arc::clone(&remote)),
     };
-    let relay = protocol::http::open(unwatched(name, address, tls)).await;
-    relay.map_err(ProvideError::Encryption)
+    Ok((remote, unwatched(name, address, tls)))
 }
 
 fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContext {
