@@ -27,7 +27,8 @@ pub struct Request {
     pub names: Vec<String>,
     /// How many scenarios run side by side.
     pub jobs: NonZeroUsize,
-    /// How long a scenario waits for what may never come. A time that it promises is not cut.
+    /// How long a changed scenario waits for what may never come; above zero. One that is slow as it
+    /// is gets more, and a time that it promises is not cut.
     pub patience: Duration,
     /// The share of variants that is tried here.
     pub shard: Option<Shard>,

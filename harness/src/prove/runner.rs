@@ -53,7 +53,7 @@ impl Runner<'_> {
         };
         let picked = selection.pick();
         let picked = picked.map_err(|error| ProveError::Invalid(error.to_string()))?;
-        let outcomes = self.run("wire", &picked, None, &mut |_, _, _| {})?;
+        let outcomes = self.run("wire", &picked, None, None, &mut |_, _, _| {})?;
         let history = outcomes.first().and_then(|outcome| outcome.history.clone());
         let entries = history.and_then(|history| wire::entries(&history));
         let Some((entries, scenario)) = entries.zip(picked.into_iter().next()) else {
@@ -86,7 +86,7 @@ impl Runner<'_> {
             .map(|place| Arc::clone(&self.scenarios[*place]))
             .collect();
         let name = self.next_name("suite");
-        let outcomes = self.run(&name, &plain, None, &mut |_, _, _| {})?;
+        let outcomes = self.run(&name, &plain, None, None, &mut |_, _, _| {})?;
         if self.interrupt.is_raised() {
             return Err(ProveError::Interrupted);
         }
@@ -114,21 +114,31 @@ impl Runner<'_> {
         Plan::new(alone, &self.vocabulary, self.info.seed).is_ok()
     }
 
-    /// Runs scenarios on an environment of their own.
+    /// How long a changed scenario waits for what may never come: the patience that was asked for,
+    /// doubled until it is twice what the scenario takes as it is.
+    pub(super) fn patience_with(&self, scenario: usize) -> Duration {
+        let took = self.baseline.get(&scenario).copied().flatten();
+        enough(self.patience, took.unwrap_or_default())
+    }
+
+    /// Runs scenarios on an environment of their own; without a patience by the manifest's limits.
     pub(super) fn run(
         &mut self,
         name: &str,
         scenarios: &[Arc<Scenario>],
         made: Option<Made>,
+        patience: Option<Duration>,
         ended: &mut Ended<'_>,
     ) -> Result<Vec<Arc<ScenarioOutcome>>, ProveError> {
         if scenarios.is_empty() {
             return Ok(Vec::new());
         }
         let mut manifest = (**self.suite.manifest()).clone();
-        let limits = &mut manifest.limits;
-        limits.quiet = limits.quiet.min(self.patience);
-        limits.step = limits.step.min(self.patience.mul_f64(4.0 / 3.0));
+        if let Some(patience) = patience {
+            let limits = &mut manifest.limits;
+            limits.quiet = limits.quiet.min(patience);
+            limits.step = limits.step.min(patience.mul_f64(4.0 / 3.0));
+        }
         match made {
             Some(Made::Defect { build, prepare }) => with_defects(&mut manifest, &build, &prepare),
             Some(Made::Claim(name)) => claim::raise(&mut manifest, &name),
@@ -176,6 +186,13 @@ impl Runner<'_> {
     }
 }
 
+fn enough(mut patience: Duration, took: Duration) -> Duration {
+    while patience < 2 * took {
+        patience *= 2;
+    }
+    patience
+}
+
 fn with_defects(manifest: &mut Manifest, build: &[String], prepare: &BTreeMap<String, String>) {
     if !build.is_empty() {
         manifest.build = build.iter().map(|line| shell(line)).collect();
@@ -196,5 +213,16 @@ fn shell(line: &str) -> Command {
     Command {
         words: words.to_vec(),
         environment: BTreeMap::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_scenario_gets_twice_its_own_time_at_least() {
+        let of = |took| enough(Duration::from_secs(15), Duration::from_secs(took)).as_secs();
+        assert_eq!([0, 7, 8, 40].map(of), [15, 15, 30, 120]);
     }
 }

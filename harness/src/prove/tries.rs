@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::course::{Progress, ProveError};
 use super::fingerprint::fingerprint;
@@ -71,9 +72,10 @@ impl Tries<'_, '_> {
         Ok(())
     }
 
-    /// Runs a round: batches whose system is made in the same way together.
+    /// Runs a round: batches whose system is made in the same way, and that need the same
+    /// patience, together.
     fn round(&mut self, round: Vec<Batch>) -> Result<(), ProveError> {
-        let mut groups: BTreeMap<Option<Made>, Vec<(Batch, Arc<Scenario>)>> = BTreeMap::new();
+        let mut groups: BTreeMap<(Option<Made>, Duration), Vec<_>> = BTreeMap::new();
         let mut concerned = BTreeSet::<usize>::new();
         for batch in round {
             let altered = Arc::new(self.altered(&batch));
@@ -81,7 +83,11 @@ impl Tries<'_, '_> {
             if self.runner.is_valid(&altered) {
                 concerned.extend(&batch.variants);
                 let made = self.variants[first].made.clone();
-                groups.entry(made).or_default().push((batch, altered));
+                let patience = self.runner.patience_with(batch.scenario);
+                groups
+                    .entry((made, patience))
+                    .or_default()
+                    .push((batch, altered));
             } else if batch.variants.len() > 1 {
                 self.schedule.split(&batch);
             } else {
@@ -95,12 +101,16 @@ impl Tries<'_, '_> {
         });
         let (variants, scenarios) = (self.variants, self.runner.scenarios.clone());
         let mut done = 0;
-        for (made, group) in groups {
+        for ((made, patience), group) in groups {
             let (batches, altered): (Vec<Batch>, Vec<Arc<Scenario>>) = group.into_iter().unzip();
             let (schedule, results) = (&mut self.schedule, &mut self.results);
             let name = self.runner.next_name("tries");
-            self.runner
-                .run(&name, &altered, made, &mut |tell, place, outcome| {
+            self.runner.run(
+                &name,
+                &altered,
+                made,
+                Some(patience),
+                &mut |tell, place, outcome| {
                     let batch = &batches[place];
                     let scenario = &scenarios[batch.scenario];
                     done += 1;
@@ -125,7 +135,8 @@ impl Tries<'_, '_> {
                         }
                         results[variant].tried.push(tried);
                     }
-                })?;
+                },
+            )?;
         }
         Ok(())
     }

@@ -72,7 +72,8 @@ pub(super) struct ProveArguments {
     /// Do not try scenarios that are not meant for a defect
     #[arg(long)]
     meant_only: bool,
-    /// How long a scenario waits for quiet; a broken system may never become so
+    /// How long a changed scenario waits for quiet, which a broken system may never become; at
+    /// least twice what it takes as it is
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = patience)]
     patience: Duration,
     /// How many scenarios run side by side [default: two for each core]
