@@ -49,6 +49,7 @@ impl Coordinator {
             let its_time = coordinator.until(|| {
                 let state = coordinator.state();
                 let asked_again = state
+                    .activity
                     .receives
                     .iter()
                     .any(|((of, ..), receive)| of == author && receive.call > call.id);

@@ -21,15 +21,15 @@ use crate::tap::{After, Before, Call, Director, Discard, Extent, Gate, Reply, Si
 impl Director for Coordinator {
     fn next_call(&self) -> CallId {
         let mut state = self.state();
-        state.calls += 1;
-        CallId(state.calls)
+        state.wires.calls += 1;
+        CallId(state.wires.calls)
     }
 
     fn connected(&self, author: &Author, dependency: &DependencyName) -> ConnectionId {
         let connection = {
             let mut state = self.state();
-            state.connections += 1;
-            ConnectionId(state.connections)
+            state.wires.connections += 1;
+            ConnectionId(state.wires.connections)
         };
         self.0.history.append(Event::Connected {
             connection,
@@ -41,12 +41,12 @@ impl Director for Coordinator {
 
     fn accepted(&self, connection: ConnectionId, ends: (SocketAddr, SocketAddr), gate: &Arc<Gate>) {
         let socket = (ends, Arc::clone(gate));
-        self.state().sockets.insert(connection, socket);
+        self.state().wires.sockets.insert(connection, socket);
     }
 
     fn reached(&self, dependency: &DependencyName, local: SocketAddr) {
         let mut state = self.state();
-        let ports = state.tap_ports.entry(dependency.clone()).or_default();
+        let ports = state.wires.tap_ports.entry(dependency.clone()).or_default();
         ports.insert(local.port());
     }
 
@@ -73,8 +73,8 @@ impl Director for Coordinator {
     fn disconnected(&self, connection: ConnectionId, reason: &str) {
         {
             let mut state = self.state();
-            state.sockets.remove(&connection);
-            state.used.remove(&connection);
+            state.wires.sockets.remove(&connection);
+            state.wires.used.remove(&connection);
         }
         self.0.history.append(Event::Disconnected {
             connection,
@@ -145,11 +145,11 @@ impl Director for Coordinator {
     }
 
     fn is_late(&self, call: &Call) -> bool {
-        self.state().late.contains(&call.id)
+        self.state().treated.late.contains(&call.id)
     }
 
     fn is_swallowed(&self, call: CallId) -> bool {
-        self.state().swallowed.contains(&call)
+        self.state().treated.swallowed.contains(&call)
     }
 
     fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
@@ -175,7 +175,7 @@ impl Director for Coordinator {
     }
 
     fn abandoned(&self, call: &Call, side: Side) {
-        self.state().late.remove(&call.id);
+        self.state().treated.late.remove(&call.id);
         self.0.history.append(Event::Abandoned {
             call: call.id,
             side,
@@ -294,7 +294,7 @@ impl HeldGuard {
             call.author
         );
         let held = (call.author.clone(), what);
-        coordinator.state().held.insert(call.id, held);
+        coordinator.state().treated.held.insert(call.id, held);
         Self {
             coordinator,
             call: call.id,
@@ -304,7 +304,7 @@ impl HeldGuard {
 
 impl Drop for HeldGuard {
     fn drop(&mut self) {
-        self.coordinator.state().held.remove(&self.call);
+        self.coordinator.state().treated.held.remove(&self.call);
         self.coordinator.0.history.nudge();
     }
 }

@@ -35,7 +35,12 @@ impl Coordinator {
         let incarnation = call.author.incarnation().cloned();
         let incarnation = incarnation.ok_or("it was no process that made the call")?;
         let gone = || format!("the caller in {incarnation} was gone already");
-        let ends = self.state().sockets.get(&call.connection).map(|it| it.0);
+        let ends = self
+            .state()
+            .wires
+            .sockets
+            .get(&call.connection)
+            .map(|it| it.0);
         let ends = ends.ok_or_else(gone)?;
         let injector = self.injector().ok_or_else(gone)?;
         let parent = injector
@@ -64,7 +69,7 @@ impl Coordinator {
 
     fn connections_of(&self, child: &Offspring) -> (Vec<ConnectionId>, Vec<Arc<Gate>>) {
         let state = self.state();
-        let all = state.sockets.iter();
+        let all = state.wires.sockets.iter();
         all.filter(|(_, (ends, _))| child.connections.contains(ends))
             .map(|(connection, (_, gate))| (*connection, Arc::clone(gate)))
             .unzip()
@@ -78,7 +83,7 @@ impl Coordinator {
         self.all_usable().await;
         let ended = self.until(|| {
             let state = self.state();
-            let open = |connection| state.sockets.contains_key(connection);
+            let open = |connection| state.wires.sockets.contains_key(connection);
             (!connections.iter().any(open)).then_some(())
         });
         if tokio::time::timeout(DRAIN, ended).await.is_err() {

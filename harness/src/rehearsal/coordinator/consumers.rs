@@ -24,7 +24,7 @@ impl Coordinator {
         let of_manifest = queues.find(|((of, _), name)| of == dependency && *name == served);
         if let Some(((_, queue), _)) = of_manifest {
             let taker = (role.clone(), dependency.clone(), queue.clone());
-            state.takers.insert(taker);
+            state.activity.takers.insert(taker);
         }
     }
 
@@ -35,7 +35,7 @@ impl Coordinator {
         let said = process.map(|process| process.consumes.as_slice());
         let said = said.unwrap_or_default();
         let mut all: Vec<(QueueOf, bool)> = said.iter().map(|one| (one.clone(), true)).collect();
-        for (_, dependency, queue) in state.takers.iter().filter(|(of, ..)| of == role) {
+        for (_, dependency, queue) in state.activity.takers.iter().filter(|(of, ..)| of == role) {
             let one = (dependency.clone(), queue.clone());
             if !said.contains(&one) && !self.is_asked_by_a_timer(role, dependency) {
                 all.push((one, false));
@@ -66,6 +66,7 @@ impl Coordinator {
             .map(|(queue, _)| queue)
             .chain(
                 state
+                    .activity
                     .takers
                     .iter()
                     .map(|(_, of, queue)| (of.clone(), queue.clone())),
@@ -110,7 +111,7 @@ impl Coordinator {
                             Some(Receiving::Polled | Receiving::Pushed)
                         )
                     });
-                    !is_noted || state.takers.contains(&taker)
+                    !is_noted || state.activity.takers.contains(&taker)
                 };
                 let said = named(true).join(" and ");
                 let seen = seen.join(" and ");
@@ -135,7 +136,7 @@ impl Coordinator {
             self.doubt_once(&doubt);
         }
         inferred.extend(self.inferred_binds());
-        inferred.extend(self.state().uncertain.iter().cloned());
+        inferred.extend(self.state().ends.uncertain.iter().cloned());
         inferred
     }
 
@@ -143,11 +144,15 @@ impl Coordinator {
     /// asks them all the same.
     fn taken_though_unconsumed(&self) -> Vec<String> {
         let state = self.state();
-        let takers = state.takers.iter().filter(|(role, dependency, queue)| {
-            let of = self.0.manifest.dependencies.get(dependency);
-            of.is_some_and(|of| of.config.is_unconsumed(queue))
-                && !self.is_asked_by_a_timer(role, dependency)
-        });
+        let takers = state
+            .activity
+            .takers
+            .iter()
+            .filter(|(role, dependency, queue)| {
+                let of = self.0.manifest.dependencies.get(dependency);
+                of.is_some_and(|of| of.config.is_unconsumed(queue))
+                    && !self.is_asked_by_a_timer(role, dependency)
+            });
         takers
             .map(|(role, dependency, queue)| {
                 format!(

@@ -169,7 +169,11 @@ impl Coordinator {
     pub(in crate::rehearsal) async fn somebody_held(&self, role: &RoleName) {
         self.until(|| {
             let state = self.state();
-            let held = state.holds.values().any(|author| is_of(author, role));
+            let held = state
+                .treated
+                .holds
+                .values()
+                .any(|author| is_of(author, role));
             held.then_some(())
         })
         .await;
@@ -177,7 +181,10 @@ impl Coordinator {
 
     /// Lets every held process of a role go on.
     pub(in crate::rehearsal) fn let_go(&self, role: &RoleName) {
-        self.state().holds.retain(|_, author| !is_of(author, role));
+        self.state()
+            .treated
+            .holds
+            .retain(|_, author| !is_of(author, role));
         self.0.history.nudge();
     }
 
@@ -234,9 +241,9 @@ impl Coordinator {
             self.land(*fault, format!("is held back for {delay:?} ({})", call.id));
         }
         if let Some(longest) = delays.iter().map(|(_, delay)| *delay).max() {
-            self.state().late.insert(call.id);
+            self.state().treated.late.insert(call.id);
             tokio::time::sleep(longest).await;
-            self.state().late.remove(&call.id);
+            self.state().treated.late.remove(&call.id);
         }
     }
 
@@ -343,6 +350,7 @@ impl<'b> Hold<'b> {
     fn begin(coordinator: &'b Coordinator, call: &Call) -> Self {
         coordinator
             .state()
+            .treated
             .holds
             .insert(call.id, call.author.clone());
         coordinator.0.history.nudge();
@@ -353,7 +361,12 @@ impl<'b> Hold<'b> {
     }
 
     fn is_let_go(&self) -> bool {
-        !self.coordinator.state().holds.contains_key(&self.call)
+        !self
+            .coordinator
+            .state()
+            .treated
+            .holds
+            .contains_key(&self.call)
     }
 
     fn is_taken_back(&self, fault: FaultId) -> bool {
@@ -363,7 +376,7 @@ impl<'b> Hold<'b> {
 
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
-        self.coordinator.state().holds.remove(&self.call);
+        self.coordinator.state().treated.holds.remove(&self.call);
     }
 }
 

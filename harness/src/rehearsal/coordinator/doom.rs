@@ -52,7 +52,7 @@ impl Coordinator {
             if let Some(life) = now.living.get_mut(author) {
                 *life = Lifecycle::Ending;
             }
-            if let Some(gate) = now.gates.get(author) {
+            if let Some(gate) = now.wires.gates.get(author) {
                 gate.shut();
             }
             one.doom = Some(Doom {

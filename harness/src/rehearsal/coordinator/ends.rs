@@ -23,8 +23,8 @@ impl Coordinator {
         if manifest.replay.as_ref() == Some(stage) {
             let replayed = |message: &MessageName| passing.contains(&Some(message.clone()));
             let mut known = self.state();
-            known.ended.retain(|(_, message)| !replayed(message));
-            known.settled.retain(|message, _| !replayed(message));
+            known.ends.ended.retain(|(_, message)| !replayed(message));
+            known.ends.settled.retain(|message, _| !replayed(message));
         }
         let fleet = manifest.stages.get(stage).is_some_and(|it| it.fleet);
         if fleet || !manifest.is_end(stage) {
@@ -50,7 +50,7 @@ impl Coordinator {
         };
         let messages = passing.iter().flatten();
         let ended = messages.map(|message| (stage.clone(), message.clone()));
-        self.state().ended.extend(ended);
+        self.state().ends.ended.extend(ended);
         passing
     }
 
@@ -67,9 +67,10 @@ impl Coordinator {
         let mut known = self.state();
         let latest = match &subject.settles {
             Some(made) => known
+                .ends
                 .settled
                 .insert(message.clone(), (stage.clone(), made.clone())),
-            None => known.settled.remove(message),
+            None => known.ends.settled.remove(message),
         };
         latest.is_some_and(|(end, made)| end == *stage && subject.settles.as_ref() == Some(&made))
     }
@@ -113,7 +114,7 @@ impl Coordinator {
         let state = self.state();
         let ended = |message: &MessageName| {
             let mut ends = self.0.manifest.stages.keys().filter(|end| such(end));
-            ends.any(|end| state.ended.contains(&(end.clone(), message.clone())))
+            ends.any(|end| state.ends.ended.contains(&(end.clone(), message.clone())))
         };
         passing
             .iter()
@@ -157,7 +158,7 @@ impl Coordinator {
             if manifest.is_claimed(end) {
                 if let Some(statement) = chosen {
                     let uncertain = counted_alone(end, &statement.sql);
-                    self.state().uncertain.insert(uncertain);
+                    self.state().ends.uncertain.insert(uncertain);
                 }
                 continue;
             }
@@ -183,7 +184,7 @@ impl Coordinator {
                 let gone = {
                     let known = self.state();
                     let messages = known.aliases.messages(&ids);
-                    let mut ended = known.ended.iter().filter(|(of, _)| of == end);
+                    let mut ended = known.ends.ended.iter().filter(|(of, _)| of == end);
                     ended
                         .find(|(_, message)| messages.is_empty() || messages.contains(message))
                         .map(|(_, message)| message.clone())

@@ -87,6 +87,7 @@ impl Coordinator {
             Landing::Now(what) => self.land(fault, format!("{what} ({})", call.id)),
             Landing::BothCopies => self
                 .state()
+                .treated
                 .doubled
                 .entry(call.id)
                 .or_default()
@@ -94,6 +95,7 @@ impl Coordinator {
                 .push(fault),
             Landing::ByTap => self
                 .state()
+                .treated
                 .misbehaving
                 .entry(call.id)
                 .or_default()
@@ -105,14 +107,14 @@ impl Coordinator {
     pub(super) fn note_copy(&self, call: &Call, reply: &Reply) {
         let broken = reply.answers().is_none();
         let mut state = self.state();
-        let Some((_, answered)) = state.doubled.get_mut(&call.id) else {
+        let Some((_, answered)) = state.treated.doubled.get_mut(&call.id) else {
             return;
         };
         *answered += 1;
         if !broken && *answered < 2 {
             return;
         }
-        let (faults, _) = state.doubled.remove(&call.id).unwrap_or_default();
+        let (faults, _) = state.treated.doubled.remove(&call.id).unwrap_or_default();
         drop(state);
         let seen = if broken {
             Err(format!(
@@ -127,7 +129,7 @@ impl Coordinator {
 
     /// A tap tells what it could do to a call.
     pub(super) fn note_misdeed(&self, call: &Call, outcome: Result<&str, &str>) {
-        let faults = self.state().misbehaving.remove(&call.id);
+        let faults = self.state().treated.misbehaving.remove(&call.id);
         let of_call = |what: &str| format!("{what} ({})", call.id);
         let seen = outcome.map(of_call).map_err(of_call);
         self.witness_all(faults.unwrap_or_default(), &seen);
@@ -146,7 +148,7 @@ impl Coordinator {
             return call.request.asks().refusal(code).map(Before::Answer);
         };
         let mut state = self.state();
-        let already = state.refused_entries.get(&call.id).cloned();
+        let already = state.treated.refused_entries.get(&call.id).cloned();
         let mut refused = already.unwrap_or_default();
         let mut kept = Vec::new();
         for entry in entries {
@@ -170,7 +172,7 @@ impl Coordinator {
             });
             return Ok(Before::Answer(reply));
         }
-        state.refused_entries.insert(call.id, refused);
+        state.treated.refused_entries.insert(call.id, refused);
         let mut body = request.body.clone();
         body["Entries"] = Value::Array(kept);
         Ok(Before::ForwardInstead(Bytes::from(body.to_string())))
@@ -178,7 +180,7 @@ impl Coordinator {
 
     /// The reply with the entries that never reached the queue.
     pub(super) fn with_refused_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
-        let refused = self.state().refused_entries.remove(&call.id)?;
+        let refused = self.state().treated.refused_entries.remove(&call.id)?;
         let reply = reply.get::<SqsReply>()?;
         let mut reply = reply.clone();
         let mut all = reply.body.get("Failed").cloned().unwrap_or(json!([]));

@@ -20,7 +20,10 @@ impl Coordinator {
     pub(in crate::rehearsal) fn register(&self, incarnation: &Incarnation, gate: &Arc<Gate>) {
         let mut state = self.state();
         state.living.insert(incarnation.clone(), Lifecycle::Running);
-        state.gates.insert(incarnation.clone(), Arc::clone(gate));
+        state
+            .wires
+            .gates
+            .insert(incarnation.clone(), Arc::clone(gate));
     }
 
     /// Whether an incarnation was registered and did not end since.
@@ -40,6 +43,7 @@ impl Coordinator {
             }
             if self
                 .state()
+                .wires
                 .gates
                 .get(incarnation)
                 .is_some_and(|gate| !gate.is_closed())
@@ -62,8 +66,14 @@ impl Coordinator {
 
     /// Resolves once an incarnation made the call that shows it is ready.
     pub(in crate::rehearsal) async fn first_call(&self, incarnation: &Incarnation) {
-        self.until(|| self.state().called.contains(incarnation).then_some(()))
-            .await;
+        self.until(|| {
+            self.state()
+                .activity
+                .called
+                .contains(incarnation)
+                .then_some(())
+        })
+        .await;
     }
 
     pub(in crate::rehearsal) fn started(&self, incarnation: &Incarnation, pid: i32) {
@@ -185,7 +195,12 @@ impl Coordinator {
     /// Where the taps' own connections to a dependency came from.
     pub(in crate::rehearsal) fn tap_ports(&self, dependency: &DependencyName) -> BTreeSet<u16> {
         let state = self.state();
-        state.tap_ports.get(dependency).cloned().unwrap_or_default()
+        state
+            .wires
+            .tap_ports
+            .get(dependency)
+            .cloned()
+            .unwrap_or_default()
     }
 
     pub(in crate::rehearsal) fn is_ending(&self, author: &Author) -> bool {

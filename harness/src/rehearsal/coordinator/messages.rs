@@ -72,7 +72,7 @@ impl Coordinator {
             ids: Vec::new(),
         });
         let mut state = self.state();
-        state.effects.note(&Author::Client, seq);
+        state.activity.effects.note(&Author::Client, seq);
         self.resolve(&mut state);
         drop(state);
         self.0.history.nudge();
@@ -93,7 +93,7 @@ impl Coordinator {
             job: job.to_owned(),
         });
         state.learn(job, message);
-        state.effects.note(&Author::Client, seq);
+        state.activity.effects.note(&Author::Client, seq);
         self.resolve(&mut state);
         drop(state);
         self.0.history.nudge();
@@ -170,7 +170,7 @@ impl Coordinator {
             message: None,
             ids: Vec::new(),
         });
-        self.state().effects.note(&Author::Client, seq);
+        self.state().activity.effects.note(&Author::Client, seq);
     }
 
     /// And it is gone from the dead-letter queue.
@@ -190,15 +190,15 @@ impl Coordinator {
             to: to.to_owned(),
             message,
         });
-        self.state().effects.note(&Author::Client, seq);
+        self.state().activity.effects.note(&Author::Client, seq);
         self.0.history.nudge();
     }
 
     /// A number for a call that the harness made itself, past the taps.
     fn own_call(&self) -> CallId {
         let mut state = self.state();
-        state.calls += 1;
-        CallId(state.calls)
+        state.wires.calls += 1;
+        CallId(state.wires.calls)
     }
 
     /// What the queue delivered of a message, the first time.

@@ -19,7 +19,7 @@ use crate::tap::{After, Before, Call, Discard, Line, Side};
 impl State {
     /// Tells every line whether it is to refuse.
     pub(super) fn want_lines(&self) -> Vec<(Line, bool)> {
-        let lines = self.lines.iter().map(|((from, to), (_, line))| {
+        let lines = self.wires.lines.iter().map(|((from, to), (_, line))| {
             let refuses = self.faults.refuses(from, to);
             line.want(refuses);
             (line.clone(), refuses)
@@ -28,7 +28,7 @@ impl State {
     }
 
     fn lines_of(&self, calls: &Calls) -> Vec<(SocketAddr, Line)> {
-        let lines = self.lines.iter();
+        let lines = self.wires.lines.iter();
         lines
             .filter(|((from, to), _)| calls.are_on(from, to))
             .map(|(_, line)| line.clone())
@@ -43,7 +43,7 @@ impl Coordinator {
         name: DependencyName,
         server: Arc<dyn ManagedServer>,
     ) {
-        self.state().servers.insert(name, server);
+        self.state().wires.servers.insert(name, server);
     }
 
     /// A line between an incarnation and a dependency is there. What is on applies to it
@@ -56,20 +56,23 @@ impl Coordinator {
         line: Line,
     ) {
         let key = (incarnation.clone(), dependency.clone());
-        self.state().lines.insert(key, (address, line));
+        self.state().wires.lines.insert(key, (address, line));
         self.settle_lines().await;
         self.probe_refusals().await;
     }
 
     /// An incarnation is gone.
     pub(in crate::rehearsal) fn detach(&self, incarnation: &Incarnation) {
-        self.state().lines.retain(|(of, _), _| of != incarnation);
+        self.state()
+            .wires
+            .lines
+            .retain(|(of, _), _| of != incarnation);
     }
 
     /// What an outage does at its beginning, before any call.
     pub(super) async fn break_dependency(&self, id: FaultId, fault: &Fault) {
         let Some(calls) = fault.outage() else { return };
-        let server = self.state().servers.get(&calls.dependency).cloned();
+        let server = self.state().wires.servers.get(&calls.dependency).cloned();
         match (&fault.effect, server) {
             (Effect::Freeze, Some(server)) => self.witness(id, server.freeze().await),
             (Effect::Die, Some(server)) => self.witness(id, server.kill().await),
@@ -189,11 +192,11 @@ impl Coordinator {
         messages: &BTreeSet<MessageName>,
     ) -> Option<(FaultId, Effect)> {
         let state = &mut *self.state();
-        let is_first = state.used.insert(call.connection);
+        let is_first = state.wires.used.insert(call.connection);
         let armed = state.faults.outage_of(call, messages, &state.declared)?;
         let outage = (armed.id, armed.fault.effect.clone());
         if armed.side == Some(Side::After) {
-            state.at_reply.insert(call.id, outage);
+            state.treated.at_reply.insert(call.id, outage);
             return None;
         }
         // A connection that was made before its line closed carries one call.
@@ -211,7 +214,7 @@ impl Coordinator {
             match effect {
                 Effect::Hang => self.hang(id, call, Side::Before).await,
                 Effect::Swallow => {
-                    self.state().swallowed.insert(call.id);
+                    self.state().treated.swallowed.insert(call.id);
                     self.treated(id, call, Side::Before, Handling::Pending, "swallowed");
                     let _held = HeldGuard::new(self.clone(), call, Side::Before);
                     return std::future::pending().await;
@@ -237,7 +240,7 @@ impl Coordinator {
 
     /// What the outage that met a call makes of its reply.
     pub(super) async fn reply_through_outages(&self, call: &Call) -> After {
-        let Some((id, effect)) = self.state().at_reply.remove(&call.id) else {
+        let Some((id, effect)) = self.state().treated.at_reply.remove(&call.id) else {
             return After::Deliver;
         };
         if effect == Effect::HoldReply {

@@ -59,7 +59,7 @@ impl Coordinator {
         }
         let (fault, was_on) = (armed.fault.clone(), armed.is_on());
         let server = fault.outage().filter(|_| was_on);
-        let server = server.and_then(|calls| state.servers.get(&calls.dependency).cloned());
+        let server = server.and_then(|calls| state.wires.servers.get(&calls.dependency).cloned());
         let restarts = server.is_some() && fault.effect == Effect::Die;
         state.faults.get(id).phase = if restarts {
             Phase::Restarting

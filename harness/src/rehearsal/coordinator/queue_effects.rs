@@ -97,7 +97,7 @@ impl Coordinator {
             is_lost.then_some(delivery)
         });
         let seq = self.0.history.append(event);
-        state.effects.note(&call.author, seq);
+        state.activity.effects.note(&call.author, seq);
         if let Some((ids, about)) = unnamed {
             Self::defer_entry(state, seq, &ids, about);
         }
@@ -194,7 +194,7 @@ impl Coordinator {
             };
             Some((ids, about))
         };
-        let mut receives = state.receives.iter_mut();
+        let mut receives = state.activity.receives.iter_mut();
         let receive =
             receives.find(|((_, _, at), receive)| receive.call == call.id && *at == queue);
         if let Some((_, receive)) = receive {

@@ -34,7 +34,7 @@ impl Coordinator {
         let submitting = state.model.read(|model| model.submitting().clone());
         let submitting = submitting.into_iter();
         reasons.extend(submitting.map(|message| Reason::Submitting { message }));
-        let held = state.held.values();
+        let held = state.treated.held.values();
         let held = held.filter(|(author, _)| !state.is_by_left_standing(author));
         reasons.extend(held.map(|(_, what)| Reason::Held { what: what.clone() }));
         let outages = state.faults.passing().into_iter();
@@ -93,7 +93,7 @@ impl Coordinator {
         for incarnation in living.filter(|one| !state.is_left_standing(one)) {
             let consumes = self.consumed(state, &incarnation.role);
             let own = Author::Process(incarnation.clone());
-            let effect = state.effects.of(&own);
+            let effect = state.activity.effects.of(&own);
             for ((dependency, queue), said) in &consumes {
                 let latest = self.latest_receive(state, incarnation, dependency, queue);
                 // Who waits for a notice does not look again by itself.
@@ -135,7 +135,10 @@ impl Coordinator {
         let mut polls = BTreeSet::new();
         for incarnation in state.living.keys() {
             let process = self.0.manifest.processes.get(&incarnation.role);
-            let effect = state.effects.of(&Author::Process(incarnation.clone()));
+            let effect = state
+                .activity
+                .effects
+                .of(&Author::Process(incarnation.clone()));
             for (dependency, queue) in process.into_iter().flat_map(|process| &process.consumes) {
                 let latest = self.latest_receive(&state, incarnation, dependency, queue);
                 let waits = latest.is_some_and(|receive| {
@@ -159,12 +162,16 @@ impl Coordinator {
     ) -> Option<Receive> {
         let at = (dependency.clone(), queue.to_owned());
         let served = self.0.queues.get(&at).cloned().unwrap_or(at.1);
-        state.receives.get(&(by.clone(), at.0, served)).copied()
+        state
+            .activity
+            .receives
+            .get(&(by.clone(), at.0, served))
+            .copied()
     }
 
     /// Timers that did not tick once since the last effect of anybody.
     fn unticked(&self, state: &State, reasons: &mut Vec<Reason>) {
-        let last = state.effects.last();
+        let last = state.activity.effects.last();
         for (index, background) in self.0.manifest.background.iter().enumerate() {
             let Some(call) = &background.tick else {
                 continue;
@@ -172,7 +179,7 @@ impl Coordinator {
             let living = state.living.keys();
             let living = living.filter(|one| !state.is_left_standing(one));
             for incarnation in living.filter(|one| one.role == background.role) {
-                let tick = state.ticks.get(&(index, incarnation.clone()));
+                let tick = state.activity.ticks.get(&(index, incarnation.clone()));
                 let over = tick.and_then(|tick| tick.over);
                 if over.is_none_or(|over| over < last) {
                     reasons.push(Reason::NotTicked {
@@ -180,6 +187,7 @@ impl Coordinator {
                         incarnation: incarnation.clone(),
                         call: call.pattern.describe(),
                         ever: state
+                            .activity
                             .ticks
                             .keys()
                             .any(|(timer, of)| *timer == index && of.role == background.role),
@@ -201,15 +209,21 @@ impl Coordinator {
 
     fn rests(state: &State, incarnation: &Incarnation, so_long: Duration) -> bool {
         let author = Author::Process(incarnation.clone());
-        let last = state.last_calls.get(&author);
+        let last = state.activity.last_calls.get(&author);
         !Self::works(state, &author) && last.is_none_or(|last| last.elapsed() >= so_long)
     }
 
     /// Whether an author has a transaction open, or a call that is no receive.
     fn works(state: &State, author: &Author) -> bool {
-        let receives = |call| state.receives.values().any(|receive| receive.call == call);
+        let receives = |call| {
+            state
+                .activity
+                .receives
+                .values()
+                .any(|receive| receive.call == call)
+        };
         let is_work = |(call, by): (CallId, &Author)| by == author && !receives(call);
-        let mut held = state.held.iter().map(|(call, (by, _))| (*call, by));
+        let mut held = state.treated.held.iter().map(|(call, (by, _))| (*call, by));
         held.any(is_work)
             || state.open_calls(|open| open.has_transaction(author) || open.all().any(is_work))
     }
@@ -219,9 +233,10 @@ impl Coordinator {
     pub(in crate::rehearsal) fn has_looked(&self, timer: usize, incarnation: &Incarnation) -> bool {
         let state = self.state();
         let author = Author::Process(incarnation.clone());
-        let tick = state.ticks.get(&(timer, incarnation.clone()));
+        let tick = state.activity.ticks.get(&(timer, incarnation.clone()));
         let looked = tick.is_some_and(|tick| {
-            tick.began > state.effects.last() && !state.open_calls(|open| open.contains(tick.call))
+            tick.began > state.activity.effects.last()
+                && !state.open_calls(|open| open.contains(tick.call))
         });
         looked && !Self::works(&state, &author)
     }
@@ -229,7 +244,7 @@ impl Coordinator {
     /// Whether a process of a role is held at a stage, or stopped.
     pub(in crate::rehearsal) fn is_held(&self, role: &RoleName) -> bool {
         let state = self.state();
-        let mut holds = state.holds.values();
+        let mut holds = state.treated.holds.values();
         let mut living = state.living.iter();
         holds.any(|author| author.incarnation().is_some_and(|by| by.role == *role))
             || living.any(|(by, life)| by.role == *role && *life == Lifecycle::Stopped)
@@ -251,7 +266,7 @@ impl Coordinator {
     /// land again and again.
     pub(in crate::rehearsal) fn standing(&self) -> Vec<String> {
         let state = self.state();
-        let held = state.holds.values();
+        let held = state.treated.holds.values();
         let held = held.map(|author| format!("{author} is held at a stage"));
         let stopped = state
             .living
@@ -267,7 +282,7 @@ impl Coordinator {
 
     /// Where the last effect of anybody stands.
     pub(in crate::rehearsal) fn last_effect(&self) -> u64 {
-        self.state().effects.last()
+        self.state().activity.effects.last()
     }
 
     /// Whether anybody alive consumes this queue of the manifest.

@@ -40,7 +40,10 @@ impl Coordinator {
         let mut state = self.state();
         self.note_rounds(&mut state, call, began);
         if !self.is_receive(&state, call) {
-            state.last_calls.insert(call.author.clone(), Instant::now());
+            state
+                .activity
+                .last_calls
+                .insert(call.author.clone(), Instant::now());
         }
         self.note_ticks(&mut state, call, began);
 
@@ -68,7 +71,7 @@ impl Coordinator {
                     began,
                     empty_handed: true,
                 };
-                state.receives.insert(at, receive);
+                state.activity.receives.insert(at, receive);
             }
         }
         drop(state);
@@ -123,7 +126,7 @@ impl Coordinator {
             })
         });
         if let Some(incarnation) = shows_ready {
-            self.state().called.insert(incarnation.clone());
+            self.state().activity.called.insert(incarnation.clone());
         }
     }
 
@@ -138,9 +141,12 @@ impl Coordinator {
             });
             if incarnation.role == background.role && ticks {
                 let timer = (index, incarnation.clone());
-                let over = state.ticks.get(&timer).map(|tick| tick.began);
+                let over = state.activity.ticks.get(&timer).map(|tick| tick.began);
                 let call = call.id;
-                state.ticks.insert(timer, Tick { call, began, over });
+                state
+                    .activity
+                    .ticks
+                    .insert(timer, Tick { call, began, over });
             }
         }
     }
@@ -157,7 +163,10 @@ impl Coordinator {
             let mut state = self.state();
             // Before its call is over: between the two its author would seem to rest.
             if !self.is_receive(&state, call) {
-                state.last_calls.insert(call.author.clone(), Instant::now());
+                state
+                    .activity
+                    .last_calls
+                    .insert(call.author.clone(), Instant::now());
             }
             let before = state.open_calls(|open| open.transaction(call.connection));
             let now = answers.map(|answers| transaction_after(before, answers));
@@ -185,7 +194,10 @@ impl Coordinator {
             let ids = call.durable_ids(&self.0.manifest, reply);
             let mut state = self.state();
             if !state.aliases.messages(&ids).is_empty() {
-                state.effects.note(&call.author, self.0.history.last());
+                state
+                    .activity
+                    .effects
+                    .note(&call.author, self.0.history.last());
             }
         }
         self.0.history.nudge();
@@ -212,7 +224,7 @@ impl Coordinator {
     /// Whether a call asks for messages: whoever waits for work makes such calls for ever.
     pub(super) fn is_receive(&self, state: &State, call: &Call) -> bool {
         if self.0.manifest.protocol_of(&call.dependency).receiving() == Some(Receiving::Claimed) {
-            let mut receives = state.receives.values();
+            let mut receives = state.activity.receives.values();
             return receives.any(|receive| receive.call == call.id);
         }
         !self.asked_for(call).is_empty()

@@ -104,7 +104,7 @@ impl Coordinator {
         if let About::StageHit { stage, untold, .. } = &deferred.about {
             let ended = (stage.clone(), message.clone());
             // A row that stood already: it met a conflict.
-            if *untold && state.ended.contains(&ended) {
+            if *untold && state.ends.ended.contains(&ended) {
                 return None;
             }
         }
@@ -127,9 +127,10 @@ impl Coordinator {
                 ..
             } => {
                 if self.0.manifest.is_end(&stage) {
-                    state.ended.insert((stage.clone(), message.clone()));
+                    state.ends.ended.insert((stage.clone(), message.clone()));
                 }
                 state
+                    .activity
                     .effects
                     .note(&Author::Process(incarnation.clone()), at);
                 if let Some(job) = job.filter(|job| state.learn(job, message)) {

@@ -41,19 +41,22 @@ impl Coordinator {
             return;
         };
         let claims = (call.dependency.clone(), text.clone());
-        let claims = state.claiming.contains(&claims);
-        if state.rounds.len() >= MOST {
-            state.rounds.clear();
+        let claims = state.activity.claiming.contains(&claims);
+        if state.activity.rounds.len() >= MOST {
+            state.activity.rounds.clear();
         }
         // Who waits for notices has looked, or looks once it hears of something.
         let listens = text.trim_start().to_lowercase().starts_with("listen");
         let round = (incarnation.clone(), call.dependency.clone(), text);
-        let before = state.rounds.insert(round, began);
+        let before = state.activity.rounds.insert(round, began);
         let asks = process.ready.is_first_receive(&call.dependency);
         if asks && (claims || listens || before.is_some()) {
-            state.called.insert(incarnation.clone());
+            state.activity.called.insert(incarnation.clone());
         }
-        let effect = state.effects.of(&Author::Process(incarnation.clone()));
+        let effect = state
+            .activity
+            .effects
+            .of(&Author::Process(incarnation.clone()));
         if !claims && before.is_none_or(|before| before <= effect) {
             return;
         }
@@ -64,7 +67,7 @@ impl Coordinator {
                 began,
                 empty_handed: true,
             };
-            state.receives.insert(at, receive);
+            state.activity.receives.insert(at, receive);
         }
     }
 
@@ -73,9 +76,15 @@ impl Coordinator {
         if let Some(request) = call.request.get::<PgRequest>()
             && let Some(text) = text_of(request)
         {
-            state.claiming.insert((call.dependency.clone(), text));
+            state
+                .activity
+                .claiming
+                .insert((call.dependency.clone(), text));
             // A claim may be all of the work: who made it is not at rest.
-            state.last_calls.insert(call.author.clone(), Instant::now());
+            state
+                .activity
+                .last_calls
+                .insert(call.author.clone(), Instant::now());
         }
     }
 }

@@ -112,7 +112,7 @@ impl Coordinator {
                 repeats,
             });
             if message.is_some() {
-                self.state().effects.note(&call.author, seq);
+                self.state().activity.effects.note(&call.author, seq);
             }
 
             entries.push(seq);

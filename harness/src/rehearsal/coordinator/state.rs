@@ -29,48 +29,84 @@ use crate::tap::{Gate, Line};
 pub(super) struct State {
     /// What the history says. Everything else here stands in no entry, or not precisely enough.
     pub(super) model: LiveModel,
-    /// Where the taps' own connections to a dependency came from.
-    pub(super) tap_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
+    pub(super) wires: Wires,
+    pub(super) treated: Treated,
+    pub(super) ends: KnownEnds,
+    pub(super) activity: Activity,
     /// Ids that are certainly no message's.
     pub(super) nobodys: BTreeSet<String>,
-    pub(super) calls: u64,
-    /// Calls that are passed on twice: by order of which faults, and how many copies were
-    /// answered.
-    pub(super) doubled: BTreeMap<CallId, (Vec<FaultId>, u32)>,
-    /// Calls that their taps let misbehave, by order of which faults.
-    pub(super) misbehaving: BTreeMap<CallId, Vec<FaultId>>,
-    /// Which messages have passed which ends.
-    pub(super) ended: BTreeSet<(StageName, MessageName)>,
-    /// What the latest end of a message made, where doing it again changes nothing.
-    pub(super) settled: BTreeMap<MessageName, (StageName, String)>,
-    /// What rests on a count alone, in words.
-    pub(super) uncertain: BTreeSet<String>,
-    pub(super) connections: u64,
-    /// The addresses and the gate of each open connection.
-    pub(super) sockets: BTreeMap<ConnectionId, (Ends, Arc<Gate>)>,
     pub(super) faults: Faults,
     /// Whether the system is ready: the clocks of faults run.
     pub(super) clocks_run: bool,
+    pub(super) aliases: Aliases,
+    /// What passed and could not be named so far.
+    pub(super) unattributed: Unattributed,
+    /// What passed and may be named later.
+    pub(super) deferred: Deferrals,
+    pub(super) living: BTreeMap<Incarnation, Lifecycle>,
+    /// What was delivered of each message, the first time.
+    pub(super) bodies: BTreeMap<MessageName, DeliveredMessage>,
+    /// The messages of the scenario, in their order.
+    pub(super) declared: Vec<MessageName>,
+    /// Messages that the harness itself puts on a queue, by what they hold.
+    pub(super) foreign: Vec<(String, MessageName)>,
+}
+
+/// Connections, gates and servers: what faults act on.
+#[derive(Default)]
+pub(super) struct Wires {
+    /// Where the taps' own connections to a dependency came from.
+    pub(super) tap_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
+    pub(super) calls: u64,
+    pub(super) connections: u64,
+    /// The addresses and the gate of each open connection.
+    pub(super) sockets: BTreeMap<ConnectionId, (Ends, Arc<Gate>)>,
     /// The line from each living process to each dependency, with the address of its tap.
     pub(super) lines: BTreeMap<(Incarnation, DependencyName), (SocketAddr, Line)>,
     /// Servers that no other rehearsal uses.
     pub(super) servers: BTreeMap<DependencyName, Arc<dyn ManagedServer>>,
     /// Open connections that have carried a call.
     pub(super) used: BTreeSet<ConnectionId>,
+    /// The gates of those that live.
+    pub(super) gates: BTreeMap<Incarnation, Arc<Gate>>,
+}
+
+/// Calls that a fault is at work on.
+#[derive(Default)]
+pub(super) struct Treated {
+    /// Calls that are passed on twice: by order of which faults, and how many copies were
+    /// answered.
+    pub(super) doubled: BTreeMap<CallId, (Vec<FaultId>, u32)>,
+    /// Calls that their taps let misbehave, by order of which faults.
+    pub(super) misbehaving: BTreeMap<CallId, Vec<FaultId>>,
     /// Calls whose reply an outage treats.
     pub(super) at_reply: BTreeMap<CallId, (FaultId, Effect)>,
     /// Calls that are never answered.
     pub(super) swallowed: BTreeSet<CallId>,
-    pub(super) aliases: Aliases,
-    /// What passed and could not be named so far.
-    pub(super) unattributed: Unattributed,
-    /// What passed and may be named later.
-    pub(super) deferred: Deferrals,
     /// Calls that stand at a boundary: whose, and in words.
     pub(super) held: BTreeMap<CallId, (Author, String)>,
-    pub(super) living: BTreeMap<Incarnation, Lifecycle>,
-    /// The gates of those that live.
-    pub(super) gates: BTreeMap<Incarnation, Arc<Gate>>,
+    /// Whom a fault holds at a stage, by their calls. Whoever is taken out goes on.
+    pub(super) holds: BTreeMap<CallId, Author>,
+    /// Calls that are late: they reach their dependencies although their clients go away.
+    pub(super) late: BTreeSet<CallId>,
+    /// Entries that were taken out of a batch, with the code that they fail with.
+    pub(super) refused_entries: BTreeMap<CallId, Vec<(String, String)>>,
+}
+
+/// What is known of the ends of messages, beyond their entries.
+#[derive(Default)]
+pub(super) struct KnownEnds {
+    /// Which messages have passed which ends.
+    pub(super) ended: BTreeSet<(StageName, MessageName)>,
+    /// What the latest end of a message made, where doing it again changes nothing.
+    pub(super) settled: BTreeMap<MessageName, (StageName, String)>,
+    /// What rests on a count alone, in words.
+    pub(super) uncertain: BTreeSet<String>,
+}
+
+/// What each process did last: quiet and readiness go by it.
+#[derive(Default)]
+pub(super) struct Activity {
     /// The latest receive of each consumer at each queue, by the name it has at its server.
     pub(super) receives: BTreeMap<(Incarnation, DependencyName, String), Receive>,
     /// Who asked which queue for messages, ever: the queue as the manifest names it.
@@ -86,18 +122,6 @@ pub(super) struct State {
     /// When each author made a call last, or was answered: receives do not count.
     pub(super) last_calls: BTreeMap<Author, Instant>,
     pub(super) effects: Effects,
-    /// What was delivered of each message, the first time.
-    pub(super) bodies: BTreeMap<MessageName, DeliveredMessage>,
-    /// The messages of the scenario, in their order.
-    pub(super) declared: Vec<MessageName>,
-    /// Whom a fault holds at a stage, by their calls. Whoever is taken out goes on.
-    pub(super) holds: BTreeMap<CallId, Author>,
-    /// Calls that are late: they reach their dependencies although their clients go away.
-    pub(super) late: BTreeSet<CallId>,
-    /// Entries that were taken out of a batch, with the code that they fail with.
-    pub(super) refused_entries: BTreeMap<CallId, Vec<(String, String)>>,
-    /// Messages that the harness itself puts on a queue, by what they hold.
-    pub(super) foreign: Vec<(String, MessageName)>,
 }
 
 /// What is known of a timer. What a tick finds is dealt with before the next begins, so
@@ -193,11 +217,14 @@ impl State {
     /// Whatever is kept of a living incarnation alone.
     pub(super) fn forget(&mut self, incarnation: &Incarnation) {
         self.living.remove(incarnation);
-        self.gates.remove(incarnation);
-        self.receives.retain(|(by, ..), _| by != incarnation);
-        self.called.remove(incarnation);
+        self.wires.gates.remove(incarnation);
+        self.activity
+            .receives
+            .retain(|(by, ..), _| by != incarnation);
+        self.activity.called.remove(incarnation);
 
-        self.effects
+        self.activity
+            .effects
             .of
             .remove(&Author::Process(incarnation.clone()));
     }
