@@ -1,14 +1,15 @@
 //! What every driver promises, in one body that runs on each of them.
-//!
-//! The containers need an engine; where there is none their tests say so and are
-//! skipped.
+//! The containers need an engine; where there is none their tests say so and are skipped.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+mod role;
+
+use std::io::Read as _;
+use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::role::ask;
 use crate::driver_support::{self, begin, end_orderly, within};
 use crate::needs;
 use rehearsal::deployment::container::Engine;
@@ -425,26 +426,14 @@ async fn children(fixture: Fixture) {
     fixture.end().await;
 }
 
-fn ask(address: SocketAddr) -> String {
-    let mut connection = TcpStream::connect(address).unwrap();
-    connection
-        .set_read_timeout(Some(driver_support::LIMIT))
-        .unwrap();
-    connection.write_all(b"who is there").unwrap();
-    connection.shutdown(std::net::Shutdown::Write).unwrap();
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).unwrap();
-    answer
-}
-
 impl Fixture {
-    /// Starts this test executable in the part of a process: see [`role_process`].
+    /// Starts this test executable in the part of a process: see [`role`].
     async fn program(&self, placement: &Arc<dyn Placement>, name: &str, words: &[&str]) -> Child {
         let mut start = self.shell(name, "");
         start.program = std::env::current_exe().unwrap();
         start.arguments = [
             "--exact",
-            "driver_conformance::role_process",
+            "driver_conformance::role::role_process",
             "--ignored",
             "--nocapture",
         ]
@@ -456,37 +445,5 @@ impl Fixture {
         within(placement.start(start, &Room::default()))
             .await
             .unwrap()
-    }
-}
-
-#[test]
-#[ignore = "the part of a process; other tests execute it"]
-fn role_process() {
-    let part = std::env::var("PART").unwrap_or_default();
-    match part.split_once(' ') {
-        Some(("connect", address)) => {
-            let mut connection = TcpStream::connect(address).unwrap();
-            connection.write_all(b"hello").unwrap();
-            let _ = connection.read(&mut [0; 1]);
-        }
-        Some(("pool", address)) => {
-            let _own = TcpStream::connect(address).unwrap();
-            let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-            child.args(std::env::args().skip(1));
-            child.env("PART", format!("connect {address}"));
-            for started in [child.spawn(), child.spawn()] {
-                started.unwrap().wait().unwrap();
-            }
-        }
-        Some(("serve", address)) => {
-            let listener = TcpListener::bind(address).unwrap();
-            println!("\nserving");
-            for mut client in listener.incoming().flatten() {
-                let mut said = Vec::new();
-                client.read_to_end(&mut said).unwrap();
-                client.write_all(&said).unwrap();
-            }
-        }
-        _ => {}
     }
 }

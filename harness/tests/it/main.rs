@@ -9,6 +9,7 @@
 mod amqp_systems;
 mod browser;
 mod check;
+mod check_manifest;
 mod cli_environment;
 mod cli_input;
 mod cli_interrupt;
