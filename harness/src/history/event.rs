@@ -229,6 +229,8 @@ pub enum Event {
         /// Seconds from now.
         seconds: i64,
     },
+    /// A fault let a call hide its messages for so many seconds, whatever it asked for.
+    Lengthened { call: CallId, seconds: u64 },
     /// Deliveries are nobody's though their process lives: its reply was lost, or its child killed.
     Orphaned { receipts: Vec<String> },
     /// The scenario ended the visibility of deliveries whose receivers may still be at work.

@@ -12,8 +12,10 @@ use crate::judge::{Evidence, Ledger, Violation};
 pub(super) const NAME: &str = "a lost message comes back in time";
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
-    // By call: what a receive asks for. By receipt: when it was asked, and for how long.
+    // By call: what a receive asks for, and what a fault made of any call.
     let mut receives: HashMap<CallId, u64> = HashMap::new();
+    let mut lengthened: HashMap<CallId, u64> = HashMap::new();
+    // By receipt: when it was asked, and for how long.
     let mut hides: HashMap<&str, (u64, u64)> = HashMap::new();
     let mut dead: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut violations = Vec::new();
@@ -26,15 +28,22 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             } => {
                 receives.insert(*call, *seconds);
             }
+            Event::Lengthened { call, seconds } => {
+                lengthened.insert(*call, *seconds);
+            }
             Event::Delivered { call, receipt, .. } => {
-                if let Some(seconds) = receives.get(call) {
+                if let Some(seconds) = lengthened.get(call).or(receives.get(call)) {
                     hides.insert(receipt, (entry.at_us, *seconds));
                 }
             }
             Event::VisibilityChanged {
-                receipt, seconds, ..
+                call,
+                receipt,
+                seconds,
+                ..
             } => {
-                let seconds = u64::try_from(*seconds).unwrap_or_default();
+                let asked = u64::try_from(*seconds).unwrap_or_default();
+                let seconds = lengthened.get(call).copied().unwrap_or(asked);
                 hides.insert(receipt, (entry.at_us, seconds));
             }
             Event::Exited { incarnation, .. } | Event::ChildKilled { incarnation, .. } => {
@@ -117,6 +126,14 @@ mod tests {
     fn as_long_as_the_queue_hides_is_right_and_so_is_what_a_living_owner_does() {
         assert!(hidden(30, true).broken_rules().is_empty());
         assert!(hidden(36_000, false).broken_rules().is_empty());
+    }
+
+    #[test]
+    fn what_a_fault_made_of_a_call_counts_and_not_what_it_asked_for() {
+        let mut events = hidden(30, true).events().to_vec();
+        let (call, seconds) = (CallId(90), 43_200);
+        events.insert(1, Event::Lengthened { call, seconds });
+        assert_eq!(Story::of(events).broken_rules(), [NAME]);
     }
 
     #[test]

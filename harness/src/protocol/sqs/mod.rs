@@ -36,6 +36,7 @@ pub(crate) use self::config::QUEUE_ATTRIBUTES;
 pub use self::config::{DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SqsConfig};
 pub use self::definition::SQS;
 pub use self::names::{QueueNames, Undeclared};
+pub(crate) use self::pretence::TOO_LONG;
 pub(crate) use self::signer::Signer;
 use super::http::connection::serve;
 use super::http::dialect::{Dialect, Plain, Refusal};

@@ -46,7 +46,7 @@ fn taken(entry: &Value) -> Value {
 }
 
 /// So long stays hidden what is hidden too long, in seconds: the most that SQS grants.
-const TOO_LONG: u64 = 43_200;
+pub(crate) const TOO_LONG: u64 = 43_200;
 
 /// The body of a request that hides its messages for too long.
 pub(super) fn lengthened(request: &SqsRequest) -> Result<Bytes, String> {

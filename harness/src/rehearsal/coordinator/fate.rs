@@ -11,9 +11,10 @@ use super::Coordinator;
 use super::decision::Triggered;
 use crate::fault::Effect;
 use crate::fault::inject::{self, Injection, Landing};
+use crate::history::Event;
 use crate::ids::{FaultId, MessageName};
 use crate::protocol::http::HttpRequest;
-use crate::protocol::sqs::{SqsReply, SqsRequest, is_the_queues_fault};
+use crate::protocol::sqs::{SqsReply, SqsRequest, TOO_LONG, is_the_queues_fault};
 use crate::tap::{Before, Call, Discard, Reply};
 
 /// What a fault has made of a call.
@@ -70,6 +71,10 @@ impl Coordinator {
         };
         match injected {
             Ok(injection) => {
+                if *effect == Effect::Lengthen {
+                    let (call, seconds) = (call.id, TOO_LONG);
+                    self.0.history.append(Event::Lengthened { call, seconds });
+                }
                 self.await_landing(call, *fault, &injection.landing);
                 *fate = Some(Fate {
                     fault: *fault,

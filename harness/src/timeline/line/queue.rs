@@ -94,6 +94,11 @@ pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 *call,
             )
         }
+        Event::Lengthened { seconds, .. } => Draft::new(
+            LineKind::Injected,
+            Notable,
+            format!("its call hides for {seconds} s"),
+        ),
         Event::Orphaned { receipts } => Draft::new(
             LineKind::Visible,
             Weight::Noise,
