@@ -19,7 +19,7 @@ use crate::steps::ScenarioWorld;
 use crate::suite::Suite;
 
 /// Hears of each scenario that ended.
-type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
+pub(super) type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 
 /// What tries need.
 pub(super) struct Runner<'a> {

@@ -46,7 +46,7 @@ impl<'a> Schedule<'a> {
         self.waiting[variant].scenarios.extend(scenarios);
     }
 
-    /// A batch of several was not green: its halves are tried in the next round.
+    /// A batch was not green: its halves are tried in the next round, or its only variant again.
     pub(super) fn split(&mut self, batch: &Batch) {
         let halves = batch.variants.chunks(batch.variants.len().div_ceil(2));
         self.halves.extend(halves.map(|variants| Batch {

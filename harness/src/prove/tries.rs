@@ -8,11 +8,14 @@ use super::course::{Progress, ProveError};
 use super::fingerprint::fingerprint;
 use super::found::Found;
 use super::results::{Tried, VariantResult};
-use super::runner::Runner;
+use super::runner::{Ended, Runner};
 use super::schedule::{Batch, Schedule};
 use super::variant::{Made, Mark, Variant, VariantKind};
 use super::wire;
 use crate::gherkin::{Exit, Scenario, ScenarioOutcome};
+
+/// A try that ran out of time is made once more, with so many times the patience.
+const PROLONGED: u32 = 3;
 
 /// Tries all variants with the scenarios meant for them, and those that nobody saw with the
 /// `others` too.
@@ -26,6 +29,7 @@ pub(super) fn try_all(
         variants,
         schedule: Schedule::new(variants),
         results: variants.iter().map(VariantResult::untried).collect(),
+        prolonged: BTreeSet::new(),
     };
     let meant = variants.iter().flat_map(|variant| &variant.meant);
     let green = tries.runner.green(&meant.copied().collect())?;
@@ -50,6 +54,8 @@ struct Tries<'t, 'r> {
     variants: &'t [Variant],
     schedule: Schedule<'t>,
     results: Vec<VariantResult>,
+    /// The tries, by variant and scenario, that ran out of time once.
+    prolonged: BTreeSet<(usize, usize)>,
 }
 
 impl Tries<'_, '_> {
@@ -83,7 +89,10 @@ impl Tries<'_, '_> {
             if self.runner.is_valid(&altered) {
                 concerned.extend(&batch.variants);
                 let made = self.variants[first].made.clone();
-                let patience = self.runner.patience_with(batch.scenario);
+                let mut patience = self.runner.patience_with(batch.scenario);
+                if self.prolonged.contains(&(first, batch.scenario)) {
+                    patience *= PROLONGED;
+                }
                 groups
                     .entry((made, patience))
                     .or_default()
@@ -99,45 +108,57 @@ impl Tries<'_, '_> {
             tries: of,
             variants: concerned.len(),
         });
-        let (variants, scenarios) = (self.variants, self.runner.scenarios.clone());
-        let mut done = 0;
+        let mut done = (0, of);
         for ((made, patience), group) in groups {
-            let (batches, altered): (Vec<Batch>, Vec<Arc<Scenario>>) = group.into_iter().unzip();
-            let (schedule, results) = (&mut self.schedule, &mut self.results);
-            let name = self.runner.next_name("tries");
-            self.runner.run(
-                &name,
-                &altered,
-                made,
-                Some(patience),
-                &mut |tell, place, outcome| {
-                    let batch = &batches[place];
-                    let scenario = &scenarios[batch.scenario];
-                    done += 1;
-                    // Nothing is counted as seen that another change may have caused.
-                    if batch.variants.len() > 1 && outcome.verdict != Exit::Passed {
-                        schedule.split(batch);
-                        return;
-                    }
-                    for (variant, tried) in judged(batch, variants, scenario, outcome) {
-                        tell(Progress::Tried {
-                            variant: &variants[variant],
-                            scenario,
-                            mark: tried.mark,
-                            done: (done, of),
-                        });
-                        // Its call is made there: what did not misbehave then never can.
-                        let Variant { kind, meant, .. } = &variants[variant];
-                        let is_plain =
-                            *kind == VariantKind::Wire && meant.contains(&batch.scenario);
-                        if is_plain && tried.mark == Mark::Untold {
-                            results[variant].untold("this call cannot be made to misbehave so");
-                        }
-                        results[variant].tried.push(tried);
-                    }
-                },
-            )?;
+            self.try_group(group, made, patience, &mut done)?;
         }
+        Ok(())
+    }
+
+    /// Runs batches on one environment; `done` counts tries, of how many.
+    fn try_group(
+        &mut self,
+        group: Vec<(Batch, Arc<Scenario>)>,
+        made: Option<Made>,
+        patience: Duration,
+        done: &mut (usize, usize),
+    ) -> Result<(), ProveError> {
+        let (batches, altered): (Vec<Batch>, Vec<Arc<Scenario>>) = group.into_iter().unzip();
+        let (variants, scenarios) = (self.variants, self.runner.scenarios.clone());
+        let name = self.runner.next_name("tries");
+        let ended: &mut Ended<'_> = &mut |tell, place, outcome| {
+            let batch = &batches[place];
+            let scenario = &scenarios[batch.scenario];
+            done.0 += 1;
+            // Nothing is counted as seen that another change may have caused.
+            if batch.variants.len() > 1 && outcome.verdict != Exit::Passed {
+                self.schedule.split(batch);
+                return;
+            }
+            for (variant, tried) in judged(batch, variants, scenario, outcome) {
+                tell(Progress::Tried {
+                    variant: &variants[variant],
+                    scenario,
+                    mark: tried.mark,
+                    done: *done,
+                });
+                // At its limit a system that still works is an error, one that stands is late.
+                let ran_out = tried.mark == Mark::Late || outcome.verdict == Exit::Broken;
+                if ran_out && self.prolonged.insert((variant, batch.scenario)) {
+                    self.schedule.split(batch);
+                    continue;
+                }
+                // Its call is made there: what did not misbehave then never can.
+                let Variant { kind, meant, .. } = &variants[variant];
+                let is_plain = *kind == VariantKind::Wire && meant.contains(&batch.scenario);
+                if is_plain && tried.mark == Mark::Untold {
+                    self.results[variant].untold("this call cannot be made to misbehave so");
+                }
+                self.results[variant].tried.push(tried);
+            }
+        };
+        self.runner
+            .run(&name, &altered, made, Some(patience), ended)?;
         Ok(())
     }
 

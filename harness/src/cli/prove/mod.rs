@@ -73,8 +73,8 @@ pub(super) struct ProveArguments {
     #[arg(long)]
     meant_only: bool,
     /// How long a changed scenario waits for quiet, which a broken system may never become; at
-    /// least twice what it takes as it is
-    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = patience)]
+    /// least twice what it takes as it is, and three times as long where that was not enough
+    #[arg(long, value_name = "DURATION", default_value = "7s", value_parser = patience)]
     patience: Duration,
     /// How many scenarios run side by side [default: two for each core]
     #[arg(long, short, value_name = "N", value_parser = super::figure::from_one)]
