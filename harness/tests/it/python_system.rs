@@ -66,7 +66,7 @@ fn a_system_in_python_passes_through_its_manifest_alone() {
         );
         assert!(seen.contains(&totals), "no `{totals}` in\n{seen}");
     }
-    assert!(seen.contains("3 passed, 0 failed"), "{seen}");
+    assert!(seen.contains("6 passed, 0 failed"), "{seen}");
 }
 
 #[test]

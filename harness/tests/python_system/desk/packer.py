@@ -7,6 +7,7 @@ order. At the limit the next delivery sets the order aside instead of trying it 
 
 import json
 import os
+import signal
 import sys
 
 from . import database, outside, pricing, queue
@@ -25,16 +26,15 @@ class Packer:
                 QueueUrl=queue.address(), MaxNumberOfMessages=1, WaitTimeSeconds=queue.LONGEST_WAIT
             )
             for copy in received.get("Messages", ()):
-                if self.handle(copy):
-                    self.queue.delete_message(
-                        QueueUrl=queue.address(), ReceiptHandle=copy["ReceiptHandle"]
-                    )
+                # Asked to leave, it finishes the order in hand first.
+                signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+                self.handle(copy)
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
     def say(self, statement, *values):
         return self.database.execute(statement, values)
 
     def handle(self, copy):
-        """Whether the copy is done with."""
         noted = self.say("INSERT INTO tries (copy) VALUES (%s) RETURNING id", copy["MessageId"])
         this = noted.fetchone()[0]
         order = json.loads(copy["Body"])
@@ -42,12 +42,12 @@ class Packer:
         # Gone with this connection, so gone with this process.
         if not self.say("SELECT pg_try_advisory_lock(%s)", number).fetchone()[0]:
             self.say("UPDATE tries SET fate = 'left to another packer' WHERE id = %s", this)
-            return False
+            return
         try:
             article = outside.article(order["article"])
             if self.begins(this, number, article, copy["Body"]):
                 self.pack(this, number, article, copy["MessageId"])
-            return True
+            self.queue.delete_message(QueueUrl=queue.address(), ReceiptHandle=copy["ReceiptHandle"])
         except (ValueError, OSError) as mishap:
             print(f"order {number}: {mishap}", file=sys.stderr)
             self.say(
@@ -56,7 +56,6 @@ class Packer:
             self.queue.change_message_visibility(
                 QueueUrl=queue.address(), ReceiptHandle=copy["ReceiptHandle"], VisibilityTimeout=0
             )
-            return False
         finally:
             self.say("SELECT pg_advisory_unlock(%s)", number)
 

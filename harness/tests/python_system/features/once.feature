@@ -1,0 +1,30 @@
+Feature: Everything happens once
+
+  Scenario: a client that asks again is told of the same order
+    Given the message M1
+    When M1 is submitted
+    And the client submits M1 again
+    Then M1 is that job
+    And M1 was sent 1 time
+    And the totals are
+      | tries begun | 1 |
+      | invoices    | 1 |
+
+  Scenario: a carrier whose answer nobody heard is not asked again
+    Given the message M1
+    And the packer is killed after "POST /parcels" of M1 once
+    When M1 is submitted
+    Then the totals are
+      | invoices                           | 0 |
+      | set aside (carrier did not answer) | 1 |
+      | outside requests                   | 1 |
+
+  Scenario: a packer that is asked to stop finishes its order and takes no other
+    Given the message M1
+    And the packer gets SIGTERM at pricing of M1 once
+    And the packer is delayed by 1s at "POST /parcels" of M1 once
+    When M1 is submitted
+    Then the totals are
+      | tries begun | 1 |
+      | invoices    | 1 |
+    And the packer received nothing after it got SIGTERM
