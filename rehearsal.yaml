@@ -380,7 +380,16 @@ totals:
   jobs and results that contradict each other:
     claim: { dependency: database, query: "select count(*) from jobs j full join results r on r.job_id = j.id where (j.state = 'succeeded') is distinct from (r.job_id is not null)" }
     always: 0
-
+  results that their outside write does not bear out:
+    claim:
+      dependency: database
+      query: >-
+        select count(*) from results r left join outside_writes w using (job_id)
+        where r.message_id is not null and (w.state is distinct from 'performed' or w.text <> r.text)
+    always: 0
+  jobs with other metadata than were sent:
+    claim: { dependency: database, query: "select count(*) from jobs where metadata <> jsonb_build_object('sender', 'rehearsal', 'copies', array[1, 2])" }
+    always: 0
   attempts left open by what has its end:
     claim:
       dependency: database
@@ -405,6 +414,7 @@ order:
   - { stage: marked, after: accepted }
   # Nothing is processed, and nothing leaves, without a row that says so.
   - { stage: processing, after: attempt-recorded }
+  - { stage: processing, after: started }
   - { stage: outside-asked, after: outside-intended }
 
 # Judged once everything is quiet: no attempt without a receive, and whatever ends at the

@@ -19,6 +19,7 @@ Feature: What a client is told
       | completed                 | 2 |
       | results with another text | 0 |
 
+  @always
   Scenario: a quarantined job is told as such, with its label
     Given the message M1
     And M1 is malformed

@@ -33,6 +33,21 @@ Feature: The gap between the outbox and the queue
     And M1 to M100 did not pass accepted after marked
     And the publisher was killed 10 times
 
+  Scenario: what is marked is not sent again
+    Given the message M1
+    When M1 is submitted
+    Then M1 was sent 1 time
+    And M1 did not pass accepted after marked
+
+  @always
+  Scenario: a publisher that is asked to stop has marked what it sent
+    Given the message M1
+    When M1 is submitted
+    And M1 has passed accepted
+    And the publisher is stopped
+    Then the unsent rows of M1 is still "0"
+    And M1 passed marked 1 time
+
   Scenario: a publisher that was down sends all that waited
     Given the messages M1 to M3
     And the system is running

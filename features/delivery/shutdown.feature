@@ -60,6 +60,7 @@ Feature: Deploys stop workers all the time
     Given the messages M1 and M2
     And the worker gets SIGTERM at processing of M1 once
     And M1 waits at processing until M1 has passed stop-requested
+    And the worker is delayed by 500ms at outside-asked of M1 once
     When all messages are submitted
     Then the totals are
       | attempts started | 2 |

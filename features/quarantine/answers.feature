@@ -53,6 +53,7 @@ Feature: What an answer of the outside service means
       | 505  |
       | 599  |
 
+  @always
   Scenario Outline: <code> is a success
     Given the message M1
     And the outside performs and answers <code>

@@ -173,6 +173,7 @@ Feature: A living worker is taken for dead
     And M1 has passed processing 2 times
     And the worker goes on
     And the charges of M1 becomes "0"
+    And M1 has not passed outside-intended yet
     And the held worker goes on
     Then the totals are
       | attempts started | 2 |

@@ -75,6 +75,7 @@ Feature: What is an outage and what is none
       | outside requests | 3 |
     And paused was passed 0 times
 
+  @always
   Scenario: documents that no parser reads are no outage
     Given the messages M1 to M4
     And M1 to M4 are malformed

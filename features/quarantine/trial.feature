@@ -76,6 +76,7 @@ Feature: A fleet on trial
     And the totals are
       | attempts counted | 1 |
 
+  @always
   Scenario: a person's pause lasts until a person ends it
     Given the message M1
     And the system is running
