@@ -70,6 +70,31 @@ fn a_system_in_python_passes_through_its_manifest_alone() {
 }
 
 #[test]
+fn every_wire_mutant_that_was_accepted_as_seen_is_seen() {
+    let Some(desk) = Desk::new() else { return };
+    let done = desk.rehearse(&["prove", "--only", "wire", "--check"]);
+    let seen = said(&done);
+    assert_eq!(done.status.code(), Some(0), "{seen}");
+    assert!(seen.contains("18 of 18 broken systems seen"), "{seen}");
+}
+
+#[test]
+fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
+    let Some(desk) = Desk::new() else { return };
+    let current = ["prove", "--current"];
+    assert_eq!(desk.rehearse(&current).status.code(), Some(0));
+    desk.break_rule(
+        "features/once.feature",
+        &[("    Then M1 is that job\n    And", "    Then")],
+    );
+    let done = desk.rehearse(&current);
+    let seen = said(&done);
+    assert_eq!(done.status.code(), Some(1), "{seen}");
+    assert!(seen.contains("its scenario has changed"), "{seen}");
+    assert!(seen.contains("--only wire --stale --accept"), "{seen}");
+}
+
+#[test]
 fn exploring_without_stages_names_where_an_order_is_set_aside() {
     let Some(desk) = Desk::new() else { return };
     let manifest = "without-stages.yaml";
