@@ -52,10 +52,7 @@ impl Rehearsal {
 fn more(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> String {
     match reason {
         Reason::InHand { owner, receipt, .. } => {
-            let taken = entries.iter().rposition(|entry| {
-                matches!(&entry.event, Event::Delivered { receipt: of, .. } if of == receipt)
-            });
-            let Some(taken) = taken else {
+            let Some(taken) = delivered(entries, receipt) else {
                 return String::new();
             };
             let refused = refused(&entries[taken..], owner);
@@ -90,17 +87,29 @@ fn more(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> String {
 
 /// Where a message ended that is still in the hand of an owner who asked for more after it.
 fn forgotten(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> Option<u64> {
-    let Reason::InHand { owner, message, .. } = reason else {
+    let Reason::InHand {
+        owner,
+        message,
+        receipt,
+    } = reason
+    else {
         return None;
     };
     let end = entries.iter().rposition(|entry| {
         matches!(&entry.event, Event::Stage { stage, message: Some(of), .. }
             if of.as_str() == message && manifest.is_end(stage))
     })?;
-    let asked = entries[end..].iter().any(|entry| {
+    // A further copy of what has its end may just have come.
+    let taken = delivered(entries, receipt)?;
+    let asked = entries[end.max(taken)..].iter().any(|entry| {
         matches!(&entry.event, Event::Receiving { incarnation, .. } if incarnation == owner)
     });
     asked.then_some(entries[end].seq)
+}
+
+fn delivered(entries: &[Entry], receipt: &str) -> Option<usize> {
+    let mut events = entries.iter().map(|entry| &entry.event);
+    events.rposition(|event| matches!(event, Event::Delivered { receipt: of, .. } if of == receipt))
 }
 
 fn since(entries: &[Entry], entry: &Entry) -> String {
@@ -197,6 +206,9 @@ mod tests {
             hides: None,
         });
         assert_eq!(forgets(&story), Some(end));
+        let story = story.delivered("M1", "other");
+        let fresh = in_hand(&format!("other-{}", story.last_call().0));
+        assert_eq!(forgotten(&MANIFEST, &story.entries(), &fresh), None);
     }
 
     #[test]
