@@ -14,7 +14,7 @@ impl Model {
             .collect();
         lines.extend(self.deliveries.held().map(|delivery| {
             let (owner, what) = (&delivery.owner, delivery.describe());
-            format!("{owner} had {what} in hand")
+            format!("{what} was last handed to {owner}, and neither deleted nor given back")
         }));
         let mut calls: BTreeMap<&Author, Vec<String>> = BTreeMap::new();
         for (call, author) in self.calls.all() {

@@ -112,7 +112,7 @@ pub(super) fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
         Event::Expired { message, owner, .. } => Draft::new(
             LineKind::Visible,
             Notable,
-            format!("makes the copy of {owner}, which is gone, visible at once"),
+            format!("makes the copy of {owner} visible at once"),
         )
         .about(message),
         _ => return None,

@@ -46,7 +46,7 @@ async fn a_recorded_history_replays_to_the_state_of_the_live_run() {
 
     let kill = coordinator.arm(fault(Signal::SIGKILL, "tried", Some("M1"), Times::Every));
     let _ = bench.receives(first, &["M1"]).await;
-    let in_hand = format!("{first} had M1 in hand");
+    let in_hand = format!("M1 was last handed to {first}, and neither deleted nor given back");
     assert!(replayed(&bench).unfinished().contains(&in_hand));
     let _ = bench.whole(&bench.insert("tries", "job-M1")).await;
     assert_eq!(replayed(&bench).landings(kill).landed, 1);
