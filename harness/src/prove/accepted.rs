@@ -18,6 +18,9 @@ use crate::gherkin::Scenario;
 /// What was accepted, by kind and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accepted {
+    /// A digest of the manifest that the fingerprints hold for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<String>,
     /// What became of each variant.
     pub variants: BTreeMap<String, Mark>,
     /// By whom it was seen, or found to be a gap: a rule, or a scenario by its name.
@@ -48,7 +51,7 @@ impl Accepted {
             variants: results.iter().map(|one| (one.key(), one.mark)).collect(),
             by: results.iter().filter_map(by).collect(),
             fingerprints: results.iter().filter_map(fingerprint).collect(),
-            seconds: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -72,6 +75,30 @@ impl Accepted {
         self
     }
 
+    /// The list as it holds for this manifest: by another one nothing was found with any scenario.
+    #[must_use]
+    pub fn by_manifest(mut self, digest: &str) -> Self {
+        if self.is_of_another(digest) {
+            self.fingerprints.clear();
+        }
+        self.manifest = Some(digest.to_owned());
+        self
+    }
+
+    /// Whether it was made by another manifest than this one.
+    pub fn is_of_another(&self, digest: &str) -> bool {
+        self.manifest.as_deref().is_some_and(|its| its != digest)
+    }
+
+    /// Whether a variant need not be tried again. A broken system that nobody saw may be seen by
+    /// any scenario that came since.
+    pub(super) fn is_settled(&self, variant: &Variant, scenarios: &BTreeSet<String>) -> bool {
+        let key = variant.key();
+        let is_told =
+            |mark: &Mark| mark.is_seen() || variant.kind.is_control() && *mark != Mark::Untold;
+        self.variants.get(&key).is_some_and(is_told) && self.is_current(&key, scenarios)
+    }
+
     /// Drops the variants of these kinds that are not among the `known` any more.
     pub fn drop_gone(&mut self, kinds: &[VariantKind], known: &BTreeSet<String>) {
         self.forget(|name| is_of(name, kinds) && !known.contains(name));
@@ -84,7 +111,7 @@ impl Accepted {
     }
 
     /// Whether the list has a mark for the variant that was found with one of these scenarios.
-    pub(super) fn is_current(&self, variant: &str, scenarios: &BTreeSet<String>) -> bool {
+    fn is_current(&self, variant: &str, scenarios: &BTreeSet<String>) -> bool {
         let found_with = self.fingerprints.get(variant);
         found_with.is_some_and(|it| scenarios.contains(it))
     }
@@ -102,6 +129,8 @@ impl Accepted {
         for name in self.variants.keys() {
             if !known.contains(name) && !is_of(name, &[VariantKind::Wire]) {
                 stale.push(format!("{name}: is gone"));
+            } else if !self.fingerprints.contains_key(name) {
+                stale.push(format!("{name}: was not tried since the manifest changed"));
             } else if !self.is_current(name, &current) {
                 stale.push(format!("{name}: its scenario has changed"));
             }
@@ -228,6 +257,8 @@ mod tests {
             ("defect: gone", Mark::Seen),
             ("wire: w", Mark::SeenByRule),
         ]);
+        let (changed, before) = ("defect: changed".to_owned(), "as it was".to_owned());
+        accepted.fingerprints.insert(changed, before);
         for name in ["defect: same", "defect: gone", "wire: w"] {
             let current = fingerprint(&wire::plain());
             accepted.fingerprints.insert(name.to_owned(), current);
@@ -257,6 +288,26 @@ mod tests {
         );
         let left: Vec<&String> = accepted.variants.keys().collect();
         assert_eq!(left, ["defect: changed", "defect: same", "wire: w"]);
+    }
+
+    #[test]
+    fn a_gap_and_all_that_another_manifest_found_are_tried_again() {
+        let mut accepted = list(&[("defect: seen", Mark::Seen), ("defect: gap", Mark::Unseen)]);
+        let names = accepted.variants.keys().cloned();
+        accepted.fingerprints = names.map(|name| (name, "s".to_owned())).collect();
+        let settled = |list: &Accepted| {
+            ["seen", "gap"].map(|name| {
+                let name = name.to_owned();
+                let variant = Variant {
+                    name,
+                    ..Variant::of(VariantKind::Defect)
+                };
+                list.is_settled(&variant, &BTreeSet::from(["s".to_owned()]))
+            })
+        };
+        let accepted = accepted.by_manifest("one").by_manifest("one");
+        assert_eq!(settled(&accepted), [true, false]);
+        assert_eq!(settled(&accepted.by_manifest("another")), [false, false]);
     }
 
     #[test]

@@ -15,7 +15,9 @@ use super::runner::Runner;
 use super::setting::settings;
 use super::tries::try_all;
 use super::variant::{Mark, Variant, VariantKind};
-use crate::gherkin::{Compiled, Exit, Interrupt, Project as _, RunInfo, Scenario, Shard};
+use crate::gherkin::{
+    Compiled, Interrupt, Project as _, RunInfo, Scenario, ScenarioOutcome, Shard,
+};
 use crate::manifest::{Manifest, ManifestError};
 use crate::steps::ScenarioWorld;
 use crate::suite::Suite;
@@ -78,8 +80,7 @@ pub enum Progress<'a> {
     /// A scenario is not green as it is, and so tells nothing.
     NotGreen {
         scenario: &'a Scenario,
-        /// What it came to.
-        verdict: Exit,
+        outcome: &'a ScenarioOutcome,
     },
     /// Variants are about to be tried.
     Trying {
@@ -157,7 +158,7 @@ pub fn prove(
     }
     if let Some(list) = &request.beyond {
         let current = runner.scenarios.iter().map(|it| fingerprint(it)).collect();
-        variants.retain(|variant| !list.is_current(&variant.key(), &current));
+        variants.retain(|variant| !list.is_settled(variant, &current));
     }
     let results = try_all(&mut runner, &variants, request.others)?;
     let is_none = |(variant, result): &(&Variant, VariantResult)| {

@@ -1,4 +1,6 @@
-//! Tells whether a scenario is still the one that a result was found with.
+//! Tells whether a scenario and a manifest are still those that a result was found with.
+
+use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
 
@@ -22,6 +24,16 @@ pub(super) fn fingerprint(scenario: &Scenario) -> String {
     hex(&digest.finalize()[..4])
 }
 
+/// A short digest of what the text of a manifest says; comments, layout and the sections that no
+/// proof goes by do not count.
+pub fn of_manifest(text: &str) -> String {
+    let said = serde_yaml::from_str::<BTreeMap<String, serde_json::Value>>(text).map(|mut all| {
+        all.retain(|key, _| !["limits", "profiles", "explore"].contains(&key.as_str()));
+        format!("{:#}", serde_json::Value::from_iter(all))
+    });
+    hex(&Sha256::digest(said.as_deref().unwrap_or(text))[..4])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -34,6 +46,17 @@ mod tests {
                 .unwrap()
                 .scenarios[0],
         )
+    }
+
+    #[test]
+    fn what_a_manifest_says_counts_and_its_comments_and_limits_do_not() {
+        let known = of_manifest("name: shop\nterminal: { done: { stage: a } }\n");
+        let same = "# why\nterminal:\n  done: { stage: a }\nname: shop\nlimits: { step: 1s }\n";
+        assert_eq!(known, of_manifest(same));
+        assert_ne!(
+            known,
+            of_manifest("name: shop\nterminal: { done: { stage: b } }\n")
+        );
     }
 
     #[test]

@@ -36,6 +36,7 @@ mod wire;
 pub use accepted::Accepted;
 pub use answer::Answer;
 pub use course::{Course, Progress, ProveError, Request, known, prove};
+pub use fingerprint::of_manifest;
 pub use found::{Found, Seen};
 pub use merge::{MergeError, merge};
 pub use results::{Results, Tried, VariantResult};

@@ -91,13 +91,15 @@ impl Runner<'_> {
             return Err(ProveError::Interrupted);
         }
         for (place, outcome) in places.iter().zip(outcomes) {
-            let verdict = outcome.verdict;
-            let is_green = verdict == Exit::Passed;
+            let is_green = outcome.verdict == Exit::Passed;
             self.baseline
                 .insert(*place, is_green.then_some(outcome.took));
             if !is_green {
                 let scenario = &self.scenarios[*place];
-                (self.tell)(Progress::NotGreen { scenario, verdict });
+                (self.tell)(Progress::NotGreen {
+                    scenario,
+                    outcome: &outcome,
+                });
             }
         }
         Ok(())

@@ -92,6 +92,10 @@ fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
     assert_eq!(done.status.code(), Some(1), "{seen}");
     assert!(seen.contains("its scenario has changed"), "{seen}");
     assert!(seen.contains("--only wire --stale --accept"), "{seen}");
+    assert!(!seen.contains("the manifest has changed"), "{seen}");
+    desk.break_rule("rehearsal.yaml", &[(", requires_write: true", "")]);
+    let seen = said(&desk.rehearse(&current));
+    assert!(seen.contains("the manifest has changed"), "{seen}");
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub(super) fn conclude(
         };
     }
     if let Some(file) = arguments.list(arguments.accept.as_ref()) {
-        let mut list = so_far(&file)?.updated(found, whole, results.took);
+        let mut list = so_far(arguments, &file)?.updated(found, whole, results.took);
         if let Some((kinds, known)) = &tried.known {
             list.drop_gone(kinds, known);
         }
@@ -76,11 +76,10 @@ pub(super) fn conclude(
 }
 
 /// The list that is to be added to; an empty one where there is none yet.
-pub(super) fn so_far(file: &Path) -> Result<Accepted, Halt> {
-    if !file.exists() {
-        return Ok(Accepted::default());
-    }
-    Accepted::read(file).map_err(|error| Halt::invalid(miette::miette!("{error}")))
+pub(super) fn so_far(arguments: &ProveArguments, file: &Path) -> Result<Accepted, Halt> {
+    let list = file.exists().then(|| Accepted::read(file)).transpose();
+    let list = list.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+    Ok(list.unwrap_or_default().by_manifest(&arguments.digest()?))
 }
 
 fn write_figures(list: &Accepted, system: &str, page: &Path) -> Result<(), Halt> {

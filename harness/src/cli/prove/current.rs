@@ -6,21 +6,21 @@ use std::sync::Arc;
 use clap::ValueEnum as _;
 
 use super::conclusion::with_figures;
-use super::{What, halt};
+use super::{ProveArguments, What, halt};
 use crate::cli::{Halt, Surroundings};
 use crate::gherkin::{Exit, Scenario};
 use crate::prove::{Accepted, known};
 use crate::suite::Suite;
 
 pub(super) fn check(
+    arguments: &ProveArguments,
     suite: &Suite,
     scenarios: &[Arc<Scenario>],
     file: &Path,
-    page: Option<&Path>,
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
     let list = Accepted::read(file).map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
-    let name = file.display();
+    let (name, page) = (file.display(), arguments.figures.as_deref());
     if list.variants.is_empty() {
         return Err(Halt::invalid(miette::miette!(
             help = "`rehearse prove --accept` makes the list",
@@ -29,6 +29,9 @@ pub(super) fn check(
     }
     let known = known(suite, scenarios).map_err(|error| halt(&error))?;
     let mut stale = list.stale(&known, scenarios);
+    if list.is_of_another(&arguments.digest()?) {
+        stale.push("all of it: the manifest has changed".to_owned());
+    }
     if let Some(page) = page {
         let (text, filled) = with_figures(&list, &suite.manifest().name, page)?;
         if text != filled {

@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use self::conclusion::{Proved, conclude, so_far};
+use self::conclusion::{Proved, conclude, so_far, with_figures};
 use super::{Application, FEATURES, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::gherkin::{
     Exit, Project as _, RunInfo, RunOptions, Selection, SelectionError, Selector, Shard, new_run_id,
 };
 use crate::prove::{
-    Accepted, Progress, ProveError, Request, Results, VariantKind, merge, prove as run, unused,
+    Accepted, Progress, ProveError, Request, Results, VariantKind, merge, of_manifest,
+    prove as run, unused,
 };
 
 /// Where accepted variants are listed.
@@ -94,11 +95,12 @@ pub(super) struct ProveArguments {
     /// there [default: as for --check]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true, group = "list")]
     accept: Option<PathBuf>,
-    /// With --accept: try only what the list lacks, or has from a scenario that changed since
+    /// With --accept: try only what the list lacks, has as not seen, or has from a scenario or a
+    /// manifest that changed since
     #[arg(long, requires = "accept", conflicts_with = "merge")]
     stale: bool,
     /// Try nothing: fail where the list of accepted variants lacks one, has one that is gone, or
-    /// rests on a scenario that changed since [default: as for --check]
+    /// rests on a scenario or a manifest that changed since [default: as for --check]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true,
         group = "list", conflicts_with_all = ["check", "merge", "shard", "places", "only", "variant", "tags"])]
     current: Option<PathBuf>,
@@ -126,6 +128,27 @@ impl ProveArguments {
         self.tags.is_empty() && (self.places.is_empty() || whole(&self.places))
     }
 
+    /// What tells this manifest from another.
+    fn digest(&self) -> Result<String, Halt> {
+        let path = self.manifest.path();
+        let text = std::fs::read_to_string(&path).map_err(|error| {
+            Halt::invalid(miette::miette!("cannot read {}: {error}", path.display()))
+        })?;
+        Ok(of_manifest(&text))
+    }
+
+    /// Refuses a list or a page that could not be written to once everything was tried.
+    fn check_outputs(&self, system: &str) -> Result<(), Halt> {
+        let Some(file) = self.list(self.accept.as_ref()) else {
+            return Ok(());
+        };
+        let list = so_far(self, &file)?;
+        if let Some(page) = &self.figures {
+            with_figures(&list, system, page)?;
+        }
+        Ok(())
+    }
+
     /// A list of accepted variants that was asked for.
     fn list(&self, asked: Option<&PathBuf>) -> Option<PathBuf> {
         let file = asked?;
@@ -139,7 +162,7 @@ impl ProveArguments {
 
 fn patience(text: &str) -> Result<Duration, String> {
     let read = crate::gherkin::read_duration(text).filter(|duration| !duration.is_zero());
-    read.ok_or_else(|| "write a duration: `15s`".to_owned())
+    read.ok_or_else(|| "write a duration above zero, with its unit: `15s`".to_owned())
 }
 
 pub(super) fn prove<A: Application>(
@@ -150,6 +173,7 @@ pub(super) fn prove<A: Application>(
     let suite = application
         .suite(&arguments.manifest.path())
         .map_err(Halt::invalid)?;
+    arguments.check_outputs(&suite.manifest().name)?;
     let accepted = arguments.list(arguments.check.as_ref());
     let accepted = accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
@@ -173,8 +197,7 @@ pub(super) fn prove<A: Application>(
     let mut scenarios = selection(arguments)?.pick().map_err(Halt::invalid)?;
     scenarios.retain(|scenario| suite.leaves_out(&info, &scenario.tags).is_none());
     if let Some(list) = arguments.list(arguments.current.as_ref()) {
-        let page = arguments.figures.as_deref();
-        return current::check(&suite, &scenarios, &list, page, surroundings);
+        return current::check(arguments, &suite, &scenarios, &list, surroundings);
     }
     let request = request(arguments)?;
     surroundings.say(&format!(
@@ -272,17 +295,22 @@ fn request(arguments: &ProveArguments) -> Result<Request, Halt> {
         patience: arguments.patience,
         shard: arguments.shard,
         others: !arguments.meant_only,
-        beyond: beyond.as_deref().map(so_far).transpose()?,
+        beyond: beyond.map(|file| so_far(arguments, &file)).transpose()?,
     })
 }
 
 fn told(progress: &Progress<'_>) -> String {
     match progress {
         Progress::Suite { scenarios } => format!("{scenarios} scenarios as they are\n"),
-        Progress::NotGreen { scenario, verdict } => format!(
-            "{verdict}  {} is not green as it is, and tells nothing\n",
-            scenario.selector()
-        ),
+        Progress::NotGreen { scenario, outcome } => {
+            let cause = outcome.cause().and_then(|it| it.message.lines().next());
+            format!(
+                "{}  {} is not green as it is, and tells nothing: {}\n",
+                outcome.verdict,
+                scenario.selector(),
+                cause.unwrap_or("it did not run"),
+            )
+        }
         Progress::Trying { tries, variants } => {
             format!("{tries} tries of {variants} variants\n")
         }
@@ -316,7 +344,7 @@ fn halt(error: &ProveError) -> Halt {
             "{error}"
         )),
         ProveError::Nothing => Halt::invalid(miette::miette!(
-            help = "a suite without fault lines has no controls; `--only` and `--variant` say what is tried",
+            help = "`--only` and `--variant` say what is tried; a suite without fault lines has no controls",
             "{error}"
         )),
         ProveError::Defects(_) | ProveError::Invalid(_) => {
