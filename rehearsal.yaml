@@ -471,6 +471,7 @@ observations:
   pause of a second: { dependency: database, query: "select (max(received_at) - min(received_at) >= interval '900 ms')::text from attempts where job_id = $1::uuid" }
   few failed sends: { dependency: database, query: "select (failures between 1 and 4)::text from outbox where job_id = $1::uuid" }
   three seconds unsent: { dependency: database, query: "select (min(created_at) <= now() - interval '3s')::text from outbox where job_id = $1::uuid and state = 'unsent'" }
+  latest state: { dependency: database, query: "select state from attempts where job_id = $1::uuid order by received_at desc limit 1" }
   latest number: { dependency: database, query: "select max(number) from attempts where job_id = $1::uuid" }
   decisions: { dependency: database, query: "select string_agg(action, ', ' order by id) from operator_actions where job_id = $1::uuid" }
   publisher sessions: { dependency: database, query: "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'document-service publisher' and state <> 'idle'" }

@@ -14,6 +14,15 @@ Feature: An attempt is recorded before anything else happens
     And the worker was killed 1 time
     And consumption is "normal"
 
+  Scenario: an attempt is on record as started before its document is read
+    Given the message M1
+    And the worker is held at read of M1 once
+    When M1 is submitted
+    And M1 has passed read
+    Then the latest state of M1 is still "started"
+    When the held worker goes on
+    Then M1 passed started 1 time
+
   Scenario: a worker killed each time it has recorded an attempt gives the message up at the limit
     Given the messages M1 to M3
     And the worker is killed at attempt-recorded of M2 the first 3 times
