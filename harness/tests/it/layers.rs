@@ -45,6 +45,9 @@ const NEVER: &[(&str, &[&str])] = &[
 /// Modules that nobody uses but these.
 const USED_ONLY_BY: &[(&str, &[&str])] = &[("cli", &["test_target"]), ("test_target", &[])];
 
+/// Lines of a file of the library, its tests included.
+const LONGEST_FILE: usize = 450;
+
 struct Import {
     from: String,
     to: String,
@@ -130,6 +133,17 @@ fn no_module_uses_one_above_it() {
         .map(|Import { from, to, place }| format!("{place}: `{from}` uses `{to}`"))
         .collect();
     assert!(offending.is_empty(), "\n{}", offending.join("\n"));
+}
+
+#[test]
+fn no_file_is_too_long() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut long = files(&root);
+    long.retain(|file| {
+        file.extension().is_some_and(|extension| extension == "rs")
+            && fs::read_to_string(file).unwrap().lines().count() > LONGEST_FILE
+    });
+    assert!(long.is_empty(), "over {LONGEST_FILE} lines: {long:#?}");
 }
 
 #[test]

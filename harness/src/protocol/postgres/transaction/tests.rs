@@ -1,0 +1,206 @@
+use TransactionStatus::{Failed, Idle, Open};
+
+use super::*;
+
+fn executed(sql: &str) -> Executed {
+    Executed::new(Statement::new(sql, Vec::new()), StatementKind::of(sql))
+}
+
+fn complete(transaction: &mut Transaction, statements: &[&str]) -> Vec<String> {
+    let mut durable = Vec::new();
+    for sql in statements {
+        let tag = sql.split(' ').next().unwrap().to_uppercase();
+        transaction.completed(executed(sql), &tag, &mut durable);
+    }
+    durable
+        .into_iter()
+        .map(|statement| statement.sql.to_string())
+        .collect()
+}
+
+#[test]
+fn rolling_back_to_a_savepoint_forgets_what_came_after() {
+    let mut transaction = Transaction::default();
+    let durable = complete(
+        &mut transaction,
+        &[
+            "begin",
+            "a",
+            "savepoint s",
+            "b",
+            "savepoint t",
+            "c",
+            "rollback to s",
+            "d",
+            "savepoint s",
+            "e",
+            "rollback to s",
+            "release s",
+            "rollback to s",
+            "f",
+            "commit",
+        ],
+    );
+    assert_eq!(durable, ["a", "f"]);
+}
+
+#[test]
+fn a_commit_that_answers_rollback_makes_nothing_durable() {
+    let mut transaction = Transaction::default();
+    let mut durable = Vec::new();
+    complete(&mut transaction, &["begin", "a"]);
+    transaction.completed(executed("commit"), "ROLLBACK", &mut durable);
+    transaction.ready(TransactionStatus::Idle, false, &mut durable);
+    assert!(durable.is_empty());
+}
+
+/// What is found in what these make durable.
+fn finds(statements: &[&str], wanted: &str) -> bool {
+    let mut transaction = Transaction::default();
+    let mut durable = Vec::new();
+    for sql in statements {
+        let verb = sql.split(' ').next().unwrap().to_uppercase();
+        let tag = if verb == "INSERT" {
+            "INSERT 0 1"
+        } else {
+            &verb
+        };
+        transaction.completed(executed(sql), tag, &mut durable);
+        if *sql != "begin" && !statements.contains(&"begin") {
+            transaction.ready(Idle, false, &mut durable);
+        }
+    }
+    durable
+        .iter()
+        .any(|statement| statement.sql.find(&wanted.into()).is_some())
+}
+
+#[test]
+fn what_is_written_to_a_temporary_table_is_found_nowhere() {
+    let (create, insert) = ("create temp table a (b int)", "insert into a values (1)");
+    assert!(!finds(&[create, insert], "insert into a"));
+    assert!(finds(&[create, "drop table a", insert], "insert into a"));
+    assert!(finds(&[create, "discard temp", insert], "insert into a"));
+    let until_commit = "create temp table a (b int) on commit drop";
+    assert!(!finds(
+        &["begin", until_commit, insert, "commit"],
+        "insert into a"
+    ));
+    assert!(finds(
+        &["begin", until_commit, "commit", "begin", insert, "commit"],
+        "insert into a"
+    ));
+    assert!(finds(
+        &["begin", create, "rollback", "begin", insert, "commit"],
+        "insert into a"
+    ));
+    assert!(finds(
+        &[
+            "begin",
+            "savepoint s",
+            create,
+            "rollback to s",
+            insert,
+            "commit"
+        ],
+        "insert into a"
+    ));
+}
+
+#[test]
+fn a_table_without_a_schema_is_one_of_the_search_path() {
+    let (set, insert) = (
+        "set search_path to shop, public",
+        "insert into a values (1)",
+    );
+    let qualified = "insert into shop.a";
+    assert!(finds(&[set, insert], qualified));
+    assert!(finds(&["set schema 'shop'", insert], qualified));
+    assert!(finds(
+        &["SET SESSION search_path = \"shop\"", insert],
+        qualified
+    ));
+    let by_function = "select pg_catalog.set_config('search_path', 'shop', false)";
+    assert!(finds(&[by_function, insert], qualified));
+    assert!(!finds(
+        &["set search_path to \"$user\", public, shop", insert],
+        qualified
+    ));
+    for undone in [
+        "reset search_path",
+        "set search_path to default",
+        "discard all",
+    ] {
+        assert!(!finds(&[set, undone, insert], qualified), "{undone}");
+    }
+    let local = "set local search_path to shop";
+    assert!(finds(&["begin", local, insert, "commit"], qualified));
+    assert!(!finds(
+        &["begin", local, "commit", "begin", insert, "commit"],
+        qualified
+    ));
+    assert!(!finds(
+        &["begin", set, "rollback", "begin", insert, "commit"],
+        qualified
+    ));
+    assert!(finds(
+        &["begin", set, "commit", "begin", insert, "commit"],
+        qualified
+    ));
+}
+
+#[test]
+fn a_portal_that_is_executed_in_parts_is_one_statement() {
+    let mut transaction = Transaction::default();
+    let mut durable = Vec::new();
+    let part = || Executed {
+        portal: Some(b"p".to_vec()),
+        returned: 1,
+        ..executed("insert")
+    };
+    transaction.suspended(part());
+    transaction.suspended(part());
+    transaction.completed(part(), "INSERT 0 1", &mut durable);
+    transaction.completed(part(), "INSERT 0 0", &mut durable);
+    transaction.ready(Idle, false, &mut durable);
+    let wrote: Vec<_> = durable.iter().map(|statement| statement.wrote).collect();
+    assert_eq!(wrote, [Some(3), Some(0)]);
+}
+
+#[test]
+fn what_commits_is_foreseen() {
+    let commits = |status, statements: &[&str], ends| {
+        let transaction = Transaction {
+            status,
+            ..Transaction::default()
+        };
+        let kinds: Vec<_> = statements
+            .iter()
+            .map(|sql| StatementKind::of(sql))
+            .collect();
+        transaction.commits(kinds.iter(), ends)
+    };
+    assert!(commits(Idle, &["insert"], true));
+    assert!(!commits(Idle, &["insert"], false));
+    assert!(!commits(Idle, &["begin", "insert"], true));
+    assert!(commits(Idle, &["begin", "insert", "commit"], true));
+    assert!(!commits(Open, &["insert"], true));
+    assert!(commits(Open, &["commit"], true));
+    assert!(!commits(Open, &["rollback"], true));
+    assert!(!commits(Failed, &["commit"], true));
+    assert!(commits(Failed, &["commit", "insert"], true));
+    assert!(!commits(Open, &["prepare transaction 'x'"], true));
+}
+
+#[test]
+fn the_count_of_rows_written_stands_in_the_tag() {
+    let written = |tag| rows_written(tag, &StatementKind::Plain);
+    assert_eq!(written("INSERT 0 2"), Some(2));
+    assert_eq!(written("UPDATE 0"), Some(0));
+    assert_eq!(written("MERGE 0"), Some(0));
+    assert_eq!(written("SELECT 3"), None);
+    assert_eq!(written("COMMIT"), None);
+    assert_eq!(written("COPY 3"), None);
+    let copy = StatementKind::of("copy t from stdin");
+    assert_eq!(rows_written("COPY 3", &copy), Some(3));
+}
