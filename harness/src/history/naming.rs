@@ -23,19 +23,26 @@ pub(super) fn heed(entries: &mut [Entry], entry: &Entry) -> Heeded {
     else {
         return Heeded::Nothing;
     };
-    let announced = entries.iter().find_map(|entry| match &entry.event {
+    let index = place(entries, *seq);
+    let Some(earlier) = entries.get(index).filter(|earlier| earlier.seq == *seq) else {
+        return Heeded::Nothing;
+    };
+    // Only a death asks for it: the search reads all entries.
+    let is_death = matches!(earlier.event, Event::Exited { .. });
+    let announced = is_death.then(|| killed_by(entries, message)).flatten();
+    name(&mut entries[index], message, announced.as_deref())
+}
+
+/// The role that a message is announced to kill.
+fn killed_by(entries: &[Entry], message: &MessageName) -> Option<String> {
+    entries.iter().find_map(|entry| match &entry.event {
         Event::Declared {
             message: declared,
             kills,
             ..
         } if declared == message => kills.clone(),
         _ => None,
-    });
-    let index = place(entries, *seq);
-    match entries.get_mut(index).filter(|earlier| earlier.seq == *seq) {
-        Some(earlier) => name(earlier, message, announced.as_deref()),
-        None => Heeded::Nothing,
-    }
+    })
 }
 
 /// Where an entry stands, if it does: those that are over are not in memory.
