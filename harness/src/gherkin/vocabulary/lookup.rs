@@ -114,7 +114,10 @@ impl<W> Compiled<W> {
             Some(meant)
                 if !takes_all
                     && meant.is_open()
-                    && meant.say.iter().any(|say| phrase.lenient.is_match(say)) =>
+                    && meant
+                        .say
+                        .iter()
+                        .any(|say| phrase.lenient.regex().is_match(say)) =>
             {
                 wrong
             }

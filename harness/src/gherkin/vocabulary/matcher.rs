@@ -1,20 +1,48 @@
 //! One expression of a step as regular expressions, and the values that it finds in a sentence.
 
+use std::collections::HashMap;
+use std::sync::OnceLock;
+
+use cucumber_expressions::expand::IntoRegexCharIter as _;
 use cucumber_expressions::{Expression, SingleExpression};
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 
 use super::arguments::Arguments;
 use super::lookup::Found;
 use super::parameter::{Parameter, Parameters, Value};
 use super::signature::Signature;
 
-/// One expression of one step, compiled.
+/// How large all phrases together may become: some hundred with the names of a manifest.
+pub(super) const SIZE_LIMIT: usize = 1 << 30;
+
+/// A regular expression that is compiled when it is first used: a run needs few of them, and
+/// all together take a third of a second and 30 MB.
+pub(super) struct LazyPattern {
+    pub(super) text: String,
+    compiled: OnceLock<Regex>,
+}
+
+impl LazyPattern {
+    pub(super) fn compile(&self) -> Result<Regex, regex::Error> {
+        RegexBuilder::new(&self.text).size_limit(SIZE_LIMIT).build()
+    }
+
+    pub(super) fn regex(&self) -> &Regex {
+        let compile = || {
+            self.compile()
+                .expect("its parts were compiled with all phrases")
+        };
+        self.compiled.get_or_init(compile)
+    }
+}
+
+/// One expression of one step.
 pub(super) struct Matcher {
     pub(super) step: usize,
     pub(super) expression: String,
     pub(super) parameters: Vec<Parameter>,
-    pub(super) strict: Regex,
-    pub(super) lenient: Regex,
+    pub(super) strict: LazyPattern,
+    pub(super) lenient: LazyPattern,
     /// How much of it is fixed text.
     pub(super) literal: usize,
 }
@@ -39,16 +67,21 @@ impl Matcher {
         if let Some(misfit) = signatures.iter().find_map(|it| it.misfit(&parameters)) {
             return Err(misfit);
         }
-        let compile = |pattern: fn(&Parameter) -> String| {
+        let expand = |pattern: fn(&Parameter) -> String| {
             let patterns = parameters
                 .iter()
                 .map(|parameter| (parameter.kind().to_owned(), pattern(parameter)))
-                .collect::<std::collections::HashMap<_, _>>();
-            Expression::regex_with_parameters(expression, &patterns)
-                .map_err(|error| error.to_string())
+                .collect::<HashMap<_, _>>();
+            let text = parsed.clone().with_parameters(&patterns);
+            let text: Result<String, _> = text.into_regex_char_iter().collect();
+            text.map_err(|error| error.to_string())
+                .map(|text| LazyPattern {
+                    text,
+                    compiled: OnceLock::new(),
+                })
         };
-        let strict = compile(Parameter::strict)?;
-        let lenient = compile(Parameter::lenient)?;
+        let strict = expand(Parameter::strict)?;
+        let lenient = expand(Parameter::lenient)?;
         let fixed: usize = parameters.iter().map(|it| it.kind().len() + 2).sum();
         Ok(Self {
             step,
@@ -60,8 +93,8 @@ impl Matcher {
         })
     }
 
-    pub(super) fn values(&self, text: &str, pattern: &Regex) -> Values {
-        let Some(captures) = pattern.captures(text) else {
+    pub(super) fn values(&self, text: &str, pattern: &LazyPattern) -> Values {
+        let Some(captures) = pattern.regex().captures(text) else {
             return Values::No;
         };
         let mut values: Vec<Value> = Vec::new();

@@ -18,7 +18,7 @@ use regex::{RegexSet, RegexSetBuilder};
 use self::arguments::Arguments;
 use self::error::{VocabularyError, VocabularyErrors};
 use self::lookup::Found;
-use self::matcher::{Matcher, Values};
+use self::matcher::{Matcher, SIZE_LIMIT, Values};
 use self::parameter::{Parameter, Parameters, Value};
 use self::phrase::{Deed, StepKind};
 use self::plain::PlainSentences;
@@ -105,15 +105,22 @@ impl<W> Vocabulary<W> {
                 }
             }
         }
-        let patterns = phrases.iter().map(|phrase| phrase.strict.as_str());
+        let matching = all_at_once(&phrases).unwrap_or_else(|_| {
+            phrases.retain(|phrase| {
+                let error = phrase.strict.compile().err();
+                errors.extend(error.as_ref().map(|error| VocabularyError::Unreadable {
+                    expression: phrase.expression.clone(),
+                    location: self.steps[phrase.step].location,
+                    reason: error.to_string(),
+                }));
+                error.is_none()
+            });
+            all_at_once(&phrases).expect("each pattern was compiled alone")
+        });
         let compiled = Compiled {
             names: self.names,
             steps: self.steps,
-            matching: RegexSetBuilder::new(patterns)
-                .size_limit(SET)
-                .dfa_size_limit(DFA)
-                .build()
-                .expect("each pattern was compiled alone"),
+            matching,
             phrases,
             checks: self.checks,
             plain: self.plain,
@@ -128,11 +135,14 @@ impl<W> Vocabulary<W> {
     }
 }
 
-/// How large all phrases together may become: some hundred with the names of a manifest.
-const SET: usize = 1 << 30;
-
-/// How much of it is kept ready while it matches.
-const DFA: usize = 1 << 26;
+fn all_at_once(phrases: &[Matcher]) -> Result<RegexSet, regex::Error> {
+    /// How many bytes of it are kept ready while it matches.
+    const DFA: usize = 1 << 26;
+    RegexSetBuilder::new(phrases.iter().map(|phrase| &phrase.strict.text))
+        .size_limit(SIZE_LIMIT)
+        .dfa_size_limit(DFA)
+        .build()
+}
 
 /// A vocabulary that was checked and can match.
 pub struct Compiled<W> {
@@ -231,7 +241,7 @@ impl<W> Compiled<W> {
         for (position, phrase) in self.phrases.iter().enumerate() {
             let step = &self.steps[phrase.step];
             let twin = self.phrases[..position].iter().find(|other| {
-                other.strict.as_str() == phrase.strict.as_str()
+                other.strict.text == phrase.strict.text
                     && [StepKind::Given, StepKind::When, StepKind::Then]
                         .iter()
                         .any(|kind| step.may_be(*kind) && self.steps[other.step].may_be(*kind))
@@ -246,8 +256,8 @@ impl<W> Compiled<W> {
         }
     }
 
-    /// An example may name things that this manifest does not have, so it is held
-    /// against the lenient patterns only.
+    /// An example may name things that this manifest does not have: the lenient pattern of its
+    /// phrase is enough.
     fn check_examples(&self, errors: &mut Vec<VocabularyError>) {
         for (index, step) in self.steps.iter().enumerate() {
             let text = step
@@ -256,8 +266,13 @@ impl<W> Compiled<W> {
                 .next()
                 .and_then(|line| line.trim().split_once(' '))
                 .map_or("", |(_, text)| text);
+            let matches = self.matching.matches(text);
+            let mut matching = matches.iter().map(|position| &self.phrases[position]);
             let mut own = self.phrases.iter().filter(|phrase| phrase.step == index);
-            if own.clone().next().is_some() && !own.any(|phrase| phrase.lenient.is_match(text)) {
+            if own.clone().next().is_some()
+                && !matching.clone().any(|phrase| phrase.step == index)
+                && !own.any(|phrase| phrase.lenient.regex().is_match(text))
+            {
                 errors.push(VocabularyError::Example {
                     expression: step.expression.clone(),
                     location: step.location,
@@ -265,13 +280,10 @@ impl<W> Compiled<W> {
                 });
                 continue;
             }
-            let others: Vec<&Matcher> = self
-                .phrases
-                .iter()
-                .filter(|phrase| phrase.step != index && phrase.strict.is_match(text))
-                .filter(|phrase| self.steps[phrase.step].may_be(step.kind))
-                .collect();
-            if let [other, ..] = others.as_slice() {
+            let is_other = |phrase: &&Matcher| {
+                phrase.step != index && self.steps[phrase.step].may_be(step.kind)
+            };
+            if let Some(other) = matching.find(is_other) {
                 errors.push(VocabularyError::Overlap {
                     example: step.example.clone(),
                     location: step.location,

@@ -66,6 +66,35 @@ fn a_phrase_stands_where_its_kind_says() {
 }
 
 #[test]
+fn a_form_that_is_no_pattern_is_told_with_its_phrase() {
+    struct Colour;
+    impl Argument for Colour {
+        const KINDS: &[&str] = &["colour"];
+        fn take(inputs: &mut signature::Inputs<'_>) -> Option<Self> {
+            inputs.value().map(|_| Self)
+        }
+    }
+    let form = parameter::Form {
+        kind: "colour",
+        called: "colour",
+        pattern: "[red".to_owned(),
+        expected: "red",
+        read: |text| Some(Value::Text(text.to_owned())),
+    };
+    let pack = [
+        step::<i64>("it is {int}", "When it is 3"),
+        step::<Colour>("it looks {colour}", "When it looks red"),
+    ];
+    let vocabulary = Vocabulary::new(names().with_forms([form])).with(pack);
+    let errors = vocabulary.compile().err().unwrap().0;
+    assert!(matches!(
+        errors.as_slice(),
+        [VocabularyError::Unreadable { expression, reason, .. }]
+            if expression == "it looks {colour}" && reason.contains("unclosed")
+    ));
+}
+
+#[test]
 fn a_faulty_vocabulary_is_told_whole() {
     let pack = [
         step::<i64>("it is {int}", "When it is 3"),
