@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::aliases::Aliases;
 use crate::ids::MessageName;
 
-/// Values, each with the messages beside which it stood. One that stood beside several is
+/// Values, each with the message beside which it stood. None: it stood beside several, and is
 /// no id of any.
 #[derive(Debug, Default)]
-pub(super) struct Company(BTreeMap<String, BTreeSet<MessageName>>);
+pub(super) struct Company(BTreeMap<String, Option<MessageName>>);
 
 impl Company {
     /// Values that stood together: in a row, in a body.
@@ -18,10 +18,11 @@ impl Company {
         if messages.is_empty() {
             return;
         }
+        let sole = messages.first().filter(|_| messages.len() == 1);
         for value in together {
             if !value.is_empty() && aliases.get(value).is_none() {
-                let beside = self.0.entry(value.clone()).or_default();
-                beside.extend(messages.iter().cloned());
+                let beside = self.0.entry(value.clone()).or_insert_with(|| sole.cloned());
+                beside.take_if(|earlier| Some(&*earlier) != sole);
             }
         }
     }
@@ -34,7 +35,6 @@ impl Company {
     ) -> Option<MessageName> {
         let kept = ids.into_iter().filter_map(|id| self.0.get(id));
         let sole: BTreeSet<&MessageName> = kept
-            .filter(|beside| beside.len() == 1)
             .flatten()
             .filter(|message| among.contains(*message))
             .collect();
