@@ -20,6 +20,9 @@ use crate::judge::Evidence;
 /// The name of a record's file beside its history.
 pub const RECORD: &str = "timeline.json.gz";
 
+/// Of how many messages of a scenario that passed the way is drawn: each takes 5 kB of memory.
+const FOLLOWED: usize = 500;
+
 /// What is drawn of one rehearsal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
@@ -31,6 +34,9 @@ pub struct Record {
     pub entries: u64,
     /// All messages, in the order of their first entry.
     pub messages: Vec<MessageName>,
+    /// Of how many of them, the first, the way is drawn; none: of all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed: Option<usize>,
     /// The lanes, from top to bottom.
     pub lanes: Vec<Lane>,
     /// What lasts.
@@ -134,18 +140,17 @@ impl Lanes {
 impl Record {
     /// Draws a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
-        Self::drawn(evidence, |_| true)
+        Self::drawn(evidence, usize::MAX, |_| true)
     }
 
     /// Draws it without the calls that disturb nobody: of a scenario that passed, where
-    /// messages went is enough.
+    /// messages went is enough, and the way of the first 500.
     pub fn without_calls(evidence: Evidence<'_>) -> Self {
-        Self::drawn(evidence, |line| {
-            line.kind != LineKind::Call || line.weight == Weight::Grave
-        })
+        Self::drawn(evidence, FOLLOWED, |line| line.kind != LineKind::Call)
     }
 
-    fn drawn(evidence: Evidence<'_>, is_marked: impl Fn(&Line) -> bool) -> Self {
+    /// What disturbs is always marked.
+    fn drawn(evidence: Evidence<'_>, followed: usize, is_marked: impl Fn(&Line) -> bool) -> Self {
         // First, so that its ledger is gone before the marks take their room.
         let places = ended::ended(evidence);
         let mut messages: Vec<MessageName> = Vec::new();
@@ -163,14 +168,16 @@ impl Record {
             }
             if line.weight > Weight::Noise {
                 let mark = moment(&line, &entry.event, evidence, &mut lanes, &positions);
-                marks.extend(is_marked(&line).then_some(mark));
+                let is_wanted = is_marked(&line) && is_followed(&mark.6, followed);
+                marks.extend((is_wanted || line.weight == Weight::Grave).then_some(mark));
             }
         }
-        let spans = spans::of(evidence, &mut lanes, &positions);
+        let spans = spans::of(evidence, &mut lanes, &positions, followed);
         let mut record = Self {
             version: 1,
             took_us: evidence.entries.last().map_or(0, |entry| entry.at_us),
             entries: evidence.entries.len() as u64,
+            followed: (followed < messages.len()).then_some(followed),
             messages,
             lanes: lanes.order,
             spans,
@@ -257,6 +264,11 @@ impl Record {
         GzDecoder::new(std::fs::File::open(path)?).read_to_string(&mut json)?;
         serde_json::from_str(&json).map_err(io::Error::other)
     }
+}
+
+/// Whether what concerns the messages at these positions is drawn.
+pub(super) fn is_followed(positions: &[usize], followed: usize) -> bool {
+    positions.is_empty() || positions.iter().any(|position| *position < followed)
 }
 
 fn moment(
@@ -348,4 +360,38 @@ fn logs(evidence: Evidence<'_>) -> Vec<Log> {
             _ => None,
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::story::{MANIFEST, Story};
+
+    #[test]
+    fn of_many_messages_that_passed_the_first_are_followed_and_all_have_their_place() {
+        let names = (0..=FOLLOWED).map(|number| format!("M{number}"));
+        let story = names.fold(Story::new(), |story, name| {
+            story
+                .accepted(&name)
+                .sent(&name, &format!("copy-of-{name}"))
+        });
+        let entries = story.entries();
+        let evidence = Evidence {
+            manifest: &MANIFEST,
+            entries: &entries,
+        };
+        let draws = |record: &Record, position: usize| {
+            let is_marked = record.marks.iter().any(|mark| mark.6 == [position]);
+            (
+                is_marked,
+                record.spans.iter().any(|span| span.5 == [position]),
+            )
+        };
+        let (passed, whole) = (Record::without_calls(evidence), Record::of(evidence));
+        assert_eq!((passed.followed, whole.followed), (Some(FOLLOWED), None));
+        assert_eq!(draws(&passed, FOLLOWED - 1), (true, true));
+        assert_eq!(draws(&passed, FOLLOWED), (false, false));
+        assert_eq!(draws(&whole, FOLLOWED), (true, true));
+        assert_eq!(passed.places, whole.places);
+    }
 }

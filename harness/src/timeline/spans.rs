@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::ended::queue_of;
-use super::record::{LaneOf, Lanes};
+use super::record::{LaneOf, Lanes, is_followed};
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, DependencyName, FaultId, Incarnation, MessageName};
 use crate::judge::Evidence;
@@ -72,6 +72,7 @@ struct SpanBuilder<'a, 'l> {
     evidence: Evidence<'a>,
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
+    followed: usize,
     open: HashMap<Key, Open>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
@@ -84,11 +85,13 @@ pub(super) fn of(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,
     positions: &HashMap<MessageName, usize>,
+    followed: usize,
 ) -> Vec<Span> {
     let mut course = SpanBuilder {
         evidence,
         lanes,
         positions,
+        followed,
         open: HashMap::new(),
         spans: Vec::new(),
         outages: HashMap::new(),
@@ -148,11 +151,14 @@ impl SpanBuilder<'_, '_> {
         (what, text): (Lasting, String),
         messages: &[MessageName],
     ) {
-        let messages = messages
+        let messages: Vec<usize> = messages
             .iter()
             .filter_map(|message| self.positions.get(message).copied())
             .collect();
         self.end(&key, entry);
+        if what != Lasting::Held && !is_followed(&messages, self.followed) {
+            return;
+        }
         let open = Open {
             lane,
             began: (entry.seq, entry.at_us),

@@ -35,6 +35,7 @@ function timeline(index, scenario, record, place) {
   const view = { index, record, cited, message: null, now: null, zoom: 1 };
   view.names = record.messages;
   place.append(make("h3", {}, "Where every message ended"), parts(view), ...figures(record), make("h3", {}, "Course"), chooser(view));
+  if (record.followed) place.append(make("p", { class: "hint" }, `The way of the first ${record.followed} of ${record.messages.length} messages is drawn. All of them: rehearse show.`));
   view.told = make("p", { class: "told", role: "status", "aria-live": "polite" }, "Choose a mark, or an entry below.");
   view.course = make("div", { class: "course" });
   place.append(zoomer(view), view.course, legend(), view.told, make("h3", {}, "Entries"), (view.entries = make("div", { class: "entries", tabindex: 0, role: "region", "aria-label": "entries" })), ...logs(record));
@@ -70,7 +71,7 @@ function figures(record) {
 }
 
 function chooser(view) {
-  const all = [[null, "all messages"], ...view.names.map((name, at) => [at, name])];
+  const all = [[null, "all messages"], ...view.names.slice(0, view.record.followed).map((name, at) => [at, name])];
   if (all.length > 40) {
     const select = make("select", { onchange: () => select_message(view, select.value === "" ? null : Number(select.value)) },
       all.map(([at, name]) => make("option", { value: at === null ? "" : at }, name)));
