@@ -151,7 +151,8 @@ observations:
   tries on record: { operator: show, path: $.tries }
   furthest point: { operator: show, path: $.reached }
 
-limits: { step: 60s, scenario: 120s, quiet: 60s }
+# Each question to the desk starts Python anew: seven seconds on a crowded machine, and a scenario asks twenty.
+limits: { step: 60s, scenario: 5m, quiet: 60s }
 
 # A try after a death is one more row; a call to the carrier that nobody answered is for a person.
 explore:
