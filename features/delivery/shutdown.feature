@@ -58,8 +58,9 @@ Feature: Deploys stop workers all the time
 
   Scenario: what is in hand at SIGTERM is finished inside the grace
     Given the messages M1 and M2
-    And the worker gets SIGTERM at processing of M1 once
-    And M1 waits at processing until M1 has passed stop-requested
+    And the worker gets SIGTERM at started of M1 once
+    And M1 waits at started until M1 has passed stop-requested
+    And the worker is delayed by 500ms at read of M1 once
     And the worker is delayed by 500ms at outside-asked of M1 once
     When all messages are submitted
     Then the totals are
