@@ -33,10 +33,10 @@ Feature: Poison among neighbours
     And consumption is "normal"
 
   Scenario: what was performed when the worker died is unknown, and is not repeated
-    Given the worker is held at outside-sent of M1 once
-    And the worker is held at processing of M2, M4 and M5 once
-    And M3 waits at processing until M1 has passed outside-sent
-    And M3 waits at processing until M2, M4 and M5 have passed processing
+    Given the worker is held at outside-sent of M5 once
+    And the worker is held at processing of M1, M2 and M4 once
+    And M3 waits at processing until M5 has passed outside-sent
+    And M3 waits at processing until M1, M2 and M4 have passed processing
     When M1 to M5 are submitted
     And M3 has passed quarantined
     And M6 to M20 are submitted
@@ -48,6 +48,7 @@ Feature: Poison among neighbours
       | quarantined (outcome unknown) | 1  |
       | left in queue                 | 0  |
       | outside requests              | 19 |
-    And M1 has 1 attempts started
-    And M1 has 1 outside requests
+    And M5 has 1 attempts started
+    And M5 has 1 outside requests
+    And the label of M5 is "outcome unknown"
     And consumption is "normal"
