@@ -14,6 +14,8 @@ Feature: An attempt is recorded before anything else happens
     And the worker was killed 1 time
     And consumption is "normal"
 
+  # The hold only gives time to look.
+  @always
   Scenario: an attempt is on record as started before its document is read
     Given the message M1
     And the worker is held at read of M1 once
