@@ -69,3 +69,18 @@ fn the_list_of_proved_variants_stands_beside_the_manifest() {
     assert!(String::from_utf8_lossy(&told).contains("mine.json"));
     assert_eq!(elsewhere.path().read_dir().unwrap().count(), 0);
 }
+
+#[test]
+fn a_proof_tells_where_a_feature_is_wrong_before_anything_is_built() {
+    let elsewhere = TempDir::new().unwrap();
+    let feature = "Feature: f\n  Scenario: s\n    When the moon rises\n";
+    std::fs::write(elsewhere.path().join("moon.feature"), feature).unwrap();
+    let manifest = repository().join("rehearsal.yaml");
+    let manifest = manifest.to_str().unwrap();
+    let given = ["prove", "moon.feature", "--manifest", manifest];
+    let done = rehearse(elsewhere.path(), &given, &[]);
+    let told = String::from_utf8_lossy(&done.stderr);
+    assert_eq!(done.status.code(), Some(2), "{told}");
+    assert!(told.contains("moon.feature:3"), "{told}");
+    assert!(done.stdout.is_empty());
+}

@@ -13,7 +13,8 @@ use self::conclusion::{Proved, conclude, so_far, with_figures};
 use super::{Application, FEATURES, Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::deployment::DriverKind;
 use crate::gherkin::{
-    Exit, Project as _, RunInfo, RunOptions, Selection, SelectionError, Selector, Shard, new_run_id,
+    Exit, Plan, Project as _, RunInfo, RunOptions, Selection, SelectionError, Selector, Shard,
+    new_run_id,
 };
 use crate::prove::{
     Accepted, Progress, ProveError, Request, Results, VariantKind, merge, of_manifest,
@@ -196,6 +197,9 @@ pub(super) fn prove<A: Application>(
     }
     let mut scenarios = selection(arguments)?.pick().map_err(Halt::invalid)?;
     scenarios.retain(|scenario| suite.leaves_out(&info, &scenario.tags).is_none());
+    let vocabulary = suite.vocabulary().compile();
+    let vocabulary = vocabulary.map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
+    Plan::new(&scenarios, &vocabulary, info.seed).map_err(Halt::invalid)?;
     if let Some(list) = arguments.list(arguments.current.as_ref()) {
         return current::check(arguments, &suite, &scenarios, &list, surroundings);
     }
@@ -211,8 +215,6 @@ pub(super) fn prove<A: Application>(
     let mut tell = |progress: Progress<'_>| surroundings.say(&told(&progress));
     let course = run(&suite, &scenarios, &info, &request, &interrupt, &mut tell);
     let course = course.map_err(|error| halt(&error))?;
-    let vocabulary = suite.vocabulary().compile();
-    let vocabulary = vocabulary.map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
     let results = Results {
         system: suite.manifest().name.clone(),
         green: course.green.0,
@@ -347,8 +349,7 @@ fn halt(error: &ProveError) -> Halt {
             help = "`--only` and `--variant` say what is tried; a suite without fault lines has no controls",
             "{error}"
         )),
-        ProveError::Defects(_) | ProveError::Invalid(_) => {
-            Halt::invalid(miette::miette!("{error}"))
-        }
+        ProveError::Defects(error) => Halt::invalid(miette::miette!("{}", error.plain())),
+        ProveError::Invalid(_) => Halt::invalid(miette::miette!("{error}")),
     }
 }
