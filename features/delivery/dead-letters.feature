@@ -225,11 +225,13 @@ Feature: The dead-letter queue proves nothing
       | outside requests | 1 |
     And M1 never passed committed
 
+  # A worker that stood still for longer than it waits for its database asks again, and sends nothing.
   Scenario Outline: an intent without an answer is an unknown outcome, never a failure (K11)
     Given the message M1
     And 2 instances of the worker run
     And the max receives is 1
     And the lease is 1s
+    And the database timeout is 30s
     And the worker gets SIGSTOP at <stage> of M1 once
     When M1 is submitted
     And M1 has passed <stage>
