@@ -58,6 +58,25 @@ fn line() -> impl Strategy<Value = String> {
     ]
 }
 
+#[test]
+fn a_last_line_needs_no_end() {
+    let begin = "Feature: f\nRule: r\nScenario: s\nGiven a step";
+    for end in [
+        "",
+        "\n| a |",
+        "\n|",
+        "\n\"\"\"\ntext\n\"\"\"",
+        " <a>\nExamples:\n| a |\n| 1 |",
+    ] {
+        let steps = |text: &str| {
+            let feature = read(&FeatureText::new("a.feature", text)).ok()?;
+            Some(format!("{:?}", feature.scenarios.first()?.steps))
+        };
+        let text = format!("{begin}{end}");
+        assert_eq!(steps(&text), steps(&format!("{text}\n")), "{text}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_feature_makes_reading_panic(pieces in prop::collection::vec(piece(), 0..14)) {

@@ -178,13 +178,13 @@ impl Reading<'_> {
         let doc_string = step
             .docstring
             .as_ref()
-            .and_then(|_| DocString::read(&self.text.text, step.span.end))
+            .and_then(|_| DocString::read(&self.text.text, self.end(step.span)))
             .map(|doc_string| DocString {
                 content: row.fill(&doc_string.content),
                 ..doc_string
             });
         let filled = row.fill(&step.value);
-        let written = &self.text.text[step.span.start..step.span.end];
+        let written = &self.text.text[step.span.start..self.end(step.span)];
         StepText {
             keyword: step.keyword.trim().to_owned(),
             kind: match step.ty {
@@ -202,6 +202,11 @@ impl Reading<'_> {
         }
     }
 
+    /// The parser gives a last line the end of line that it lacks, and counts it.
+    fn end(&self, span: gherkin::Span) -> usize {
+        span.end.min(self.text.text.len())
+    }
+
     /// The lines of a block, the tags and comments right above it included.
     fn lines(&self, span: gherkin::Span) -> Range<usize> {
         let mut first = self.text.line(span.start);
@@ -212,7 +217,7 @@ impl Reading<'_> {
         while first > 1 && leads(first - 1) {
             first -= 1;
         }
-        let content = self.text.text[..span.end].trim_end().len();
+        let content = self.text.text[..self.end(span)].trim_end().len();
         first..self.text.line(content) + 1
     }
 }
