@@ -1,5 +1,5 @@
 """What a client expects of a broker. A failed assertion ends the worker, which fails the scenario."""
-import datetime, decimal
+import datetime, decimal, time
 import pika
 
 QUEUE = "second"
@@ -20,6 +20,14 @@ def check(connect, job):
 
     def get(on=None, auto_ack=True):
         return (on or channel).basic_get(QUEUE, auto_ack)
+
+    def comes_back(on=None, auto_ack=True):
+        """A broker answers a recover or a close before the queue has the message again."""
+        deadline = time.monotonic() + 20
+        while (delivery := get(on, auto_ack)[0]) is None:
+            assert time.monotonic() < deadline, "it does not come back"
+            time.sleep(0.02)
+        assert delivery.redelivered
 
     connection = connect()
     channel = connection.channel()
@@ -63,13 +71,13 @@ def check(connect, job):
     get(auto_ack=False)
     channel.basic_recover(requeue=True)
     other = connection.channel()
-    assert get(other, auto_ack=False)[0].redelivered
+    comes_back(other, auto_ack=False)
     other.close()
     other = connect().channel()
-    assert get(other, auto_ack=False)[0].redelivered
+    comes_back(other, auto_ack=False)
     other.basic_ack(99)
     raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ChannelWrongStateError), other.basic_qos)
-    assert get()[0].redelivered
+    comes_back()
     raises(pika.exceptions.ChannelClosedByBroker, connect().channel().queue_declare, "none", passive=True)
 
     # 3 messages of a transaction, pushed two at a time and acknowledged together.
