@@ -123,12 +123,13 @@ impl Situation<'_> {
     }
 }
 
-#[derive(sqlx::FromRow)]
 struct JobRow {
     state: String,
     document: String,
     series: i32,
 }
+
+from_row!(JobRow: state, document, series);
 
 impl Store {
     /// Decides what `attempt` of `job` becomes, and makes that durable. `probed` says that

@@ -16,20 +16,22 @@ pub(crate) const SEVERAL_DEATHS: &str = "several deaths";
 pub(crate) const OPERATOR: &str = "operator";
 
 /// What the fleet may do.
-#[derive(Clone, Debug, Default, PartialEq, Eq, sqlx::FromRow)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fleet {
     pub(crate) stopped_reason: Option<String>,
     pub(crate) paused_reason: Option<String>,
     pub(crate) trial_left: Option<i32>,
 }
 
+from_row!(Fleet: stopped_reason, paused_reason, trial_left);
+
 /// The fleet, and whether somebody died whose messages are not judged yet.
-#[derive(sqlx::FromRow)]
 struct Glance {
     died_in_hand: bool,
-    #[sqlx(flatten)]
     fleet: Fleet,
 }
+
+from_row!(Glance: died_in_hand; fleet = Fleet::from_row);
 
 impl Fleet {
     /// How many messages one worker may have in hand.
@@ -50,7 +52,7 @@ impl Fleet {
 }
 
 /// The fleet as an operator sees it.
-#[derive(Debug, Serialize, sqlx::FromRow)]
+#[derive(Debug, Serialize)]
 pub(crate) struct FleetStatus {
     pub(crate) mode: String,
     pub(crate) reason: Option<String>,
@@ -62,6 +64,10 @@ pub(crate) struct FleetStatus {
     pub(crate) in_quarantine: i64,
     pub(crate) pending: i64,
 }
+
+from_row!(
+    FleetStatus: mode, reason, since, trial_left, in_hand, workers, in_quarantine, pending
+);
 
 impl Store {
     /// Judges owners that died with something in hand, then says what the fleet may do.

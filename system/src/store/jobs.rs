@@ -19,7 +19,6 @@ pub(crate) enum Submitted {
 }
 
 /// What a client may know of its job.
-#[derive(sqlx::FromRow)]
 pub(crate) struct Status {
     pub(crate) state: String,
     pub(crate) label: Option<String>,
@@ -28,6 +27,8 @@ pub(crate) struct Status {
     pub(crate) error: Option<String>,
     pub(crate) metadata: Option<Value>,
 }
+
+from_row!(Status: state, label, text, error, metadata);
 
 impl Store {
     /// Records a job and "enqueue this job" in one transaction, or finds the job that this

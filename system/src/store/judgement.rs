@@ -44,7 +44,6 @@ impl Death {
     }
 }
 
-#[derive(sqlx::FromRow)]
 struct OpenAttempt {
     message_id: String,
     number: i32,
@@ -53,6 +52,8 @@ struct OpenAttempt {
     stop_requested: bool,
     dead: bool,
 }
+
+from_row!(OpenAttempt: message_id, number, incarnation, intent, stop_requested, dead);
 
 /// Gives attempts of a message whose owners died before they could decode it to its job.
 pub(super) async fn adopt(

@@ -1,6 +1,9 @@
 //! All that is durable. One file per table or concern; each function is one statement or
 //! one transaction, safe to repeat when the answer to it was lost.
 
+#[macro_use]
+mod row;
+
 pub(crate) mod attempts;
 pub(crate) mod commit;
 mod deadline;
@@ -10,6 +13,7 @@ pub(crate) mod fleet;
 pub(crate) mod incarnations;
 pub(crate) mod jobs;
 mod judgement;
+mod migrations;
 pub(crate) mod operator;
 pub(crate) mod outbox;
 pub(crate) mod outside;
@@ -135,7 +139,7 @@ impl Store {
 
     /// Brings the schema up to date.
     pub(crate) async fn migrate(&self) -> Result<(), StoreError> {
-        sqlx::migrate!()
+        migrations::migrator()
             .run(&self.pool)
             .await
             .map_err(|error| sqlx::Error::Migrate(Box::new(error)))

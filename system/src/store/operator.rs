@@ -9,7 +9,7 @@ use super::{Purpose, Store, StoreError};
 use crate::message;
 
 /// A quarantine record without its bytes.
-#[derive(serde::Serialize, sqlx::FromRow)]
+#[derive(serde::Serialize)]
 pub(crate) struct Summary {
     pub(crate) job_id: Option<Uuid>,
     pub(crate) message_id: String,
@@ -24,10 +24,12 @@ pub(crate) struct Summary {
     pub(crate) replayed_at: Option<OffsetDateTime>,
 }
 
+from_row!(
+    Summary: job_id, message_id, label, counted, last_stage, quarantined_at, cause, resolution, replayed_at
+);
+
 /// A whole quarantine record.
-#[derive(sqlx::FromRow)]
 pub(crate) struct Record {
-    #[sqlx(flatten)]
     pub(crate) summary: Summary,
     pub(crate) body: Vec<u8>,
     pub(crate) content: Vec<u8>,
@@ -37,6 +39,10 @@ pub(crate) struct Record {
     pub(crate) attempts: Value,
     pub(crate) evidence: Value,
 }
+
+from_row!(
+    Record: body, content, media_type, diagnostics, checked, attempts, evidence; summary = Summary::from_row
+);
 
 /// Why a decision was not carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +65,6 @@ pub(crate) enum Refusal {
 pub(crate) type Decided = Result<(), Refusal>;
 
 /// The latest record of a job, as decisions need it.
-#[derive(sqlx::FromRow)]
 struct Latest {
     id: i64,
     job_id: Option<Uuid>,
@@ -68,6 +73,8 @@ struct Latest {
     resolution: Option<String>,
     replayed: bool,
 }
+
+from_row!(Latest: id, job_id, label, cause, resolution, replayed);
 
 impl Latest {
     /// Whether a replay may be ordered.

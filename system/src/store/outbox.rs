@@ -12,7 +12,7 @@ use super::{Deadline, Purpose, Store, StoreError};
 pub(crate) const REFUSALS: i32 = 3;
 
 /// A row to send.
-#[derive(Clone, Debug, sqlx::FromRow)]
+#[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) id: i64,
     pub(crate) job_id: Uuid,
@@ -21,16 +21,21 @@ pub(crate) struct Entry {
     pub(crate) failures: i32,
 }
 
+from_row!(Entry: id, job_id, body, refusals, failures);
+
 /// How far behind the outbox is.
-#[derive(Debug, serde::Serialize, sqlx::FromRow)]
+#[derive(Debug, serde::Serialize)]
 pub(crate) struct Backlog {
     pub(crate) unsent: i64,
     pub(crate) oldest_unsent_seconds: Option<f64>,
     pub(crate) unsendable: i64,
     /// Whether the oldest waits for longer than it should.
-    #[sqlx(skip)]
     pub(crate) lagging: bool,
 }
+
+from_row!(
+    Backlog: unsent, oldest_unsent_seconds, unsendable; lagging = |_| Ok::<_, sqlx::Error>(false)
+);
 
 /// Rows that this publisher alone holds. They are freed when it ends, however it ends.
 pub(crate) struct Claim {

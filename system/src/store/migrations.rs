@@ -1,0 +1,46 @@
+//! The files of `migrations/`, embedded.
+
+use sqlx::SqlStr;
+use sqlx::migrate::{Migration, MigrationType, Migrator};
+
+macro_rules! files {
+    ($($name:literal),+) => {
+        [$(($name, include_str!(concat!("../../migrations/", $name, ".sql")))),+]
+    };
+}
+
+const FILES: &[(&str, &str)] = &files![
+    "0001_jobs",
+    "0002_attempts",
+    "0003_outside",
+    "0004_failures",
+    "0005_fleet",
+    "0006_judges",
+    "0007_plans"
+];
+
+pub(super) fn migrator() -> Migrator {
+    let migration = |(name, sql): &(&'static str, &'static str)| {
+        let (version, description) = name.split_once('_').expect("a number and a name");
+        let version = version.parse().expect("a number");
+        let (kind, sql) = (MigrationType::Simple, SqlStr::from_static(sql));
+        Migration::new(version, description.into(), kind, sql, false)
+    };
+    Migrator::with_migrations(FILES.iter().map(migration).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn all_files_are_embedded_as_sqlx_reads_them() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/migrations");
+        let read = Migrator::new(std::path::Path::new(folder)).await.unwrap();
+        let told = |migrator: &Migrator| -> Vec<_> {
+            let each = |it: &Migration| (it.version, it.description.clone(), it.checksum.clone());
+            migrator.iter().map(each).collect()
+        };
+        assert_eq!(told(&migrator()), told(&read));
+    }
+}
