@@ -43,6 +43,10 @@ impl Worker {
     /// Waits until a message may be taken; says how many. While the fleet is paused it
     /// looks after what the pause waits for.
     pub(super) async fn admitted(&self) -> Result<usize, StoreError> {
+        // No answer of the fleet makes room in full hands.
+        if self.hands.full.load(Ordering::Relaxed) >= self.settings.concurrency as usize {
+            self.until_freed_or_due().await;
+        }
         loop {
             let fleet = self.ask_fleet().await?;
             let room = self.room_in(&fleet);
@@ -54,10 +58,14 @@ impl Worker {
             {
                 continue;
             }
-            tokio::select! {
-                () = self.hands.freed.notified() => {}
-                () = tokio::time::sleep(self.settings.probe_interval) => {}
-            }
+            self.until_freed_or_due().await;
+        }
+    }
+
+    async fn until_freed_or_due(&self) {
+        tokio::select! {
+            () = self.hands.freed.notified() => {}
+            () = tokio::time::sleep(self.settings.probe_interval) => {}
         }
     }
 
