@@ -1,6 +1,7 @@
 //! Suites for the command line and for test targets: manifests are loaded, leftovers
 //! are swept.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, io};
@@ -8,10 +9,10 @@ use std::{env, io};
 use miette::Report;
 use nix::unistd::Uid;
 
-use super::{Application, Examination};
+use super::{Application, Examination, Surroundings};
 use crate::dependency::postgres::{self, Search};
 use crate::deployment::{self, RunError, RunGuard, RunOptions, guard};
-use crate::gherkin::{Interrupt, StepError, new_run_id};
+use crate::gherkin::{Exit, Interrupt, StepError, new_run_id};
 use crate::manifest::{Manifest, Provide};
 use crate::rehearsal::EnvironmentError;
 use crate::suite::{Machine, Suite, WATCHDOG};
@@ -54,6 +55,12 @@ impl Rehearsals {
     /// When the program's own file cannot be told.
     pub fn of_process() -> io::Result<Self> {
         Ok(Self::with_program(env::current_exe()?))
+    }
+
+    /// [`main`](super::main) of these. Called by that name, the whole command line is compiled
+    /// again in the caller's crate, which takes half a minute.
+    pub fn main(&self, arguments: Vec<OsString>, surroundings: &mut Surroundings) -> Exit {
+        super::main(self, arguments, surroundings)
     }
 
     /// With the environment of this process and the `rehearse` at this place.

@@ -81,9 +81,9 @@ pub fn rehearse(target: &Target, manifest: &Path) -> ExitCode {
     };
     if env::args_os().nth(1).as_deref() == Some("serve".as_ref()) {
         return match cli::Surroundings::of_process() {
-            Ok(mut surroundings) => {
-                cli::main(&rehearsals, env::args_os(), &mut surroundings).into()
-            }
+            Ok(mut surroundings) => rehearsals
+                .main(env::args_os().collect(), &mut surroundings)
+                .into(),
             Err(error) => broken(&format!("cannot listen to signals: {error}")),
         };
     }

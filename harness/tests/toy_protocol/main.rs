@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Once};
 use std::thread;
 
-use rehearsal::cli::{self, Rehearsals, Surroundings};
+use rehearsal::cli::{Rehearsals, Surroundings};
 use rehearsal::gherkin::Exit;
 use rehearsal::manifest::Manifest;
 use rehearsal::protocol;
@@ -103,7 +103,7 @@ fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
         feature.into(),
     ];
     let rehearsals = Rehearsals::with_program(env!("CARGO_BIN_EXE_rehearse").into());
-    let exit = cli::main(&rehearsals, arguments, &mut surroundings);
+    let exit = rehearsals.main(arguments.into(), &mut surroundings);
     let got = got.lock().unwrap().clone();
     (exit, fs::read_to_string(printed).unwrap(), got)
 }
