@@ -133,14 +133,21 @@ struct Active<'a>(&'a watch::Sender<usize>);
 
 impl<'a> Active<'a> {
     fn new(count: &'a watch::Sender<usize>) -> Self {
-        count.send_modify(|count| *count += 1);
+        count.send_if_modified(|count| {
+            *count += 1;
+            false
+        });
         Self(count)
     }
 }
 
 impl Drop for Active<'_> {
     fn drop(&mut self) {
-        self.0.send_modify(|count| *count -= 1);
+        // Waking takes eight locks, also where nobody waits. Who subscribes later reads the new count.
+        self.0.send_if_modified(|count| {
+            *count -= 1;
+            self.0.receiver_count() > 0
+        });
     }
 }
 
