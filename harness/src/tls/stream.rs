@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, BytesMut};
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv};
-use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -73,7 +73,7 @@ impl Stream {
         loop {
             self.socket.readable().await?;
             buffer.reserve(Self::READ);
-            match self.socket.try_read_buf(buffer) {
+            match read_plain(&self.socket, buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 read => return read,
             }
@@ -150,6 +150,23 @@ pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Res
         }
     }
     Ok(())
+}
+
+/// A read that leaves room has emptied the socket: the next one waits for the runtime's word,
+/// and spares a system call that would find nothing.
+fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
+    let room = buffer.capacity() - buffer.len();
+    let mut short = None;
+    let read = socket.try_io(Interest::READABLE, || {
+        match socket.try_read_buf(buffer)? {
+            count if (1..room).contains(&count) => {
+                short = Some(count);
+                Err(ErrorKind::WouldBlock.into())
+            }
+            count => Ok(count),
+        }
+    });
+    short.map_or(read, Ok)
 }
 
 /// The reading half of a [`Stream`].
