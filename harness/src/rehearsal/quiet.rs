@@ -24,6 +24,8 @@ use crate::protocol::Receiving;
 const TICK: Duration = Duration::from_millis(20);
 /// After a look, however much goes on: each entry is a change, and thousands come in a second.
 const PAUSE: Duration = Duration::from_millis(4);
+/// A long wait pauses for this part of what it has taken, a tick at most.
+const PAUSE_PART: u32 = 100;
 /// A timer that makes no call for so long has nothing to do.
 pub(super) const REST: Duration = Duration::from_secs(1);
 /// Whoever deleted a message early and does nothing but receive for so long does not work
@@ -109,7 +111,7 @@ impl Rehearsal {
                 return Ok(Err(Box::new(not_quiet).into()));
             }
             self.release_stale_polls(&reasons, &mut released).await?;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep((begun.elapsed() / PAUSE_PART).clamp(PAUSE, TICK)).await;
             tokio::select! {
                 _ = watch.changed() => {}
                 () = tokio::time::sleep(TICK) => {}
