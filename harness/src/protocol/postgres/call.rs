@@ -149,7 +149,11 @@ impl Asks for PgRequest {
     fn said(&self) -> Said {
         let statements: Vec<&str> = self.statements.iter().map(|one| &*one.sql).collect();
         let bound = |statement: &Statement| {
-            let binds = statement.binds.iter().map(|bind| format!("{bind:?}"));
+            let binds = statement.binds.iter().map(|bind| match bind {
+                Bind::Null => "null".to_owned(),
+                Bind::Text(text) => format!("{text:?}"),
+                Bind::Opaque { oid, bytes } => format!("{bytes:?}::{oid}"),
+            });
             format!("[{}]", binds.collect::<Vec<String>>().join(", "))
         };
         let bound: Vec<String> = self.statements.iter().map(bound).collect();
