@@ -8,13 +8,14 @@ use regex::{Captures, Regex};
 
 /// ISO 8601, as databases and programs write it.
 static DATED: LazyLock<Regex> = LazyLock::new(|| {
-    let time = r"\d{4}-\d{2}-\d{2}[ T]\d{2}:\d{2}(:\d{2}([.,]\d+)?)?( ?(Z|[+-]\d{2}(:?\d{2})?))?";
+    let time =
+        r"(?-u)\d{4}-\d{2}-\d{2}[ T]\d{2}:\d{2}(:\d{2}([.,]\d+)?)?( ?(Z|[+-]\d{2}(:?\d{2})?))?";
     Regex::new(time).expect("is a pattern")
 });
 
 /// Seconds since 1970, or thousandths of them and so on.
 static COUNTED: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\b\d{10,19}(\.\d+)?\b").expect("is a pattern"));
+    LazyLock::new(|| Regex::new(r"(?-u)\b\d{10,19}(\.\d+)?\b").expect("is a pattern"));
 
 const DAY: Duration = Duration::from_hours(24);
 

@@ -259,6 +259,8 @@ impl<W> Compiled<W> {
     /// An example may name things that this manifest does not have: the lenient pattern of its
     /// phrase is enough.
     fn check_examples(&self, errors: &mut Vec<VocabularyError>) {
+        // What is compiled and learnt for examples takes 7 MB, and goes with them.
+        let all = self.matching.clone();
         for (index, step) in self.steps.iter().enumerate() {
             let text = step
                 .example
@@ -266,12 +268,12 @@ impl<W> Compiled<W> {
                 .next()
                 .and_then(|line| line.trim().split_once(' '))
                 .map_or("", |(_, text)| text);
-            let matches = self.matching.matches(text);
+            let matches = all.matches(text);
             let mut matching = matches.iter().map(|position| &self.phrases[position]);
             let mut own = self.phrases.iter().filter(|phrase| phrase.step == index);
             if own.clone().next().is_some()
                 && !matching.clone().any(|phrase| phrase.step == index)
-                && !own.any(|phrase| phrase.lenient.regex().is_match(text))
+                && !own.any(|phrase| phrase.lenient.compile().is_ok_and(|it| it.is_match(text)))
             {
                 errors.push(VocabularyError::Example {
                     expression: step.expression.clone(),
