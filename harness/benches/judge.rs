@@ -1,4 +1,4 @@
-//! How many entries a second are judged, ordinary ones and at the limit of attempts.
+//! How many entries a second are judged, of four kinds of history.
 //!
 //! `cargo bench --bench judge` prints one line for each history. The two figures of a kind
 //! must be alike: judging is linear.
@@ -22,9 +22,15 @@ fn main() {
     let manifest = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let manifest = Manifest::load(&manifest.join("tests/fixtures/judge/rehearsal.yaml")).unwrap();
     println!("entries judged in a second");
-    for (label, at_the_limit) in [("ordinary", false), ("at the limit", true)] {
+    let kinds = [
+        ("ordinary", Kind::Ordinary),
+        ("many calls", Kind::ManyCalls),
+        ("at the limit", Kind::AtTheLimit),
+        ("all in one hand", Kind::InOneHand),
+    ];
+    for (label, kind) in kinds {
         for wanted in [100_000, 1_000_000] {
-            let entries = history(wanted, at_the_limit);
+            let entries = history(wanted, kind);
             let begun = Instant::now();
             let judgement = judge(Evidence {
                 manifest: &manifest,
@@ -39,30 +45,44 @@ fn main() {
     }
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Ordinary,
+    /// Some fifty calls a message, as the document service makes; the others have four to seven.
+    ManyCalls,
+    AtTheLimit,
+    /// Nothing is deleted, as by a consumer that fetches ahead without a limit.
+    InOneHand,
+}
+
 /// A history of messages one after the other.
 struct Told {
     entries: Vec<Entry>,
     calls: u64,
+    /// Of the latest delivery.
+    receipt: String,
 }
 
-fn history(wanted: usize, at_the_limit: bool) -> Vec<Entry> {
+fn history(wanted: usize, kind: Kind) -> Vec<Entry> {
+    let at_the_limit = kind == Kind::AtTheLimit;
     let mut told = Told {
         entries: Vec::with_capacity(wanted + 64),
         calls: 0,
+        receipt: String::new(),
     };
     told.append(Event::Began {
         schema: SCHEMA,
         system: String::new(),
-        run: "run".to_owned(),
-        scenario: "a bench".to_owned(),
-        place: "bench.feature:1".to_owned(),
+        run: "run".into(),
+        scenario: "a bench".into(),
+        place: "bench.feature:1".into(),
         seed: 1,
         versions: BTreeMap::new(),
     });
     let mut messages = Vec::new();
-    while told.entries.len() + messages.len() < wanted {
+    while told.entries.len() < wanted {
         let message = MessageName::new(format!("M{}", messages.len()));
-        told.one(&message, at_the_limit);
+        told.one(&message, kind);
         messages.push(message);
     }
     told.append(Event::Quiet);
@@ -71,7 +91,7 @@ fn history(wanted: usize, at_the_limit: bool) -> Vec<Entry> {
             message,
             limit: 2,
             counted: Some(2),
-            content: Some(Blob::of(b"content")),
+            content: Some(Blob::of(b"content").into()),
             last_stage: Some("weighing".to_owned()),
         });
     }
@@ -88,13 +108,14 @@ impl Told {
         });
     }
 
-    fn one(&mut self, message: &MessageName, at_the_limit: bool) {
+    fn one(&mut self, message: &MessageName, kind: Kind) {
+        let at_the_limit = kind == Kind::AtTheLimit;
         let (job, copy) = (format!("job-of-{message}"), format!("copy-of-{message}"));
         self.append(Event::Declared {
             message: message.clone(),
             kind: "plain".to_owned(),
             kills: None,
-            content: Blob::of(b"content"),
+            content: Blob::of(b"content").into(),
         });
         let of = || message.clone();
         self.append(Event::Submitting {
@@ -118,6 +139,9 @@ impl Told {
             self.call("database");
             self.passed("tried", message, BTreeMap::new());
         }
+        for _ in 0..if kind == Kind::ManyCalls { 45 } else { 0 } {
+            self.call("database");
+        }
         if at_the_limit {
             self.delivered(message, &copy);
             let label = BTreeMap::from([("label".to_owned(), "worn out".to_owned())]);
@@ -125,12 +149,12 @@ impl Told {
         } else {
             self.append(Event::Performed {
                 dependency: "carrier".into(),
-                request: "POST /parcels".to_owned(),
+                request: "POST /parcels".into(),
                 write: true,
                 repeated: false,
                 message: Some(of()),
                 job: Some(job),
-                others: Vec::new(),
+                others: Vec::new().into(),
                 group: None,
                 bare: false,
                 status: 202,
@@ -138,11 +162,15 @@ impl Told {
             });
             self.passed("shipped", message, BTreeMap::new());
         }
+        if kind == Kind::InOneHand {
+            return;
+        }
         let call = self.call("queue");
+        let receipt = std::mem::take(&mut self.receipt);
         self.append(Event::Deleted {
             call,
             author: packer(),
-            receipt: copy.clone(),
+            receipt,
             message_id: Some(copy),
             message: Some(of()),
             kept: None,
@@ -151,13 +179,14 @@ impl Told {
 
     fn delivered(&mut self, message: &MessageName, copy: &str) {
         let call = self.call("queue");
+        self.receipt = format!("{copy}-{}", self.calls);
         self.append(Event::Delivered {
             via: None,
             call,
             author: packer(),
-            queue: "orders".to_owned(),
-            message_id: copy.to_owned(),
-            receipt: format!("{copy}-{}", self.calls),
+            queue: "orders".into(),
+            message_id: copy.into(),
+            receipt: self.receipt.as_str().into(),
             message: Some(message.clone()),
             deliverable: true,
             body: None,
@@ -173,7 +202,7 @@ impl Told {
             incarnation,
             call: CallId(self.calls),
             message: Some(message.clone()),
-            captured,
+            captured: captured.into(),
             repeats: false,
         });
     }
@@ -184,13 +213,13 @@ impl Told {
         self.append(Event::Called {
             kind: None,
             actions: Vec::new().into(),
-            receipts: Vec::new(),
+            receipts: Vec::new().into(),
             call,
             connection: ConnectionId(1),
             author: packer(),
             dependency: dependency.into(),
             summary: "a call".into(),
-            messages: Vec::new(),
+            messages: Vec::new().into(),
             attribution: Attribution::None,
             content: None,
             shape: None,

@@ -2,20 +2,20 @@
 //! so that a stage can never be passed where a message is meant.
 
 use std::fmt;
-use std::sync::Arc;
 
+use arcstr::ArcStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
+        pub struct $name(ArcStr);
 
         impl $name {
             /// Wraps a name as it stands in a manifest or a feature.
             pub fn new(name: impl Into<String>) -> Self {
-                Self(Arc::from(name.into()))
+                Self::from(name.into().as_str())
             }
 
             /// The name as written.
@@ -32,7 +32,7 @@ macro_rules! name {
 
         impl From<&str> for $name {
             fn from(name: &str) -> Self {
-                Self(Arc::from(name))
+                Self(ArcStr::from(name))
             }
         }
 

@@ -30,3 +30,12 @@ impl Event {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    /// Ten thousand messages keep 400,000 of them. Box what makes an event larger.
+    #[test]
+    fn an_entry_stays_small() {
+        assert!(size_of::<super::Entry>() <= 112);
+    }
+}

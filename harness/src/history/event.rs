@@ -1,13 +1,12 @@
 //! What can stand in a history. One entry a line; everything a judge needs is here.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
-use super::values::{is_so, yes};
-use super::{
-    Attribution, Blob, Content, DeathCause, Handling, Other, Shared, Text, Transaction, Words,
-};
+use super::values::{Attribution, Captured, Content, DeathCause, Handling, Other, is_so, yes};
+use super::{Blob, List, Shared, Text, Transaction, Words};
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
@@ -28,9 +27,9 @@ pub enum Event {
         schema: u32,
         #[serde(default)]
         system: String,
-        run: String,
-        scenario: String,
-        place: String,
+        run: Text,
+        scenario: Text,
+        place: Text,
         seed: u64,
         versions: BTreeMap<String, String>,
     },
@@ -81,7 +80,7 @@ pub enum Event {
     },
     /// What all calls of one kind have in common. It stands before the first of them.
     Kind {
-        kind: u64,
+        kind: NonZeroU32,
         summary: Text,
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: Words,
@@ -98,7 +97,7 @@ pub enum Event {
         /// What kind of call it is: what stands there is not written again. None in
         /// histories that are older than this member.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        kind: Option<u64>,
+        kind: Option<NonZeroU32>,
         /// What it asks for, in a line for people: `ReceiveMessage jobs`.
         #[serde(default, skip_serializing_if = "Text::is_empty")]
         summary: Text,
@@ -108,12 +107,12 @@ pub enum Event {
         actions: Words,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shape: Option<Shared<Shape>>,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        messages: Vec<MessageName>,
+        #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
+        messages: List<MessageName>,
         #[serde(default, skip_serializing_if = "Attribution::is_none")]
         attribution: Attribution,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        receipts: Vec<String>,
+        #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
+        receipts: Words,
         /// Body or parameters; the statements too, where they are not those of its kind.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
@@ -149,7 +148,7 @@ pub enum Event {
         channel: String,
         payload: String,
         /// The messages whose ids, as far as known by then, stand in it.
-        messages: Vec<MessageName>,
+        messages: List<MessageName>,
     },
     /// A body that was passed on as it came is over.
     Streamed {
@@ -187,7 +186,7 @@ pub enum Event {
     /// A FIFO queue gave a message its place in a group.
     Placed {
         call: CallId,
-        queue: String,
+        queue: Text,
         message_id: String,
         group: String,
         /// Its number: the larger is the later.
@@ -200,9 +199,9 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         via: Option<(ConnectionId, DependencyName)>,
         author: Author,
-        queue: String,
-        message_id: String,
-        receipt: String,
+        queue: Text,
+        message_id: Text,
+        receipt: Text,
         message: Option<MessageName>,
         /// Whether a caller was there to get it.
         deliverable: bool,
@@ -248,10 +247,10 @@ pub enum Event {
     /// A service played by the harness got a request and did what there was to do.
     Performed {
         dependency: DependencyName,
-        request: String,
+        request: Text,
         /// The route that it took, as the manifest writes it: `POST /parcels`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        route: Option<String>,
+        route: Option<Text>,
         write: bool,
         /// Whether nothing was performed, because an earlier write had the same
         /// idempotency key: it was answered as that one was.
@@ -259,8 +258,8 @@ pub enum Event {
         repeated: bool,
         message: Option<MessageName>,
         job: Option<String>,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        others: Vec<Other>,
+        #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
+        others: List<Other>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         group: Option<String>,
         /// Whether the request carried nothing in which anybody could name anything: no body,
@@ -276,8 +275,8 @@ pub enum Event {
         incarnation: Incarnation,
         call: CallId,
         message: Option<MessageName>,
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        captured: BTreeMap<String, String>,
+        #[serde(default, skip_serializing_if = "Captured::is_empty")]
+        captured: Captured,
         /// Whether it only made again what the message's end had made already: it is no
         /// further end.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -290,8 +289,8 @@ pub enum Event {
         stage: StageName,
         incarnation: Incarnation,
         call: CallId,
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        captured: BTreeMap<String, String>,
+        #[serde(default, skip_serializing_if = "Captured::is_empty")]
+        captured: Captured,
     },
     /// An earlier entry is found to tell of a message: its id was learnt only now. Whoever
     /// reads a history reads that entry with its message.
@@ -303,7 +302,7 @@ pub enum Event {
         kind: String,
         /// The role that it is announced to kill.
         kills: Option<String>,
-        content: Blob,
+        content: Shared<Blob>,
     },
     /// The system made a message of its own: what was submitted is done in parts.
     Made {
@@ -356,7 +355,7 @@ pub enum Event {
     Operator {
         command: String,
         code: Option<i32>,
-        output: Blob,
+        output: Box<Blob>,
     },
     /// The preflight found that the scenario cannot go as it is meant to.
     Warned { warning: String },
@@ -431,7 +430,7 @@ pub enum Event {
         limit: i64,
         /// How many attempts counted; none: nothing says so.
         counted: Option<i64>,
-        content: Option<Blob>,
+        content: Option<Box<Blob>>,
         last_stage: Option<String>,
     },
     /// What the system says of a message that has its end, read once everything is quiet.

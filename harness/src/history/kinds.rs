@@ -1,6 +1,7 @@
 //! Kinds of calls: what all calls of one shape have in common stands in a history once.
 
 use std::collections::HashMap;
+use std::num::NonZeroU32;
 
 use super::{Event, Shared, Text, Words};
 use crate::shape::Shape;
@@ -8,7 +9,7 @@ use crate::shape::Shape;
 /// What the calls of one kind have in common.
 #[derive(Debug)]
 struct CallKind {
-    number: u64,
+    number: NonZeroU32,
     shape: Shared<Shape>,
     actions: Words,
     summary: Text,
@@ -19,7 +20,7 @@ struct CallKind {
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
     known: HashMap<Shape, Vec<CallKind>>,
-    count: u64,
+    count: u32,
 }
 
 /// What a call shares with its kind.
@@ -52,9 +53,10 @@ impl Kinds {
         let mut new = None;
         let place = of_shape.iter().position(|known| known.actions == *actions);
         let place = place.unwrap_or_else(|| {
-            self.count += 1;
+            let number = NonZeroU32::MIN.saturating_add(self.count);
+            self.count = number.get();
             let known = CallKind {
-                number: self.count,
+                number,
                 shape: shape.clone(),
                 actions: actions.clone(),
                 summary: summary.clone(),
@@ -94,7 +96,7 @@ impl CallKind {
 
 /// The kinds of a history that is read back, by their number.
 #[derive(Debug, Default)]
-pub(super) struct Told(HashMap<u64, (Text, Words, Shared<Shape>)>);
+pub(super) struct Told(HashMap<NonZeroU32, (Text, Words, Shared<Shape>)>);
 
 impl Told {
     /// Learns a kind, or gives a call back what was written with its kind. False: nobody

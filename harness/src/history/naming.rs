@@ -129,7 +129,7 @@ mod tests {
             stage: "tried".into(),
             incarnation: packer(1),
             call: crate::ids::CallId(1),
-            captured: std::collections::BTreeMap::new(),
+            captured: std::collections::BTreeMap::new().into(),
         };
         let story = Story::new().accepted("M1").then(unclear);
         let at = story.entries().len() as u64;

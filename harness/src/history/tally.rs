@@ -2,6 +2,9 @@
 //! from its beginning to learn that nothing has changed.
 
 use std::collections::HashMap;
+use std::num::NonZeroU32;
+
+use indexmap::IndexMap;
 
 use super::{Entry, Event, Shared};
 use crate::ids::{Incarnation, MessageName, RoleName, StageName};
@@ -10,36 +13,38 @@ use crate::shape::Shape;
 /// Figures of a history up to its last entry.
 #[derive(Debug, Default)]
 pub struct Tally {
-    stages: HashMap<StageName, OfStage>,
+    /// Where anything passed each stage last.
+    stages: IndexMap<StageName, u64>,
+    passed: HashMap<MessageName, Vec<Passed>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
-    callers: Vec<Incarnation>,
-    shapes: HashMap<u64, Shared<Shape>>,
-    /// Every call of a process: when, who (a place in `callers`), and of which kind.
-    made: Vec<(u64, u32, u64)>,
+    /// The calls of each process by their kind.
+    made: IndexMap<Incarnation, IndexMap<NonZeroU32, OfKind>>,
     jobs: HashMap<MessageName, String>,
     aliases: HashMap<MessageName, String>,
 }
 
-/// A call that was made.
+/// The calls of one kind that one process made.
 #[derive(Clone, Copy, Debug)]
 pub struct Made<'t> {
-    /// Microseconds since the rehearsal began.
-    pub at_us: u64,
+    /// When, in microseconds since the rehearsal began.
+    pub at_us: &'t [u64],
     /// By whom.
     pub by: &'t Incarnation,
     pub shape: &'t Shape,
 }
 
-#[derive(Debug, Default)]
-struct OfStage {
-    last: u64,
-    messages: HashMap<MessageName, Passed>,
+#[derive(Debug)]
+struct OfKind {
+    shape: Shared<Shape>,
+    at_us: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Passed {
-    times: usize,
+    /// A place in `stages`.
+    stage: u32,
+    times: u32,
     last: u64,
 }
 
@@ -57,6 +62,7 @@ impl Tally {
     pub(super) fn rename(&mut self, entries: &[Entry]) {
         let of_messages = Self::of(entries);
         self.stages = of_messages.stages;
+        self.passed = of_messages.passed;
         self.extensions = of_messages.extensions;
         self.jobs = of_messages.jobs;
         self.aliases = of_messages.aliases;
@@ -65,15 +71,7 @@ impl Tally {
     /// Entries come in their order, but for those that were named late.
     pub(super) fn feed(&mut self, entry: &Entry) {
         match &entry.event {
-            Event::Stage { stage, message, .. } => {
-                let of_stage = self.stages.entry(stage.clone()).or_default();
-                of_stage.last = of_stage.last.max(entry.seq);
-                if let Some(message) = message {
-                    let passed = of_stage.messages.entry(message.clone()).or_default();
-                    passed.times += 1;
-                    passed.last = passed.last.max(entry.seq);
-                }
-            }
+            Event::Stage { stage, message, .. } => self.pass(entry.seq, stage, message.as_ref()),
             Event::VisibilityChanged {
                 message: Some(message),
                 seconds,
@@ -88,7 +86,12 @@ impl Tally {
                 if let Some(by) = author.incarnation() {
                     *self.calls.entry(by.role.clone()).or_default() += 1;
                     if let (Some(kind), Some(shape)) = (kind, shape) {
-                        self.note_made(entry.at_us, by, *kind, shape);
+                        let kinds = self.made.entry(by.clone()).or_default();
+                        let of_kind = kinds.entry(*kind).or_insert_with(|| OfKind {
+                            shape: shape.clone(),
+                            at_us: Vec::new(),
+                        });
+                        of_kind.at_us.push(entry.at_us);
                     }
                 }
             }
@@ -103,36 +106,45 @@ impl Tally {
         }
     }
 
-    fn note_made(&mut self, at_us: u64, by: &Incarnation, kind: u64, shape: &Shared<Shape>) {
-        let known = self.callers.iter().rposition(|caller| caller == by);
-        let place = known.unwrap_or_else(|| {
-            self.callers.push(by.clone());
-            self.callers.len() - 1
-        });
-        self.shapes.entry(kind).or_insert_with(|| shape.clone());
-        let who = u32::try_from(place).unwrap_or(u32::MAX);
-        self.made.push((at_us, who, kind));
+    fn pass(&mut self, seq: u64, stage: &StageName, message: Option<&MessageName>) {
+        let of_stage = self.stages.entry(stage.clone());
+        let stage = u32::try_from(of_stage.index()).expect("a manifest has fewer stages");
+        let last = of_stage.or_default();
+        *last = seq.max(*last);
+        let Some(message) = message else { return };
+        let all = self.passed.entry(message.clone()).or_default();
+        if let Some(passed) = all.iter_mut().find(|passed| passed.stage == stage) {
+            passed.times = passed.times.saturating_add(1);
+            passed.last = passed.last.max(seq);
+        } else {
+            all.reserve_exact(1);
+            all.push(Passed {
+                stage,
+                times: 1,
+                last: seq,
+            });
+        }
     }
 
-    /// Every call of a process, in order.
+    /// All calls of processes.
     pub fn made(&self) -> impl Iterator<Item = Made<'_>> {
-        self.made.iter().filter_map(|(at_us, who, kind)| {
-            Some(Made {
-                at_us: *at_us,
-                by: self.callers.get(*who as usize)?,
-                shape: self.shapes.get(kind)?,
+        self.made.iter().flat_map(|(by, kinds)| {
+            kinds.values().map(move |of_kind| Made {
+                at_us: &of_kind.at_us,
+                by,
+                shape: &of_kind.shape,
             })
         })
     }
 
     /// Whether an incarnation made any call.
     pub fn has_called(&self, incarnation: &Incarnation) -> bool {
-        self.callers.contains(incarnation)
+        self.made.contains_key(incarnation)
     }
 
     /// How many times a message has passed a stage.
     pub fn passages(&self, message: &MessageName, stage: &StageName) -> usize {
-        self.passed(message, stage).times
+        self.passed(message, stage).times as usize
     }
 
     /// Where a message passed a stage last; 0: nowhere.
@@ -146,14 +158,15 @@ impl Tally {
     }
 
     fn passed(&self, message: &MessageName, stage: &StageName) -> Passed {
-        let of_stage = self.stages.get(stage);
-        let passed = of_stage.and_then(|of_stage| of_stage.messages.get(message));
+        let place = self.stages.get_index_of(stage);
+        let mut all = self.passed.get(message).into_iter().flatten();
+        let passed = all.find(|passed| Some(passed.stage as usize) == place);
         passed.copied().unwrap_or_default()
     }
 
     /// Where anything passed a stage last; 0: nowhere.
     pub fn last_passage_of_any(&self, stage: &StageName) -> u64 {
-        self.stages.get(stage).map_or(0, |of_stage| of_stage.last)
+        self.stages.get(stage).copied().unwrap_or_default()
     }
 
     /// How often receivers of a message asked for more time.

@@ -1,25 +1,44 @@
-//! Texts that many entries share.
+//! Texts and lists that entries share. Each is one pointer wide: memory keeps some forty entries
+//! of a message, each as large as the largest.
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use arcstr::ArcStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A text that costs nothing to copy.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Text(Arc<str>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Text(ArcStr);
 
 impl Text {
     /// Whether it says nothing.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
 }
 
-impl Default for Text {
-    fn default() -> Self {
-        Self(Arc::from(""))
+impl Borrow<str> for Text {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl PartialEq<str> for Text {
+    fn eq(&self, other: &str) -> bool {
+        self.as_str() == other
+    }
+}
+
+impl PartialEq<String> for Text {
+    fn eq(&self, other: &String) -> bool {
+        self.as_str() == other
     }
 }
 
@@ -39,13 +58,13 @@ impl fmt::Display for Text {
 
 impl From<&str> for Text {
     fn from(text: &str) -> Self {
-        Self(Arc::from(text))
+        Self(ArcStr::from(text))
     }
 }
 
 impl From<String> for Text {
     fn from(text: String) -> Self {
-        Self(Arc::from(text))
+        Self(ArcStr::from(text))
     }
 }
 
@@ -61,39 +80,57 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// Several texts that cost nothing to copy.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Words(Option<Arc<[String]>>);
+/// A list that costs nothing to copy.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct List<T>(Option<Arc<Box<[T]>>>);
 
-impl Deref for Words {
-    type Target = [String];
+/// Several texts.
+pub type Words = List<String>;
 
-    fn deref(&self) -> &[String] {
-        self.0.as_deref().unwrap_or_default()
+impl<T> Default for List<T> {
+    fn default() -> Self {
+        Self(None)
     }
 }
 
-impl From<Vec<String>> for Words {
-    fn from(words: Vec<String>) -> Self {
-        Self((!words.is_empty()).then(|| Arc::from(words)))
+impl<T> Deref for List<T> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        self.0.as_deref().map_or(&[], |items| items)
     }
 }
 
-impl FromIterator<String> for Words {
-    fn from_iter<I: IntoIterator<Item = String>>(words: I) -> Self {
-        words.into_iter().collect::<Vec<_>>().into()
+impl<'l, T> IntoIterator for &'l List<T> {
+    type Item = &'l T;
+    type IntoIter = std::slice::Iter<'l, T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
     }
 }
 
-impl Serialize for Words {
+impl<T> From<Vec<T>> for List<T> {
+    fn from(items: Vec<T>) -> Self {
+        Self((!items.is_empty()).then(|| Arc::new(items.into())))
+    }
+}
+
+impl<T> FromIterator<T> for List<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        items.into_iter().collect::<Vec<_>>().into()
+    }
+}
+
+impl<T: Serialize> Serialize for List<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.iter())
     }
 }
 
-impl<'de> Deserialize<'de> for Words {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for List<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::<String>::deserialize(deserializer).map(Self::from)
+        Vec::deserialize(deserializer).map(Self::from)
     }
 }
 

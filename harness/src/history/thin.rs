@@ -5,19 +5,42 @@
 //! missed the answer. What judges and steps ask of them is kept elsewhere or by others of
 //! their kind: the calls by their shape are counted in the [`Tally`](super::Tally), the
 //! first call of each incarnation stays, and so does the first that named a message.
+//! A connection goes once it has ended, unless it was the first of its author to its dependency.
 
 use std::collections::{HashMap, HashSet};
 
 use super::{Attribution, Entry, Event};
-use crate::ids::{CallId, Incarnation, MessageName};
+use crate::ids::{CallId, ConnectionId, Incarnation, MessageName};
 
 /// Drops what is over.
 pub(crate) fn thin(entries: &mut Vec<Entry>) {
-    let over = over(entries);
+    let (over, ended) = (over(entries), ended(entries));
     entries.retain(|entry| match &entry.event {
         Event::Called { call, .. } | Event::Replied { call, .. } => !over.contains(call),
+        Event::Connected { connection, .. } | Event::Disconnected { connection, .. } => {
+            !ended.contains(connection)
+        }
         _ => true,
     });
+}
+
+/// The connections that are over.
+fn ended(entries: &[Entry]) -> HashSet<ConnectionId> {
+    let (mut lines, mut further, mut ended) = (HashSet::new(), HashSet::new(), HashSet::new());
+    for entry in entries {
+        match &entry.event {
+            Event::Connected {
+                connection,
+                author,
+                dependency,
+            } if !lines.insert((author, dependency)) => {
+                further.insert(*connection);
+            }
+            Event::Disconnected { connection, .. } => ended.extend(further.take(connection)),
+            _ => {}
+        }
+    }
+    ended
 }
 
 /// A call that may be over.
@@ -185,6 +208,22 @@ mod tests {
             last_stage: None,
         });
         assert_eq!(kept(&answered(story, false, true)).len(), 5);
+    }
+
+    #[test]
+    fn of_connections_the_first_and_the_open_ones_stay() {
+        let connected = |number| Event::Connected {
+            connection: ConnectionId(number),
+            author: crate::ids::Author::Process(packer(1)),
+            dependency: "queue".into(),
+        };
+        let disconnected = |number| Event::Disconnected {
+            connection: ConnectionId(number),
+            reason: String::new(),
+        };
+        let story = Story::new().then(connected(1)).then(disconnected(1));
+        let story = story.then(connected(2)).then(connected(3));
+        assert_eq!(kept(&story.then(disconnected(2))), [1, 2, 3, 5]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Blob;
+use super::{Blob, SmallMap};
 use crate::ids::MessageName;
 
 /// A further job of a request.
@@ -16,6 +16,9 @@ pub struct Other {
 
 /// Content of a call or reply, where there is any. The file has it: memory does not keep it.
 pub type Content = Option<Box<Blob>>;
+
+/// What a stage captured, by the names that the manifest gives.
+pub type Captured = SmallMap<String>;
 
 pub(super) fn yes() -> bool {
     true

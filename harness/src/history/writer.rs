@@ -19,8 +19,8 @@ use super::{Blob, Content, Entry, Event, Tally, Text, Words, naming};
 
 /// So many entries may come before memory looks for those that are over.
 const LOOK: usize = 100_000;
-/// After that it looks again once it has grown by so many, or by an eighth.
-const LOOK_AGAIN: usize = 20_000;
+/// After that it looks again once it has grown by so many, or by a thirty-second.
+const LOOK_AGAIN: usize = 10_000;
 
 /// A history could not be begun.
 #[derive(Debug, thiserror::Error)]
@@ -210,7 +210,7 @@ impl History {
         if inner.entries.len() >= inner.look {
             thin(&mut inner.entries);
             let kept = inner.entries.len();
-            inner.look = LOOK.max(kept + LOOK_AGAIN.max(kept / 8));
+            inner.look = LOOK.max(kept + LOOK_AGAIN.max(kept / 32));
         }
         inner.count
     }

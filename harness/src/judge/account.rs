@@ -1,7 +1,6 @@
 //! An account: everything that the history proves about one message.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use crate::history::SmallMap;
 use crate::ids::{CallId, Incarnation};
 
 /// What the history proves about one message.
@@ -16,11 +15,11 @@ pub struct Account {
     /// Terminal passages: where, and which end (`terminal` in the manifest).
     pub ends: Vec<(u64, String)>,
     /// The calls at which it had an end.
-    pub ended_at: BTreeSet<CallId>,
+    pub ended_at: Vec<CallId>,
     /// Copies that a queue took, by `MessageId`, and where.
-    pub sent: BTreeMap<String, u64>,
+    pub sent: SmallMap<u64>,
     /// Copies that were deleted, and where.
-    pub deleted: BTreeMap<String, u64>,
+    pub deleted: SmallMap<u64>,
     /// Its deliveries.
     pub delivered: Vec<u64>,
     /// Deletions by its receivers.
@@ -93,7 +92,7 @@ impl Account {
     pub fn left(&self) -> Vec<&String> {
         self.sent
             .keys()
-            .filter(|copy| !self.deleted.contains_key(*copy))
+            .filter(|copy| self.deleted.get(*copy).is_none())
             .collect()
     }
 }

@@ -1,10 +1,12 @@
 //! Attempts in the present series of each message, as far as they were seen: read entry by
 //! entry, so that a question at any place of a history costs no second look at it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
 
 use super::{Evidence, work};
-use crate::history::{Entry, Event};
+use crate::history::{Captured, Entry, Event};
 use crate::ids::{Author, CallId, DependencyName, MessageName, RoleName, StageName};
 use crate::manifest::{Binding, Exhausted, Manifest, Witness};
 use crate::tap::{Extent, Side};
@@ -30,10 +32,10 @@ pub(super) struct Attempts<'m> {
     witness: Option<&'m Witness>,
     /// Whose answered calls to what may be the start of an attempt.
     starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
-    of: BTreeMap<MessageName, Series>,
+    of: FxHashMap<MessageName, Series>,
     /// Calls that may have arrived and were never answered: by themselves, and their
     /// places in order.
-    open: HashMap<CallId, u64>,
+    open: FxHashMap<CallId, u64>,
     open_at: Vec<u64>,
     /// Starts of nobody known, in order.
     of_nobody: Vec<u64>,
@@ -74,8 +76,8 @@ impl<'m> Attempts<'m> {
             exhausted: attempts.and_then(|attempts| attempts.exhausted.as_ref()),
             witness,
             starting,
-            of: BTreeMap::new(),
-            open: HashMap::new(),
+            of: FxHashMap::default(),
+            open: FxHashMap::default(),
             open_at: Vec::new(),
             of_nobody: Vec::new(),
         }
@@ -125,13 +127,7 @@ impl<'m> Attempts<'m> {
         }
     }
 
-    fn passed(
-        &mut self,
-        seq: u64,
-        stage: &StageName,
-        message: &MessageName,
-        captured: &BTreeMap<String, String>,
-    ) {
+    fn passed(&mut self, seq: u64, stage: &StageName, message: &MessageName, captured: &Captured) {
         let replayed = self.manifest.replay.as_ref() == Some(stage);
         let ends = self.exhausted.is_some_and(|exhausted| {
             let end = self.manifest.terminal.get(&exhausted.end);

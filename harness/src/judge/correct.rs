@@ -319,7 +319,7 @@ fn with_calls(story: &Story, calls: &[(prop::sample::Index, bool, bool)]) -> Vec
             } else {
                 Attribution::None
             },
-            receipts: Vec::new(),
+            receipts: Vec::new().into(),
             content: None,
         };
         events.insert(from, called);

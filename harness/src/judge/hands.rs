@@ -1,6 +1,8 @@
 //! What each process had in hand over time, and how much it asked for.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
+
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Evidence;
 use crate::history::Event;
@@ -113,11 +115,11 @@ impl Hands {
 #[derive(Default)]
 struct Held<'e> {
     /// By copy: who has it, by which receipt.
-    copies: HashMap<&'e str, (&'e Incarnation, &'e str)>,
+    copies: FxHashMap<&'e str, (&'e Incarnation, &'e str)>,
     /// The copies by these receipts.
-    receipts: HashMap<&'e str, &'e str>,
+    receipts: FxHashMap<&'e str, &'e str>,
     /// The copies that each has.
-    of: BTreeMap<&'e Incarnation, HashSet<&'e str>>,
+    of: BTreeMap<&'e Incarnation, FxHashSet<&'e str>>,
 }
 
 impl<'e> Held<'e> {
@@ -159,7 +161,7 @@ impl<'e> Held<'e> {
     }
 
     fn count(&self, owner: &Incarnation) -> usize {
-        self.of.get(owner).map_or(0, HashSet::len)
+        self.of.get(owner).map_or(0, FxHashSet::len)
     }
 }
 

@@ -2,7 +2,7 @@
 //! before it deletes the one in its hand, keeps the job somewhere. A relay between two
 //! queues, a retry by a new copy and a redrive by hand all do so, any number of times.
 
-use std::collections::{BTreeMap, HashMap};
+use rustc_hash::FxHashMap;
 
 use super::account::Deletion;
 use super::{Evidence, Ledger};
@@ -11,8 +11,8 @@ use crate::ids::{Author, CallId, MessageName, RoleName};
 
 /// Where copies were sent and received, by whom.
 pub(super) struct Hops<'e> {
-    sends: BTreeMap<&'e MessageName, Vec<Send<'e>>>,
-    received: HashMap<&'e str, Vec<Receive<'e>>>,
+    sends: FxHashMap<&'e MessageName, Vec<Send<'e>>>,
+    received: FxHashMap<&'e str, Vec<Receive<'e>>>,
 }
 
 struct Send<'e> {
@@ -32,16 +32,16 @@ struct Receive<'e> {
 
 impl<'e> Hops<'e> {
     pub(super) fn of(evidence: Evidence<'e>, ledger: &'e Ledger) -> Self {
-        let mut whose: HashMap<&str, Vec<&MessageName>> = HashMap::new();
+        let mut whose: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
         for (message, account) in &ledger.accounts {
             for copy in account.sent.keys() {
                 whose.entry(copy).or_default().push(message);
             }
         }
-        let mut callers: HashMap<CallId, &Author> = HashMap::new();
+        let mut callers: FxHashMap<CallId, &Author> = FxHashMap::default();
         let mut hops = Self {
-            sends: BTreeMap::new(),
-            received: HashMap::new(),
+            sends: FxHashMap::default(),
+            received: FxHashMap::default(),
         };
         for entry in evidence.entries {
             match &entry.event {

@@ -3,7 +3,9 @@
 
 mod entering;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use self::entering::{Happened, Write};
 use super::names::IdMeanings;
@@ -25,17 +27,17 @@ pub struct Ledger {
     read: u64,
     names: IdMeanings,
     /// All copies that a queue took or handed over, foreign ones too.
-    copies: HashMap<String, Copy>,
+    copies: FxHashMap<String, Copy>,
     /// Copies by the ids in them that no client knows yet.
-    awaited: HashMap<String, Vec<String>>,
+    awaited: FxHashMap<String, Vec<String>>,
     /// Writes and repetitions by the job that no client knows yet.
-    unclaimed: HashMap<String, Vec<(u64, Write)>>,
+    unclaimed: FxHashMap<String, Vec<(u64, Write)>>,
     /// Receipts that are no longer in force: outdated, expired or given back.
-    over: HashSet<String>,
+    over: FxHashSet<String>,
     /// Where calls to queues began.
-    began: HashMap<CallId, u64>,
+    began: FxHashMap<CallId, u64>,
     /// Those of them in whose messages `recognise` names places: each value there means a job.
-    placed: HashSet<CallId>,
+    placed: FxHashSet<CallId>,
 }
 
 /// A copy of a message.
@@ -252,10 +254,7 @@ impl Ledger {
             account.rests = Some(seq);
         }
         if let Some((end, _)) = end {
-            if !repeats {
-                account.ends.push((seq, end.clone()));
-            }
-            account.ended_at.insert(call);
+            account.enter_end((seq, call), end, repeats);
         }
     }
 
@@ -420,8 +419,8 @@ impl Ledger {
     }
 
     /// The messages of each delivery, by its entry.
-    pub(super) fn deliveries(&self) -> HashMap<u64, Vec<&MessageName>> {
-        let mut deliveries: HashMap<u64, Vec<&MessageName>> = HashMap::new();
+    pub(super) fn deliveries(&self) -> FxHashMap<u64, Vec<&MessageName>> {
+        let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
         for (message, account) in &self.accounts {
             for at in &account.delivered {
                 deliveries.entry(*at).or_default().push(message);

@@ -1,6 +1,6 @@
 //! Whose job and whose copy an id is, as a history tells it.
 
-use std::collections::HashMap;
+use rustc_hash::FxHashMap;
 
 use super::Evidence;
 use crate::history::Event;
@@ -10,8 +10,8 @@ use crate::ids::MessageName;
 /// so a name may come after what it names.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdMeanings {
-    jobs: HashMap<String, MessageName>,
-    copies: HashMap<String, MessageName>,
+    jobs: FxHashMap<String, MessageName>,
+    copies: FxHashMap<String, MessageName>,
     /// Whether one id was said to mean two messages.
     contradicted: bool,
     /// Whether they come from the whole history: nothing is learnt any more.
@@ -35,19 +35,19 @@ impl IdMeanings {
                     ids,
                     ..
                 } => (
-                    message_id,
+                    message_id.as_str(),
                     message.as_ref().or_else(|| names.of_jobs(ids)).cloned(),
                 ),
                 Event::Delivered {
                     message_id,
                     message,
                     ..
-                } => (message_id, message.clone()),
-                Event::Alias { id, message } => (id, Some(message.clone())),
+                } => (message_id.as_str(), message.clone()),
+                Event::Alias { id, message } => (id.as_str(), Some(message.clone())),
                 _ => continue,
             };
             if let Some(message) = message {
-                names.copies.insert(copy.clone(), message);
+                names.copies.insert(copy.to_owned(), message);
             }
         }
         names.settled = true;
@@ -88,7 +88,7 @@ impl IdMeanings {
 }
 
 /// True: it meant another message.
-fn learn(names: &mut HashMap<String, MessageName>, id: &str, message: &MessageName) -> bool {
+fn learn(names: &mut FxHashMap<String, MessageName>, id: &str, message: &MessageName) -> bool {
     if let Some(known) = names.get(id) {
         return known != message;
     }

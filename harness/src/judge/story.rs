@@ -29,9 +29,9 @@ impl Story {
         let began = Event::Began {
             system: String::new(),
             schema: SCHEMA,
-            run: "run".to_owned(),
-            scenario: "a story".to_owned(),
-            place: "story.feature:1".to_owned(),
+            run: "run".into(),
+            scenario: "a story".into(),
+            place: "story.feature:1".into(),
             seed: 1,
             versions: BTreeMap::new(),
         };
@@ -117,7 +117,7 @@ impl Story {
             message: message.into(),
             kind: "plain".to_owned(),
             kills: kills.map(str::to_owned),
-            content: Blob::of(b"content"),
+            content: Blob::of(b"content").into(),
         })
     }
 
@@ -157,9 +157,9 @@ impl Story {
                 .map(str::to_owned)
                 .into_iter()
                 .collect(),
-            messages: Vec::new(),
+            messages: Vec::new().into(),
             attribution: Attribution::None,
-            receipts: Vec::new(),
+            receipts: Vec::new().into(),
             content: None,
         })
     }
@@ -199,9 +199,9 @@ impl Story {
             via: None,
             call,
             author: Author::Process(packer(1)),
-            queue: queue.to_owned(),
-            message_id: copy.to_owned(),
-            receipt,
+            queue: queue.into(),
+            message_id: copy.into(),
+            receipt: receipt.into(),
             message: Some(message.into()),
             deliverable: true,
             body: None,
@@ -235,7 +235,7 @@ impl Story {
             incarnation: packer(1),
             call,
             message: message.map(Into::into),
-            captured,
+            captured: captured.into(),
             repeats: false,
         })
     }
@@ -263,13 +263,13 @@ impl Story {
     pub(crate) fn wrote(self, message: &str) -> Self {
         self.then(Event::Performed {
             dependency: "carrier".into(),
-            request: "POST /parcels".to_owned(),
-            route: Some("POST /parcels".to_owned()),
+            request: "POST /parcels".into(),
+            route: Some("POST /parcels".into()),
             write: true,
             repeated: false,
             message: Some(message.into()),
             job: Some(job(message)),
-            others: Vec::new(),
+            others: Vec::new().into(),
             group: None,
             bare: false,
             status: 202,

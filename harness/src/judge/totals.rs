@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Evidence;
-use crate::history::{Entry, Event};
+use crate::history::{Captured, Entry, Event};
 use crate::ids::MessageName;
 use crate::manifest::Witness;
 
@@ -55,13 +55,7 @@ impl Count {
         &self.figure
     }
 
-    fn add(
-        &mut self,
-        witness: &Witness,
-        of: Option<&MessageName>,
-        captured: &BTreeMap<String, String>,
-        step: i64,
-    ) {
+    fn add(&mut self, witness: &Witness, of: Option<&MessageName>, captured: &Captured, step: i64) {
         let label = match &witness.by {
             Some(by) => captured
                 .get(by)
@@ -77,7 +71,7 @@ impl Count {
 }
 
 /// A passage that a witness counts: whose, what was captured, and what it adds.
-type PassageOf<'e> = (Option<&'e MessageName>, &'e BTreeMap<String, String>, i64);
+type PassageOf<'e> = (Option<&'e MessageName>, &'e Captured, i64);
 
 fn passages<'e>(entries: &'e [Entry], witness: &'e Witness) -> impl Iterator<Item = PassageOf<'e>> {
     entries.iter().filter_map(|entry| {

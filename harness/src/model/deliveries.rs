@@ -39,9 +39,9 @@ impl Delivery {
         };
         let delivery = Self {
             dependency: dependency.clone(),
-            queue: queue.clone(),
-            message_id: message_id.clone(),
-            receipt: receipt.clone(),
+            queue: queue.to_string(),
+            message_id: message_id.to_string(),
+            receipt: receipt.to_string(),
             message: message.clone(),
             owner: author.incarnation()?.clone(),
             call: *call,
@@ -213,7 +213,8 @@ impl Deliveries {
     }
 
     /// What an incarnation surely has in hand.
-    pub fn held_by(&self, owner: &Incarnation) -> Vec<&Delivery> {
+    #[cfg(test)]
+    fn held_by(&self, owner: &Incarnation) -> Vec<&Delivery> {
         let mut held = self.unsettled_of(owner);
         held.retain(|delivery| delivery.state == DeliveryState::Held);
         held
@@ -222,10 +223,23 @@ impl Deliveries {
     /// What an incarnation has, or gave back for a while: what would stay invisible
     /// after its death.
     pub fn unsettled_of(&self, owner: &Incarnation) -> Vec<&Delivery> {
+        self.of(owner).collect()
+    }
+
+    /// The one that an incarnation has in hand or, with none in hand, gave back for a while.
+    /// Every call that names no message asks this, and a hand may hold thousands.
+    pub fn sole_of(&self, owner: &Incarnation) -> Option<&Delivery> {
+        let mut held = self.of(owner).filter(|it| it.state == DeliveryState::Held);
+        let (first, second) = held.next().map_or_else(
+            || (self.of(owner).next(), self.of(owner).nth(1)),
+            |first| (Some(first), held.next()),
+        );
+        first.filter(|_| second.is_none())
+    }
+
+    fn of(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
         let receipts = self.of_owner.get(owner).into_iter().flatten();
-        receipts
-            .filter_map(|receipt| self.open.get(receipt))
-            .collect()
+        receipts.filter_map(|receipt| self.open.get(receipt))
     }
 
     /// The latest delivery of each copy of a message that was not settled.

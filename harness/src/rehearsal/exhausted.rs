@@ -48,7 +48,7 @@ impl Rehearsal {
             history.append(Event::Exhausted {
                 limit,
                 counted,
-                content: content.map(|content| history.blob(&content)),
+                content: content.map(|content| history.blob(&content).into()),
                 last_stage: last_stage.map(text),
                 message,
             });

@@ -1,6 +1,7 @@
 //! The messages of a scenario: what they carry, and how they are told apart.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +13,7 @@ use super::coordinator::Late;
 use super::plan::PlannedMessage;
 use super::{Rehearsal, RehearsalError};
 use crate::dependency::stub::{self, StubContent};
-use crate::history::Event;
+use crate::history::{Blob, Event, Shared};
 use crate::ids::MessageName;
 
 /// What the messages of a rehearsal carry, for the services that the harness plays.
@@ -29,6 +30,8 @@ struct Known {
     /// By the name that the system sees.
     by_name: BTreeMap<String, Carried>,
     jobs: BTreeMap<String, MessageName>,
+    /// By kind: all its messages carry one copy.
+    files: BTreeMap<String, (Shared<Blob>, Bytes)>,
 }
 
 impl Contents {
@@ -95,28 +98,31 @@ impl stub::Contents for Served {
 
 impl Rehearsal {
     /// Makes a message known to the coordinator and to the services that the harness plays.
-    #[expect(clippy::result_large_err, reason = "it ends the scenario")]
     pub(super) fn declare(&mut self, message: &PlannedMessage) -> Result<(), RehearsalError> {
         let kind = &self.manifest.messages.kinds[&message.kind];
-        let bytes = match &kind.content {
-            None => message.name.as_str().as_bytes().to_vec(),
-            Some(content) => {
-                let path = self.manifest.root.join(content);
-                fs::read(&path).map_err(|source| RehearsalError::Content {
-                    kind: message.kind.clone(),
-                    path,
-                    source,
-                })?
-            }
-        };
-        let bytes = Bytes::from(bytes);
         let name = &message.name;
         let history = self.coordinator.history();
+        let described = |bytes: Vec<u8>| (Shared::from(history.blob(&bytes)), Bytes::from(bytes));
+        let (blob, bytes) = match &kind.content {
+            None => described(name.as_str().into()),
+            Some(content) => match self.contents.known().files.entry(message.kind.clone()) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(new) => {
+                    let path = self.manifest.root.join(content);
+                    let read = fs::read(&path).map_err(|source| RehearsalError::Content {
+                        kind: message.kind.clone(),
+                        path,
+                        source,
+                    });
+                    new.insert(described(read?)).clone()
+                }
+            },
+        };
         history.append(Event::Declared {
             message: name.clone(),
             kind: message.kind.clone(),
             kills: kind.kills.as_ref().map(ToString::to_string),
-            content: history.blob(&bytes),
+            content: blob,
         });
         let content = StubContent {
             bytes,

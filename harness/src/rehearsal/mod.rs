@@ -61,7 +61,7 @@ use self::processes::Processes;
 use crate::fault::Fault;
 use crate::history::{Event, History, HistoryError, SCHEMA};
 use crate::ids::{DependencyName, FaultId, MessageName, RoleName};
-use crate::judge::{Judgement, Ledger, judge_by};
+use crate::judge::{Evidence, Judgement, Ledger, judge_by};
 use crate::manifest::Manifest;
 
 pub use backlog::BacklogError;
@@ -179,9 +179,9 @@ impl Rehearsal {
         history.append(Event::Began {
             system: manifest.name.clone(),
             schema: SCHEMA,
-            run: title.run.clone(),
-            scenario: title.scenario.clone(),
-            place: title.place.clone(),
+            run: title.run.as_str().into(),
+            scenario: title.scenario.as_str().into(),
+            place: title.place.as_str().into(),
             seed: title.seed,
             versions: environment.versions().clone(),
         });
@@ -378,10 +378,15 @@ impl Rehearsal {
 
     /// Judges all that was witnessed so far.
     pub fn judgement(&self) -> Judgement {
+        self.with_ledger(judge_by)
+    }
+
+    /// Looks at the history so far, with the ledger of exactly that.
+    pub(crate) fn with_ledger<T>(&self, look: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
         let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         self.evidence(|evidence| {
             ledger.catch_up(evidence);
-            judge_by(evidence, &ledger)
+            look(evidence, &ledger)
         })
     }
 

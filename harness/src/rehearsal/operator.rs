@@ -125,7 +125,7 @@ impl Rehearsal {
         history.append(Event::Operator {
             command: shown.clone(),
             code,
-            output: history.blob(&output),
+            output: history.blob(&output).into(),
         });
         Ok(OperatorAnswer {
             command: shown,

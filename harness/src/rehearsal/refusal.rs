@@ -109,9 +109,9 @@ mod tests {
                 dependency: "shop".into(),
                 summary: Text::default(),
                 actions: vec!["POST".to_owned()].into(),
-                messages: Vec::new(),
+                messages: Vec::new().into(),
                 attribution: Attribution::None,
-                receipts: Vec::new(),
+                receipts: Vec::new().into(),
                 content: None,
             })
             .then(Event::Injected {

@@ -247,9 +247,9 @@ mod tests {
                 dependency: "shop".into(),
                 summary: Text::default(),
                 actions: vec![request.to_owned()].into(),
-                messages: Vec::new(),
+                messages: Vec::new().into(),
                 attribution: Attribution::None,
-                receipts: Vec::new(),
+                receipts: Vec::new().into(),
                 content: None,
             })
             .then(Event::Replied {

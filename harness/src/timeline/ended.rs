@@ -56,8 +56,7 @@ struct Copy<'e> {
 }
 
 /// Where every message was when the rehearsal's deployment was ended.
-pub(super) fn ended(evidence: Evidence<'_>) -> Vec<Whereabouts> {
-    let ledger = Ledger::of(evidence);
+pub(super) fn ended(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Whereabouts> {
     let mut copies = copies(evidence.entries);
     move_dead_letters(evidence, &mut copies);
     let mut places: BTreeMap<(Part, String), BTreeMap<MessageName, u32>> = BTreeMap::new();
@@ -307,10 +306,11 @@ mod tests {
             .sent("M2", "b")
             .delivered("M2", "b");
         let entries = story.counted(DEAD_LETTERS, None, "claim", 1).entries();
-        let places = ended(Evidence {
+        let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
-        });
+        };
+        let places = ended(evidence, &Ledger::of(evidence));
         let places: Vec<_> = places
             .into_iter()
             .map(|place| (place.part, place.messages))

@@ -15,7 +15,7 @@ use super::line::{Line, LineKind, Weight, each_line};
 use super::spans::{self, Span};
 use crate::history::Event;
 use crate::ids::MessageName;
-use crate::judge::Evidence;
+use crate::judge::{Evidence, Ledger};
 
 /// The name of a record's file beside its history.
 pub const RECORD: &str = "timeline.json.gz";
@@ -140,19 +140,30 @@ impl Lanes {
 impl Record {
     /// Draws a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
-        Self::drawn(evidence, usize::MAX, |_| true)
+        Self::whole(evidence, &Ledger::of(evidence))
+    }
+
+    /// Like [`Record::of`], by a ledger that has read all of it.
+    pub(crate) fn whole(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
+        Self::drawn(evidence, ledger, usize::MAX, |_| true)
     }
 
     /// Draws it without the calls that disturb nobody: of a scenario that passed, where
     /// messages went is enough, and the way of the first 500.
-    pub fn without_calls(evidence: Evidence<'_>) -> Self {
-        Self::drawn(evidence, FOLLOWED, |line| line.kind != LineKind::Call)
+    pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
+        Self::drawn(evidence, ledger, FOLLOWED, |line| {
+            line.kind != LineKind::Call
+        })
     }
 
     /// What disturbs is always marked.
-    fn drawn(evidence: Evidence<'_>, followed: usize, is_marked: impl Fn(&Line) -> bool) -> Self {
-        // First, so that its ledger is gone before the marks take their room.
-        let places = ended::ended(evidence);
+    fn drawn(
+        evidence: Evidence<'_>,
+        ledger: &Ledger,
+        followed: usize,
+        is_marked: fn(&Line) -> bool,
+    ) -> Self {
+        let places = ended::ended(evidence, ledger);
         let mut messages: Vec<MessageName> = Vec::new();
         let mut positions: HashMap<MessageName, usize> = HashMap::new();
         let mut lanes = Lanes::new();
@@ -387,7 +398,10 @@ mod tests {
                 record.spans.iter().any(|span| span.5 == [position]),
             )
         };
-        let (passed, whole) = (Record::without_calls(evidence), Record::of(evidence));
+        let (passed, whole) = (
+            Record::without_calls(evidence, &Ledger::of(evidence)),
+            Record::of(evidence),
+        );
         assert_eq!((passed.followed, whole.followed), (Some(FOLLOWED), None));
         assert_eq!(draws(&passed, FOLLOWED - 1), (true, true));
         assert_eq!(draws(&passed, FOLLOWED), (false, false));

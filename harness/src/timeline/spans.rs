@@ -232,13 +232,14 @@ impl SpanBuilder<'_, '_> {
                 message,
                 ..
             } => {
-                self.queues.insert(message_id.clone(), queue.clone());
-                self.end(&Key::Waiting(message_id.clone()), entry);
+                self.queues
+                    .insert(message_id.to_string(), queue.to_string());
+                self.end(&Key::Waiting(message_id.to_string()), entry);
                 if let Some(holder) = author.incarnation() {
                     let lane = self.lanes.at(LaneOf::Process, &holder.to_string());
                     let (_, name) = queue_of(self.evidence.manifest, queue);
                     let text = format!("in the hand of {holder}, from {name}");
-                    let key = Key::Hand(receipt.clone());
+                    let key = Key::Hand(receipt.to_string());
                     let of = message.as_slice();
                     self.begin(key, lane, entry, (Lasting::Hand, text), of);
                 }

@@ -38,7 +38,7 @@ fn a_secret_is_masked_however_it_is_written() {
     history.append(Event::Operator {
         command: format!("connect {secret}"),
         code: Some(0),
-        output: history.blob(body.as_bytes()),
+        output: history.blob(body.as_bytes()).into(),
     });
     let kept = history.blob(long.as_bytes());
     assert_eq!(history.trouble(), None);
@@ -76,9 +76,9 @@ fn call(number: u64, statement: &str, values: &str) -> (Event, Said) {
         summary: statement.into(),
         actions: vec![statement.to_owned()].into(),
         shape: Some(shape.into()),
-        messages: Vec::new(),
+        messages: Vec::new().into(),
         attribution: Attribution::None,
-        receipts: Vec::new(),
+        receipts: Vec::new().into(),
         content: None,
     };
     let said = Said {
@@ -95,9 +95,9 @@ fn what_calls_have_in_common_is_written_once_and_read_back_with_each() {
     history.append(Event::Began {
         schema: SCHEMA,
         system: String::new(),
-        run: String::new(),
-        scenario: String::new(),
-        place: String::new(),
+        run: String::new().into(),
+        scenario: String::new().into(),
+        place: String::new().into(),
         seed: 1,
         versions: BTreeMap::new(),
     });

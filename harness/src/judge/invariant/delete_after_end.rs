@@ -142,7 +142,7 @@ mod tests {
             incarnation: packer(1),
             call,
             message: Some("M1".into()),
-            captured: std::collections::BTreeMap::new(),
+            captured: std::collections::BTreeMap::new().into(),
             repeats: false,
         };
         right(&story.then(ended));

@@ -5,7 +5,7 @@
 //! This holds wherever the message lies: one in a dead-letter queue whose attempts are
 //! below the limit may not be labelled so either.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 use crate::history::{Blob, Event};
 use crate::ids::MessageName;
@@ -20,7 +20,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let mut violations = Vec::new();
-    let mut declared: BTreeMap<&MessageName, &Blob> = BTreeMap::new();
+    let mut declared: FxHashMap<&MessageName, &Blob> = FxHashMap::default();
     let mut so_far = Attempts::new(evidence.manifest);
     for entry in evidence.entries {
         so_far.feed(entry);
@@ -120,7 +120,7 @@ mod tests {
             message: "M1".into(),
             limit: 2,
             counted,
-            content: content.map(Blob::of),
+            content: content.map(Blob::of).map(Into::into),
             last_stage: last_stage.map(str::to_owned),
         }
     }
@@ -186,9 +186,9 @@ mod tests {
                 dependency: "database".into(),
                 summary: "COMMIT".into(),
                 actions: vec!["commit".to_owned()].into(),
-                messages: Vec::new(),
+                messages: Vec::new().into(),
                 attribution: Attribution::None,
-                receipts: Vec::new(),
+                receipts: Vec::new().into(),
                 content: None,
             });
             (story, call)

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashMap;
+
 use crate::history::Event;
 use crate::ids::{CallId, MessageName};
 use crate::judge::{Evidence, Ledger, Violation};
@@ -25,6 +27,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     }
     let received = received(evidence);
+    let mut batches: FxHashMap<CallId, Vec<&str>> = FxHashMap::default();
+    for (copy, deliveries) in &received {
+        for (_, call) in deliveries {
+            batches.entry(*call).or_default().push(copy);
+        }
+    }
     let calls = calls_of_ends(evidence);
     let first_end = |message: &MessageName| {
         let ends = ledger.accounts.get(message)?.ends.iter();
@@ -32,11 +40,18 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     };
     let mut violations = Vec::new();
     for ((queue, group), places) in groups {
+        let numbers: FxHashMap<&str, usize> = places.iter().map(|it| it.copy).zip(0..).collect();
         for (number, later) in places.iter().enumerate() {
             let Some((ended, end)) = first_end(later.message) else {
                 continue;
             };
-            for earlier in &places[..number] {
+            let Some((_, call)) = last_receive(&received, later.copy, *ended) else {
+                continue;
+            };
+            // Only who came with it can be overtaken: a group may have thousands.
+            let with_it = batches[call].iter().filter_map(|copy| numbers.get(copy));
+            let with_it: BTreeSet<usize> = with_it.copied().collect();
+            for earlier in with_it.range(..number).map(|number| &places[*number]) {
                 let before = first_end(earlier.message);
                 let in_order = before.is_some_and(|(seq, _)| {
                     seq <= ended
@@ -78,8 +93,10 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
                 message_id,
                 message: Some(message),
                 ..
+            } => {
+                messages.entry(message_id).or_insert(message);
             }
-            | Event::Delivered {
+            Event::Delivered {
                 message_id,
                 message: Some(message),
                 ..
@@ -143,12 +160,17 @@ fn received_together(
     later: &str,
     before: u64,
 ) -> Option<u64> {
-    let last = |copy: &str| {
-        let deliveries = received.get(copy)?.iter();
-        deliveries.rev().find(|(seq, _)| *seq < before)
-    };
+    let last = |copy| last_receive(received, copy, before);
     let ((_, first_call), (seq, call)) = (last(earlier)?, last(later)?);
     (first_call == call).then_some(*seq)
+}
+
+fn last_receive<'r>(
+    received: &'r BTreeMap<&str, Vec<(u64, CallId)>>,
+    copy: &str,
+    before: u64,
+) -> Option<&'r (u64, CallId)> {
+    received.get(copy)?.iter().rfind(|(seq, _)| *seq < before)
 }
 
 /// The call of each passage.
@@ -175,7 +197,7 @@ mod tests {
             let copy = format!("copy-of-{message}");
             story = story.sent(message, &copy).then(Event::Placed {
                 call: CallId(90),
-                queue: "orders.fifo".to_owned(),
+                queue: "orders.fifo".into(),
                 message_id: copy,
                 group: group.to_owned(),
                 sequence: format!("1884949646046769{number}"),
@@ -190,9 +212,9 @@ mod tests {
                 via: None,
                 call: CallId(call),
                 author: Author::Process(packer(1)),
-                queue: "orders.fifo".to_owned(),
-                message_id: format!("copy-of-{message}"),
-                receipt: format!("{message}-{call}"),
+                queue: "orders.fifo".into(),
+                message_id: format!("copy-of-{message}").into(),
+                receipt: format!("{message}-{call}").into(),
                 message: Some((*message).into()),
                 deliverable: true,
                 body: None,
@@ -250,7 +272,7 @@ mod tests {
                 incarnation: packer(1),
                 call: CallId(95),
                 message: Some(message.into()),
-                captured: std::collections::BTreeMap::new(),
+                captured: std::collections::BTreeMap::new().into(),
                 repeats: false,
             });
         }

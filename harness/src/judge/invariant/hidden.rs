@@ -2,8 +2,10 @@
 //! the visibility of its queue. The harness shortens that time to go on at once; what it
 //! would have been without the harness is judged here.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use rustc_hash::FxHashMap;
 
 use crate::history::Event;
 use crate::ids::{CallId, Incarnation};
@@ -13,10 +15,10 @@ pub(super) const NAME: &str = "a lost message comes back in time";
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     // By call: what a receive asks for, and what a fault made of any call.
-    let mut receives: HashMap<CallId, u64> = HashMap::new();
-    let mut lengthened: HashMap<CallId, u64> = HashMap::new();
+    let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
+    let mut lengthened: FxHashMap<CallId, u64> = FxHashMap::default();
     // By receipt: when it was asked, and for how long.
-    let mut hides: HashMap<&str, (u64, u64)> = HashMap::new();
+    let mut hides: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut dead: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut violations = Vec::new();
     for entry in evidence.entries {

@@ -1,7 +1,7 @@
 //! Stages that the manifest puts in an order are passed in that order, for each
 //! message.
 
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
 use crate::ids::{MessageName, StageName};
@@ -10,8 +10,8 @@ use crate::judge::{Evidence, Ledger, Violation};
 pub(super) const NAME: &str = "stages in their order";
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
-    let mut passed: BTreeSet<(&StageName, &MessageName)> = BTreeSet::new();
-    let mut counts: BTreeMap<&StageName, usize> = BTreeMap::new();
+    let mut passed: FxHashSet<(&StageName, &MessageName)> = FxHashSet::default();
+    let mut counts: FxHashMap<&StageName, usize> = FxHashMap::default();
     let mut violations = Vec::new();
     for entry in evidence.entries {
         let Event::Stage { stage, message, .. } = &entry.event else {
@@ -44,7 +44,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 });
             }
         }
-        if let Some(message) = message {
+        let is_asked_for = evidence.manifest.order.iter().any(|it| it.after == *stage);
+        if let Some(message) = message.as_ref().filter(|_| is_asked_for) {
             passed.insert((stage, message));
         }
     }

@@ -3,7 +3,9 @@
 //!
 //! One call may have been on its way when the end was answered; the second was not.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+
+use rustc_hash::FxHashMap;
 
 use crate::history::Event;
 use crate::ids::{Author, CallId};
@@ -16,9 +18,9 @@ const ON_THEIR_WAY: usize = 1;
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let unheard = unheard(evidence);
-    let mut owners: HashMap<&str, &Author> = HashMap::new();
-    let mut ended: HashMap<&str, u64> = HashMap::new();
-    let mut touched: HashMap<&str, Vec<u64>> = HashMap::new();
+    let mut owners: FxHashMap<&str, &Author> = FxHashMap::default();
+    let mut ended: FxHashMap<&str, u64> = FxHashMap::default();
+    let mut touched: FxHashMap<&str, Vec<u64>> = FxHashMap::default();
     for entry in evidence.entries {
         match &entry.event {
             Event::Delivered {
@@ -112,7 +114,7 @@ mod tests {
         let told = story.called(by, "ChangeMessageVisibility orders");
         let mut events = told.events().to_vec();
         if let Some(Event::Called { receipts, .. }) = events.last_mut() {
-            receipts.push(receipt.to_owned());
+            *receipts = vec![receipt.to_owned()].into();
         }
         Story::of(events).calling_from(told.last_call().0)
     }

@@ -1,6 +1,8 @@
 //! No attempt starts without a receive of its message.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use rustc_hash::FxHashMap;
 
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
@@ -19,8 +21,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .flat_map(|stage| &stage.roles)
         .collect();
     let whose = ledger.deliveries();
-    let mut receives: BTreeMap<&MessageName, Vec<u64>> = BTreeMap::new();
-    let mut starts: BTreeMap<&MessageName, Vec<u64>> = BTreeMap::new();
+    let mut receives: FxHashMap<&MessageName, Vec<u64>> = FxHashMap::default();
+    let mut starts: FxHashMap<&MessageName, Vec<u64>> = FxHashMap::default();
     let mut convicted = BTreeSet::new();
     let mut violations = Vec::new();
     for entry in evidence.entries {

@@ -6,12 +6,13 @@
 //! how long it stays hidden, and did nothing about it since. Whoever then uses the receipt of
 //! old had not let go.
 
-use std::collections::HashMap;
 use std::time::Duration;
+
+use rustc_hash::FxHashMap;
 
 use super::super::disturbance::Disturbance;
 use crate::history::{Entry, Event};
-use crate::ids::{Author, CallId, Incarnation};
+use crate::ids::{Author, CallId, Incarnation, MessageName};
 use crate::judge::{Evidence, Ledger, Violation};
 
 pub(super) const NAME: &str = "a message in hand is not delivered again";
@@ -29,20 +30,9 @@ struct Hold<'e> {
     used: u64,
     /// Whether that was to say how long it stays hidden: it may be given back so, or kept.
     hidden: bool,
-    /// Where its owner asked for more last.
-    let_go: u64,
 }
 
 impl Hold<'_> {
-    /// Whether its owner seems to be done with it.
-    fn is_let_go(&self) -> bool {
-        self.hidden || self.let_go > self.used
-    }
-
-    fn asked_for_more(&mut self, at: u64) {
-        self.let_go = self.let_go.max(at);
-    }
-
     fn used(&mut self, at: u64, hidden: bool) {
         self.used = at;
         self.hidden = hidden;
@@ -60,14 +50,19 @@ struct Followed {
 #[derive(Default)]
 struct Watch<'e> {
     /// The message of each delivery, by its entry.
-    whose: HashMap<u64, &'e str>,
+    whose: FxHashMap<u64, &'e str>,
     /// By copy.
-    holds: HashMap<&'e str, Hold<'e>>,
+    holds: FxHashMap<&'e str, Hold<'e>>,
     /// The copy of each receipt.
-    copies: HashMap<&'e str, &'e str>,
+    copies: FxHashMap<&'e str, &'e str>,
     /// By receipt.
-    followed: HashMap<&'e str, Followed>,
-    callers: HashMap<CallId, (u64, &'e Incarnation)>,
+    followed: FxHashMap<&'e str, Followed>,
+    callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
+    /// The copies of each message that were ever held. One owner may hold thousands, so nothing
+    /// looks through all holds.
+    of_message: FxHashMap<&'e str, Vec<&'e str>>,
+    /// Where each owner asked for more messages last.
+    asked_for_more: FxHashMap<&'e Incarnation, u64>,
     disturbance: Disturbance,
     found: Vec<Violation>,
 }
@@ -100,18 +95,10 @@ impl<'e> Watch<'e> {
                 message: Some(message),
                 ..
             } => {
-                let of = |hold: &&mut Hold<'_>| {
-                    hold.owner == incarnation && self.whose.get(&hold.at) == Some(&message.as_str())
-                };
-                for hold in self.holds.values_mut().filter(of) {
-                    hold.used(entry.seq, false);
-                }
+                self.used_for(message, incarnation, entry.seq, false);
             }
             Event::Receiving { incarnation, .. } => {
-                let holds = self.holds.values_mut();
-                for hold in holds.filter(|hold| hold.owner == incarnation) {
-                    hold.asked_for_more(entry.seq);
-                }
+                self.asked_for_more.insert(incarnation, entry.seq);
             }
             Event::Deleted { receipt, .. } | Event::Expired { receipt, .. } => self.end(receipt),
             Event::VisibilityChanged {
@@ -156,20 +143,32 @@ impl<'e> Watch<'e> {
                 self.found.push(late.violation);
             }
         }
-        let asks = actions.iter().any(|action| action == "ReceiveMessage");
+        if actions.iter().any(|action| action == "ReceiveMessage") {
+            self.asked_for_more.insert(by, entry.seq);
+        }
         let hides = actions
             .iter()
             .any(|action| action.starts_with("ChangeMessageVisibility"));
-        for hold in self.holds.values_mut().filter(|hold| hold.owner == by) {
-            if asks {
-                hold.asked_for_more(entry.seq);
-            }
-            let is_about = receipts.iter().any(|receipt| receipt == hold.receipt)
-                || messages
-                    .iter()
-                    .any(|message| self.whose.get(&hold.at) == Some(&message.as_str()));
-            if is_about {
+        for receipt in receipts {
+            let copy = self.copies.get(receipt.as_str());
+            let hold = copy.and_then(|copy| self.holds.get_mut(copy));
+            if let Some(hold) = hold.filter(|hold| hold.owner == by && hold.receipt == receipt) {
                 hold.used(entry.seq, hides);
+            }
+        }
+        for message in messages {
+            self.used_for(message, by, entry.seq, hides);
+        }
+    }
+
+    /// Somebody did something about a message: so about each copy of it that it holds.
+    fn used_for(&mut self, message: &MessageName, by: &Incarnation, at: u64, hides: bool) {
+        for copy in self.of_message.get(message.as_str()).into_iter().flatten() {
+            if let Some(hold) = self.holds.get_mut(copy)
+                && hold.owner == by
+                && self.whose.get(&hold.at) == Some(&message.as_str())
+            {
+                hold.used(at, hides);
             }
         }
     }
@@ -188,7 +187,7 @@ impl<'e> Watch<'e> {
             return;
         };
         if let Some(earlier) = self.holds.remove(message_id.as_str())
-            && earlier.queue == queue
+            && earlier.queue == queue.as_str()
             && !self.disturbance.is_since(earlier.asked)
         {
             let name = self.whose.get(&entry.seq).copied().unwrap_or(message_id);
@@ -203,7 +202,8 @@ impl<'e> Watch<'e> {
                 evidence: vec![earlier.at, entry.seq],
             };
             // Who gets it again itself was asking for more.
-            let let_go = earlier.owner == owner || earlier.is_let_go();
+            let asked = self.asked_for_more.get(earlier.owner);
+            let let_go = earlier.owner == owner || earlier.hidden || asked > Some(&earlier.used);
             if !let_go {
                 self.found.push(violation.clone());
             }
@@ -220,8 +220,13 @@ impl<'e> Watch<'e> {
                 asked: self.callers.get(call).map_or(entry.seq, |(at, _)| *at),
                 used: entry.seq,
                 hidden: false,
-                let_go: 0,
             };
+            if let Some(message) = self.whose.get(&entry.seq) {
+                let copies = self.of_message.entry(message).or_default();
+                if !copies.contains(&message_id.as_str()) {
+                    copies.push(message_id);
+                }
+            }
             self.copies.insert(receipt, message_id);
             self.holds.insert(message_id, hold);
         }
@@ -305,7 +310,7 @@ mod tests {
         let late = story.called(&packer(1), "DeleteMessage orders");
         let mut events = late.events().to_vec();
         if let Some(Event::Called { receipts, .. }) = events.last_mut() {
-            receipts.push(receipt);
+            *receipts = vec![receipt].into();
         }
         assert_eq!(told(&Story::of(events)).len(), 1);
     }

@@ -282,13 +282,13 @@ mod writing {
             .declared("M1", None)
             .then(crate::history::Event::Performed {
                 dependency: "carrier".into(),
-                request: "POST /parcels".to_owned(),
-                route: Some("POST /parcels".to_owned()),
+                request: "POST /parcels".into(),
+                route: Some("POST /parcels".into()),
                 write: true,
                 repeated: false,
                 message: None,
                 job: Some(crate::judge::story::job("M1")),
-                others: Vec::new(),
+                others: Vec::new().into(),
                 group: None,
                 bare: false,
                 status: 202,

@@ -1,6 +1,6 @@
 //! A client is told of its own job, and of nothing that is not durable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
 use crate::ids::MessageName;
@@ -11,9 +11,9 @@ pub(super) const NAME: &str = "a client is told of its own durable job";
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let made = jobs_made(evidence);
-    let with_jobs: BTreeSet<&MessageName> = made.values().flatten().copied().collect();
+    let with_jobs: FxHashSet<&MessageName> = made.values().flatten().copied().collect();
     let durable = Durable::of(evidence);
-    let mut told: BTreeMap<&str, &MessageName> = BTreeMap::new();
+    let mut told: FxHashMap<&str, &MessageName> = FxHashMap::default();
     let mut violations = Vec::new();
     for entry in evidence.entries {
         let Event::Accepted { message, job } = &entry.event else {
@@ -21,7 +21,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         };
         let first = *told.entry(job).or_insert(message);
         let owners = made.get(job.as_str());
-        let wrong = if owners.is_some_and(|owners| !owners.contains(message)) {
+        let wrong = if owners.is_some_and(|owners| !owners.contains(&message)) {
             Some(format!(
                 "the client of {message} was told job {job}, which was made for another message"
             ))
@@ -61,7 +61,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 /// A job that never passes the stage convicts nobody here: the answer to its commit may
 /// have been lost, and what was never durable at all is lost, which is another rule's.
 struct Durable<'e> {
-    of: BTreeMap<&'e MessageName, u64>,
+    of: FxHashMap<&'e MessageName, u64>,
     /// Passages whose message was not known: where ids mean nothing before a client knows
     /// them, any of these may be anybody's.
     of_nobody: Option<u64>,
@@ -70,7 +70,7 @@ struct Durable<'e> {
 impl<'e> Durable<'e> {
     fn of(evidence: Evidence<'e>) -> Self {
         let wanted = evidence.manifest.messages.submit.durable();
-        let (mut of, mut of_nobody) = (BTreeMap::new(), None);
+        let (mut of, mut of_nobody) = (FxHashMap::default(), None);
         for entry in evidence.entries {
             match &entry.event {
                 Event::Stage { stage, message, .. } if Some(stage) == wanted => match message {
@@ -96,8 +96,8 @@ impl<'e> Durable<'e> {
 }
 
 /// For whom jobs were made, as far as stages capture their ids.
-fn jobs_made(evidence: Evidence<'_>) -> BTreeMap<&str, BTreeSet<&MessageName>> {
-    let mut made: BTreeMap<&str, BTreeSet<&MessageName>> = BTreeMap::new();
+fn jobs_made(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
+    let mut made: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
     for entry in evidence.entries {
         if let Event::Stage {
             message: Some(message),
@@ -106,7 +106,7 @@ fn jobs_made(evidence: Evidence<'_>) -> BTreeMap<&str, BTreeSet<&MessageName>> {
         } = &entry.event
             && let Some(job) = captured.get(JOB)
         {
-            made.entry(job).or_default().insert(message);
+            made.entry(job).or_default().push(message);
         }
     }
     made

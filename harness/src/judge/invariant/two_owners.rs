@@ -4,7 +4,7 @@
 //! A system that is idempotent comes out right all the same, and a queue may deliver a
 //! message twice at any time: so this is told, and fails only where a manifest says so.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
@@ -24,7 +24,9 @@ struct Tenure<'e> {
 }
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    let tenures = tenures(evidence, ledger);
+    let mut tenures = Vec::from_iter(tenures(evidence, ledger));
+    tenures.retain(|(_, of_message)| of_message.len() > 1);
+    tenures.sort_unstable_by_key(|(message, _)| *message);
     let mut violations = Vec::new();
     for (message, tenures) in tenures {
         let overlaps = tenures.iter().enumerate().find_map(|(place, one)| {
@@ -57,10 +59,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 fn tenures<'e>(
     evidence: Evidence<'e>,
     ledger: &'e Ledger,
-) -> BTreeMap<&'e MessageName, Vec<Tenure<'e>>> {
+) -> FxHashMap<&'e MessageName, Vec<Tenure<'e>>> {
     let whose = ledger.deliveries();
-    let mut tenures: BTreeMap<&MessageName, Vec<Tenure<'e>>> = BTreeMap::new();
-    let mut calls: HashMap<CallId, (&Incarnation, &[MessageName])> = HashMap::new();
+    let mut tenures: FxHashMap<&MessageName, Vec<Tenure<'e>>> = FxHashMap::default();
+    let mut calls: FxHashMap<CallId, (&Incarnation, &[MessageName])> = FxHashMap::default();
     let of_queues = calls_of_queues(evidence);
     let work = Work::of(evidence.manifest);
     for entry in evidence.entries {
@@ -134,7 +136,7 @@ fn tenures<'e>(
 
 /// The latest tenure of this owner.
 fn latest<'t, 'e>(
-    tenures: &'t mut BTreeMap<&'e MessageName, Vec<Tenure<'e>>>,
+    tenures: &'t mut FxHashMap<&'e MessageName, Vec<Tenure<'e>>>,
     message: &MessageName,
     by: &Incarnation,
 ) -> Option<&'t mut Tenure<'e>> {
@@ -143,7 +145,7 @@ fn latest<'t, 'e>(
 }
 
 /// Calls by which messages come and go: they are no work.
-fn calls_of_queues(evidence: Evidence<'_>) -> HashSet<CallId> {
+fn calls_of_queues(evidence: Evidence<'_>) -> FxHashSet<CallId> {
     let entries = evidence.entries.iter();
     entries
         .filter_map(|entry| match &entry.event {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use rustc_hash::FxHashMap;
+
 use crate::history::Event;
 use crate::ids::MessageName;
 use crate::judge::{Account, Evidence, Ledger, Violation};
@@ -58,7 +60,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 fn never(
     evidence: Evidence<'_>,
     (message, account): (&MessageName, &Account),
-    routes: &BTreeMap<u64, &str>,
+    routes: &FxHashMap<u64, &str>,
 ) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (ended, end) in &account.ends {
@@ -110,7 +112,7 @@ fn groups(evidence: Evidence<'_>) -> Vec<Violation> {
 }
 
 /// Where each write was performed.
-fn routes(evidence: Evidence<'_>) -> BTreeMap<u64, &str> {
+fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
     evidence
         .entries
         .iter()
@@ -131,7 +133,7 @@ mod tests {
         let mut entries = Story::new().shipped("M1").quiet().entries();
         for entry in &mut entries {
             if let Event::Performed { route, .. } = &mut entry.event {
-                *route = Some("POST /parcels".to_owned());
+                *route = Some("POST /parcels".into());
             }
         }
         let mut manifest = MANIFEST.clone();

@@ -1,5 +1,6 @@
 //! What is entered in an account, each thing at its place in the history.
 
+use crate::ids::CallId;
 use crate::judge::{Account, Deletion};
 
 #[derive(Clone, Debug)]
@@ -34,18 +35,27 @@ impl Account {
             }
             Happened::Deleted(deletion) => {
                 if let Some(copy) = &deletion.copy {
-                    self.deleted.insert(copy.clone(), deletion.at);
+                    self.deleted.insert(copy, deletion.at);
                 }
                 let place = self.deletions.partition_point(|one| one.at < deletion.at);
+                self.deletions.reserve_exact(1);
                 self.deletions.insert(place, deletion);
             }
         }
     }
 
     fn took(&mut self, copy: Option<&str>, seq: u64) {
-        if let Some(copy) = copy {
-            self.sent.entry(copy.to_owned()).or_insert(seq);
+        if let Some(copy) = copy.filter(|copy| self.sent.get(*copy).is_none()) {
+            self.sent.insert(copy, seq);
         }
+    }
+
+    pub(super) fn enter_end(&mut self, (seq, call): (u64, CallId), end: &str, repeats: bool) {
+        if !repeats {
+            self.ends.reserve_exact(1);
+            self.ends.push((seq, end.to_owned()));
+        }
+        self.ended_at.push(call);
     }
 
     pub(super) fn enter_write(&mut self, seq: u64, what: Write) {

@@ -138,7 +138,7 @@ fn at_the_limit(messages: usize) -> Vec<Entry> {
             message: MessageName::new(format!("M{number}")),
             limit: 2,
             counted: Some(2),
-            content: Some(crate::history::Blob::of(b"content")),
+            content: Some(crate::history::Blob::of(b"content").into()),
             last_stage: Some("weighing".to_owned()),
         });
     }

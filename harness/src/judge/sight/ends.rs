@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashSet;
+
 use super::{listed, named};
 use crate::history::Event;
 use crate::ids::{Author, CallId, DependencyName, MessageName, StageName};
@@ -27,7 +29,7 @@ struct Stages<'e> {
     passed: BTreeSet<&'e StageName>,
     of_nobody: BTreeMap<&'e StageName, Vec<u64>>,
     /// Calls at which some stage was passed.
-    calls: BTreeSet<CallId>,
+    calls: FxHashSet<CallId>,
 }
 
 impl<'e> Stages<'e> {
@@ -35,7 +37,7 @@ impl<'e> Stages<'e> {
         let mut stages = Self {
             passed: BTreeSet::new(),
             of_nobody: BTreeMap::new(),
-            calls: BTreeSet::new(),
+            calls: FxHashSet::default(),
         };
         for entry in evidence.entries {
             if let Event::Stage {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashSet;
+
 use super::{listed, named};
 use crate::history::{Attribution, Event};
 use crate::ids::{DependencyName, MessageName, RoleName, StageName};
@@ -18,12 +20,23 @@ pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
 /// Job ids that clients were told and that no call of the system ever named, while it sent,
 /// received or ended what belongs to nobody: they are not the ids that it works with.
 fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let is_nobodys = |event: &Event| {
+        matches!(
+            event,
+            Event::Sent { message: None, .. } | Event::Delivered { message: None, .. }
+        )
+    };
+    let entries = evidence.entries.iter();
+    let of_nobody = entries.filter(|entry| is_nobodys(&entry.event));
+    let mut of_nobody: Vec<u64> = of_nobody.map(|entry| entry.seq).collect();
+    if of_nobody.is_empty() {
+        return Vec::new();
+    }
     let mut strange: BTreeMap<&MessageName, &String> = ledger
         .accounts
         .iter()
         .filter_map(|(message, account)| Some((message, account.job.as_ref()?)))
         .collect();
-    let mut of_nobody = Vec::new();
     for entry in evidence.entries {
         match &entry.event {
             Event::Called {
@@ -43,14 +56,11 @@ fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
             | Event::Alias { message, .. } => {
                 strange.remove(message);
             }
-            Event::Sent { message: None, .. } | Event::Delivered { message: None, .. } => {
-                of_nobody.push(entry.seq);
-            }
             _ => {}
         }
     }
     // Copies that became known later are somebody's.
-    let known: BTreeSet<u64> = ledger
+    let known: FxHashSet<u64> = ledger
         .accounts
         .values()
         .flat_map(|account| account.sent.values().chain(&account.delivered))
@@ -124,8 +134,15 @@ fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
         }) => (!manifest.messages.recognise.contains_key(dependency)).then_some(dependency),
         _ => None,
     };
+    if manifest
+        .stages
+        .keys()
+        .all(|stage| inferred(stage).is_none())
+    {
+        return Vec::new();
+    }
     let delivered = ledger.deliveries();
-    let mut received: BTreeMap<&RoleName, BTreeSet<&MessageName>> = BTreeMap::new();
+    let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
     let mut made: BTreeSet<&MessageName> = BTreeSet::new();
     for entry in evidence.entries {
         match &entry.event {

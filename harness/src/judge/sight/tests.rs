@@ -46,9 +46,9 @@ fn wrote_unnamed(story: Story, actions: &[&str]) -> Story {
             dependency: "database".into(),
             summary: Text::default(),
             actions: actions.iter().map(ToString::to_string).collect(),
-            messages: vec!["M1".into()],
+            messages: vec!["M1".into()].into(),
             attribution: Attribution::Id,
-            receipts: Vec::new(),
+            receipts: Vec::new().into(),
             content: None,
         })
         .then(Event::Replied {
@@ -155,12 +155,12 @@ fn a_write_whose_job_cannot_be_told_is_asked_for() {
         Story::new().shipped("M1").quiet().then(Event::Performed {
             route: None,
             dependency: "carrier".into(),
-            request: "POST /parcels".to_owned(),
+            request: "POST /parcels".into(),
             write: true,
             repeated: false,
             message: None,
             job: job.map(str::to_owned),
-            others: Vec::new(),
+            others: Vec::new().into(),
             group: None,
             bare: false,
             status: 202,

@@ -249,7 +249,7 @@ impl Coordinator {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),
                 call: call.id,
-                captured: subject.captured.clone(),
+                captured: subject.captured.clone().into(),
             })
         };
         (0..open.more).map(deferred).collect()

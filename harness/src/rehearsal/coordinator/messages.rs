@@ -42,7 +42,7 @@ impl Coordinator {
             message: message.clone(),
             kind: "foreign".to_owned(),
             kills: None,
-            content,
+            content: content.into(),
         });
     }
 
@@ -139,8 +139,8 @@ impl Coordinator {
         let mut state = self.state();
         let entry = self.0.history.append(Event::Performed {
             dependency,
-            request,
-            route: performed.route.clone(),
+            request: request.into(),
+            route: performed.route.as_deref().map(Into::into),
             write: performed.write,
             repeated: performed.repeated,
             message,

@@ -56,7 +56,7 @@ impl Coordinator {
                 (
                     Event::Placed {
                         call,
-                        queue,
+                        queue: queue.into(),
                         message_id,
                         group,
                         sequence,
@@ -204,9 +204,9 @@ impl Coordinator {
             call: call.id,
             via: Some((call.connection, call.dependency.clone())),
             author: call.author.clone(),
-            queue,
-            message_id,
-            receipt: receipt.to_owned(),
+            queue: queue.into(),
+            message_id: message_id.into(),
+            receipt: receipt.into(),
             message,
             deliverable,
             body: self.0.history.content(body.as_bytes()),

@@ -33,7 +33,7 @@ impl Coordinator {
             shape: Some(shape.clone()),
             messages: messages.iter().cloned().collect(),
             attribution,
-            receipts: asks.receipts(),
+            receipts: asks.receipts().into(),
             content: None,
         };
         let began = self.0.history.append_call(called, asks.said());

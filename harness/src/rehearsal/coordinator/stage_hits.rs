@@ -108,7 +108,7 @@ impl Coordinator {
                 incarnation: incarnation.clone(),
                 call: call.id,
                 message: message.clone(),
-                captured: subject.captured.clone(),
+                captured: subject.captured.clone().into(),
                 repeats,
             });
             if message.is_some() {

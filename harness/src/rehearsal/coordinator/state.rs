@@ -269,12 +269,6 @@ impl State {
     /// The one message that an author has in hand, if it is one.
     pub(super) fn sole_in_hand(&self, author: &Author) -> Option<MessageName> {
         let incarnation = author.incarnation()?;
-        self.deliveries(|all| {
-            let (held, unsettled) = (all.held_by(incarnation), all.unsettled_of(incarnation));
-            match (held.as_slice(), unsettled.as_slice()) {
-                ([one], _) | ([], [one]) => one.message.clone(),
-                _ => None,
-            }
-        })
+        self.deliveries(|all| all.sole_of(incarnation)?.message.clone())
     }
 }

@@ -13,14 +13,9 @@ impl ScenarioWorld {
         let draw = if passed {
             Record::without_calls
         } else {
-            Record::of
+            Record::whole
         };
-        let mut record = rehearsal.history().read(|entries| {
-            draw(judge::Evidence {
-                manifest: rehearsal.manifest(),
-                entries,
-            })
-        });
+        let mut record = rehearsal.with_ledger(draw);
         if !passed {
             let processes = self.directory.join("processes");
             let history = rehearsal.history();

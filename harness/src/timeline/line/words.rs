@@ -89,7 +89,7 @@ pub(super) fn of_handling(event: &Event) -> Option<Draft> {
             ..
         } => {
             let mut what = format!("passed `{stage}`");
-            for (name, value) in captured {
+            for (name, value) in captured.pairs() {
                 let _ = write!(what, ", {name} {value}");
             }
             Draft::new(LineKind::Stage, Notable, what)

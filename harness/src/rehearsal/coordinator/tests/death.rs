@@ -294,7 +294,7 @@ async fn an_unordered_death_is_announced_only_by_what_was_in_hand() {
             message: "M1".into(),
             kind: "poison".to_owned(),
             kills: Some("packer".to_owned()),
-            content: history.blob(b""),
+            content: history.blob(b"").into(),
         });
         let _ = bench.receives(&bench.packer, &[in_hand]).await;
         bench

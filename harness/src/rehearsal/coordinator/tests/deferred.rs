@@ -199,7 +199,7 @@ async fn a_death_with_what_is_named_later_was_announced() {
         message: "M1".into(),
         kind: "deadly".to_owned(),
         kills: Some("packer".to_owned()),
-        content: crate::history::Blob::of(b"plain"),
+        content: crate::history::Blob::of(b"plain").into(),
     });
     bench.coordinator.submitting(&"M1".into());
     let _ = bench.receives(&bench.packer, &["M1"]).await;

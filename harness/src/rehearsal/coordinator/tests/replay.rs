@@ -20,9 +20,9 @@ async fn a_recorded_history_replays_to_the_state_of_the_live_run() {
     bench.coordinator.history().append(Event::Began {
         schema: SCHEMA,
         system: String::new(),
-        run: String::new(),
-        scenario: String::new(),
-        place: String::new(),
+        run: String::new().into(),
+        scenario: String::new().into(),
+        place: String::new().into(),
         seed: 1,
         versions: BTreeMap::new(),
     });

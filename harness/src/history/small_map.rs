@@ -1,0 +1,112 @@
+//! A map for one or two entries. A `BTreeMap` takes room for eleven at its first.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Values by texts, in the order of those. Inserting takes linear time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SmallMap<V>(Vec<(String, V)>);
+
+impl<V> Default for SmallMap<V> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<V> SmallMap<V> {
+    fn place(&self, key: &str) -> Result<usize, usize> {
+        self.0
+            .binary_search_by(|(known, _)| known.as_str().cmp(key))
+    }
+
+    pub fn get<K: Borrow<str> + ?Sized>(&self, key: &K) -> Option<&V> {
+        self.place(key.borrow()).ok().map(|place| &self.0[place].1)
+    }
+
+    pub fn insert(&mut self, key: &str, value: V) {
+        match self.place(key) {
+            Ok(place) => self.0[place].1 = value,
+            Err(place) => {
+                self.0.reserve_exact(1);
+                self.0.insert(place, (key.to_owned(), value));
+            }
+        }
+    }
+
+    pub fn remove(&mut self, key: &str) {
+        if let Ok(place) = self.place(key) {
+            self.0.remove(place);
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn pairs(&self) -> impl Iterator<Item = (&String, &V)> {
+        self.0.iter().map(|(key, value)| (key, value))
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().map(|(key, _)| key)
+    }
+
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.0.iter().map(|(_, value)| value)
+    }
+}
+
+impl<V> From<BTreeMap<String, V>> for SmallMap<V> {
+    fn from(map: BTreeMap<String, V>) -> Self {
+        let mut pairs = Vec::with_capacity(map.len());
+        pairs.extend(map);
+        Self(pairs)
+    }
+}
+
+impl<V: Serialize> Serialize for SmallMap<V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.pairs())
+    }
+}
+
+impl<'de, V: Deserialize<'de>> Deserialize<'de> for SmallMap<V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        BTreeMap::deserialize(deserializer).map(Self::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn it_is_a_sorted_map(
+            steps in prop::collection::vec(("[a-d]{0,2}", any::<Option<u8>>()), 0..30),
+        ) {
+            let (mut small, mut model) = (SmallMap::default(), BTreeMap::new());
+            for (key, value) in steps {
+                prop_assert_eq!(small.get(&key), model.get(&key));
+                if let Some(value) = value {
+                    small.insert(&key, value);
+                    model.insert(key, value);
+                } else {
+                    small.remove(&key);
+                    model.remove(&key);
+                }
+            }
+            let written = serde_json::to_string(&model).unwrap();
+            prop_assert_eq!(&serde_json::to_string(&small).unwrap(), &written);
+            prop_assert_eq!(serde_json::from_str::<SmallMap<u8>>(&written).unwrap(), small);
+        }
+    }
+}
