@@ -1,11 +1,8 @@
 //! Rehearsals of 100, 1,000 and 10,000 messages of the document service: how long they take,
-//! how much memory and processor time the harness takes, how large their histories are, and
-//! what a call costs as the history grows. `MESSAGES=100,1000 cargo bench --bench scale` says
-//! which.
+//! how much memory and processor time the harness takes, and how large their histories are.
+//! `MESSAGES=100,1000 cargo bench --bench scale` says which.
 //!
-//! The system is built in the release profile, too. The median of a call is that of a worker's
-//! `BEGIN`, which costs the database nothing, in the thousand of them that come after the
-//! 1,000th, 10,000th and 100,000th call.
+//! The system is built in the release profile, too.
 
 #![allow(unreachable_pub)]
 #![expect(
@@ -14,23 +11,18 @@
     reason = "a benchmark prints or fails"
 )]
 
-use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rehearsal::history::{self, Event};
-
-const AFTER: [usize; 3] = [1_000, 10_000, 100_000];
+use rehearsal::history;
 
 fn main() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let root = root.canonicalize().unwrap();
     let wanted = std::env::var("MESSAGES").unwrap_or_else(|_| "100,1000,10000".to_owned());
-    println!(
-        "messages      took  harness cpu  resident   history  entries  p50 of a BEGIN after so many calls"
-    );
+    println!("messages      took  harness cpu  resident   history  entries");
     for count in wanted.split(',').map(|count| count.parse().unwrap()) {
         run(&root, count);
     }
@@ -66,18 +58,13 @@ fn run(root: &Path, count: usize) {
     let size = fs::metadata(&history).unwrap().len() / 1024;
     let entries = history::read(&history).unwrap();
     let took = Duration::from_micros(entries.last().unwrap().at_us);
-    let medians: Vec<String> = AFTER
-        .iter()
-        .filter_map(|after| Some(format!("{after}: {} µs", median(&entries, *after)?)))
-        .collect();
     println!(
-        "{count:>8} {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}  {}",
+        "{count:>8} {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}",
         took.as_secs_f64(),
         cpu.as_secs_f64(),
         resident / 1024,
         size,
         entries.len(),
-        medians.join(", ")
     );
 }
 
@@ -151,36 +138,4 @@ fn history_in(reports: &Path) -> PathBuf {
         .map(|path| path.join("history.jsonl"))
         .find(|path| path.is_file())
         .unwrap()
-}
-
-/// The median of what a worker's `BEGIN` takes, in microseconds, after so many calls.
-fn median(entries: &[history::Entry], after: usize) -> Option<u64> {
-    let (mut open, mut times, mut calls) = (HashMap::new(), Vec::new(), 0);
-    for entry in entries {
-        match &entry.event {
-            Event::Called {
-                call,
-                author,
-                summary,
-                ..
-            } => {
-                calls += 1;
-                let by_worker = author
-                    .incarnation()
-                    .is_some_and(|by| by.role.as_str() == "worker");
-                if calls >= after && by_worker && &**summary == "BEGIN" {
-                    open.insert(*call, entry.at_us);
-                }
-            }
-            Event::Replied { call, .. } => {
-                times.extend(open.remove(call).map(|began| entry.at_us - began));
-            }
-            _ => {}
-        }
-        if times.len() >= 1_000 {
-            break;
-        }
-    }
-    times.sort_unstable();
-    (times.len() >= 100).then(|| times[times.len() / 2])
 }

@@ -17,8 +17,6 @@ use self::proxies::Toxiproxy;
 
 /// The routes take turns, so that whatever else the machine does meets each of them.
 const TURNS: usize = 20;
-/// Of each connection in one turn.
-const ROUND_TRIPS: usize = 500;
 
 /// The ways to one server.
 pub(crate) struct Routes {
@@ -26,6 +24,8 @@ pub(crate) struct Routes {
     copying: SocketAddr,
     toxiproxy: Option<Toxiproxy>,
     tap: Tap,
+    /// Of each connection in one turn.
+    round_trips: usize,
     /// Dropped last: the proxies run on it.
     _runtime: Runtime,
 }
@@ -46,7 +46,17 @@ impl Routes {
             copying: runtime.block_on(proxies::copying(server)),
             toxiproxy,
             tap: tap.expect("a free port"),
+            round_trips: 500,
             _runtime: runtime,
+        }
+    }
+
+    /// For round trips that take long.
+    #[allow(dead_code, reason = "most benches have short ones")]
+    pub(crate) fn in_turns_of(self, round_trips: usize) -> Self {
+        Self {
+            round_trips,
+            ..self
         }
     }
 
@@ -68,6 +78,7 @@ impl Routes {
         for connections in [1, 16] {
             let route = |(name, address)| Route {
                 name,
+                round_trips: self.round_trips,
                 clients: (0..connections).map(|_| connect(address)).collect(),
                 times: Vec::new(),
                 took: Duration::ZERO,
@@ -86,6 +97,7 @@ impl Routes {
 
 struct Route<C> {
     name: &'static str,
+    round_trips: usize,
     clients: Vec<C>,
     times: Vec<Duration>,
     took: Duration,
@@ -101,8 +113,9 @@ impl<C: FnMut() + Send> Route<C> {
     fn take_turn(&mut self) {
         let begun = Instant::now();
         std::thread::scope(|scope| {
-            let clients = self.clients.iter_mut();
-            let threads: Vec<_> = clients.map(|it| scope.spawn(|| timed(it))).collect();
+            let (clients, count) = (self.clients.iter_mut(), self.round_trips);
+            let spawn = |client| scope.spawn(move || timed(client, count));
+            let threads: Vec<_> = clients.map(spawn).collect();
             for thread in threads {
                 self.times.extend(thread.join().expect("a client"));
             }
@@ -120,11 +133,11 @@ impl<C: FnMut() + Send> Route<C> {
     }
 }
 
-fn timed(round_trip: &mut impl FnMut()) -> Vec<Duration> {
+fn timed(round_trip: &mut impl FnMut(), count: usize) -> Vec<Duration> {
     let one = |_| {
         let begun = Instant::now();
         round_trip();
         begun.elapsed()
     };
-    (0..ROUND_TRIPS).map(one).collect()
+    (0..count).map(one).collect()
 }

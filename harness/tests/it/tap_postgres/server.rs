@@ -131,7 +131,7 @@ impl Server {
 
     fn start_on(&self, port: u16) -> Output {
         let options = format!(
-            "-p {port} -k {} -c listen_addresses=127.0.0.1 -c fsync=off -c max_connections=60 \
+            "-p {port} -k {} -c listen_addresses=127.0.0.1 -c fsync=off -c max_connections=80 \
              -c client_connection_check_interval=100ms -c max_prepared_transactions=4",
             self.root.path().display()
         );

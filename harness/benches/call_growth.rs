@@ -1,0 +1,174 @@
+//! What a call costs after 1,000, 10,000 and 100,000 others, inside a real rehearsal and as its
+//! caller sees it: `cargo bench --bench call_growth`.
+//!
+//! This program is the rehearsed worker, too. It makes 40 calls to PostgreSQL for each message,
+//! which name no message. At each mark it times a thousand of them, in turns with the same call
+//! made directly and through Toxiproxy: those show what the machine did meanwhile.
+
+#![allow(unreachable_pub)]
+#![expect(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a benchmark prints or fails"
+)]
+
+mod database;
+#[path = "round_trip/http.rs"]
+#[expect(dead_code, reason = "other benches need more")]
+mod http;
+#[path = "../tests/it/needs.rs"]
+#[expect(dead_code, reason = "tests need more")]
+mod needs;
+#[path = "round_trip/proxies.rs"]
+#[expect(dead_code, reason = "other benches need more")]
+mod proxies;
+
+use std::fs;
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use aws_sdk_sqs::config::{BehaviorVersion, Credentials, Region};
+
+const MARKS: [usize; 3] = [1_000, 10_000, 100_000];
+const CALLS_A_MESSAGE: usize = 40;
+
+const MANIFEST: &str = r#"
+version: 1
+name: growth
+dependencies:
+  database: { protocol: postgres, provide: external, url: "DATABASE" }
+  queue: { protocol: sqs, provide: embedded, queues: { jobs: {} } }
+  outside: { protocol: http, provide: stub, routes: [{ on: POST /done, job: { body: $.job } }] }
+processes:
+  worker:
+    command: ["PROGRAM", work, "${root}", "${database.url}", "${queue.url}", "${queue.jobs.url}", "${outside.url}"]
+    consumes: queue/jobs
+messages:
+  submit: { queue: queue/jobs, body: { job: "${message.uuid}" } }
+  recognise: { queue: [{ body: $.job }], outside: [{ body: $.job }], database: any-bind }
+stages: { done: { process: worker, after: { dependency: outside, request: POST /done } } }
+terminal: { completed: { stage: done } }
+totals: { completed: { witness: { add: [done], distinct: true } } }
+limits: { step: 20m, scenario: 30m, quiet: 10m }
+"#;
+
+fn main() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.as_slice() {
+        [role, root, database, endpoint, queue, outside] if role == "work" => {
+            work(Path::new(root), database, (endpoint, queue), outside);
+        }
+        _ => rehearse(),
+    }
+}
+
+fn rehearse() {
+    let Some(server) = database::server() else {
+        return;
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
+    let toxiproxy = proxies::Toxiproxy::start(server.address);
+    let mut routes = vec![format!("direct {}", server.address)];
+    routes.extend(
+        toxiproxy
+            .iter()
+            .map(|it| format!("toxiproxy {}", it.address)),
+    );
+    write("routes", &routes.join("\n"));
+    let program = std::env::current_exe().unwrap();
+    let manifest = MANIFEST
+        .replace("DATABASE", &database::url(server.address))
+        .replace("PROGRAM", program.to_str().unwrap());
+    write("rehearsal.yaml", &manifest);
+    let count = MARKS[MARKS.len() - 1] / CALLS_A_MESSAGE;
+    let feature = format!(
+        "Feature: Growth\n\n  Scenario: calls\n    Given the messages M1 to M{count}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
+    );
+    write("growth.feature", &feature);
+    let run = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+        .arg("growth.feature")
+        .current_dir(&directory)
+        .output()
+        .unwrap();
+    let said = [run.stdout, run.stderr].concat();
+    assert!(run.status.success(), "{}", String::from_utf8_lossy(&said));
+    println!("after calls  route        p50 µs    p99 µs  times direct");
+    let figures = fs::read_to_string(directory.path().join("figures"));
+    print!("{}", figures.unwrap());
+}
+
+fn work(root: &Path, tapped: &str, (endpoint, queue): (&str, &str), outside: &str) {
+    let others = fs::read_to_string(root.join("routes")).unwrap();
+    let others = others.lines().map(|line| line.split_once(' ').unwrap());
+    let mut routes: Vec<_> = others
+        .map(|(name, address)| (name, database::url(address.parse().unwrap())))
+        .chain([("rehearsal", tapped.to_owned())])
+        .map(|(name, url)| (name, database::selecting(&url)))
+        .collect();
+    let outside: SocketAddr = outside.trim_start_matches("http://").parse().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let client = client(endpoint);
+    let mut figures = fs::File::create(root.join("figures")).unwrap();
+    let mut calls = 0;
+    loop {
+        let receive = client.receive_message().queue_url(queue);
+        let received = runtime.block_on(receive.wait_time_seconds(1).send());
+        for message in received.unwrap().messages() {
+            for _ in 0..CALLS_A_MESSAGE {
+                routes.last_mut().unwrap().1();
+                calls += 1;
+                if MARKS.contains(&calls) {
+                    measure(calls, &mut routes, &mut figures);
+                }
+            }
+            let body = message.body().unwrap();
+            let request = format!(
+                "POST /done HTTP/1.1\r\nhost: outside\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
+            http::connect(outside, request.as_bytes())();
+            let delete = client.delete_message().queue_url(queue);
+            let delete = delete.receipt_handle(message.receipt_handle().unwrap());
+            runtime.block_on(delete.send()).unwrap();
+        }
+    }
+}
+
+fn client(endpoint: &str) -> aws_sdk_sqs::Client {
+    let configuration = aws_sdk_sqs::Config::builder()
+        .behavior_version(BehaviorVersion::latest())
+        .region(Region::new("us-east-1"))
+        .endpoint_url(endpoint)
+        .credentials_provider(Credentials::new("bench", "bench", None, None, "bench"))
+        .http_client(aws_smithy_http_client::Builder::new().build_http());
+    aws_sdk_sqs::Client::from_conf(configuration.build())
+}
+
+/// Writes a line for each route; the first is the direct one.
+fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], figures: &mut fs::File) {
+    let mut times = vec![Vec::<Duration>::new(); routes.len()];
+    for _ in 0..20 {
+        for ((_, call), times) in routes.iter_mut().zip(&mut times) {
+            times.extend((0..50).map(|_| {
+                let begun = Instant::now();
+                call();
+                begun.elapsed()
+            }));
+        }
+    }
+    let mut direct = None;
+    for ((name, _), times) in routes.iter().zip(&mut times) {
+        times.sort_unstable();
+        let [p50, p99] = [50, 99].map(|p| times[times.len() * p / 100].as_secs_f64() * 1e6);
+        let ratio = p50 / *direct.get_or_insert(p50);
+        let line = format!("{calls:>11}  {name:<9}{p50:>10.1}{p99:>10.1}{ratio:>14.2}");
+        writeln!(figures, "{line}").unwrap();
+    }
+}

@@ -1,0 +1,41 @@
+//! A real PostgreSQL server, and clients of it that block.
+
+#![allow(unreachable_pub)]
+
+#[path = "../../tests/it/tap_postgres/server.rs"]
+mod server;
+
+use std::net::SocketAddr;
+
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::{ConnectOptions, PgConnection};
+use tokio::runtime::{Builder, Runtime};
+
+pub(crate) use self::server::server;
+
+/// Where a client connects to the server, or to a proxy of it.
+pub(crate) fn url(address: SocketAddr) -> String {
+    let (user, password) = (server::USER, server::PASSWORD);
+    format!("postgres://{user}:{password}@{address}/postgres")
+}
+
+/// A connection, and the runtime that drives it.
+pub(crate) fn connect(url: &str) -> (Runtime, PgConnection) {
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let options: PgConnectOptions = url.parse().unwrap();
+    let options = options
+        .ssl_mode(PgSslMode::Disable)
+        .disable_statement_logging();
+    let connection = runtime.block_on(options.connect()).unwrap();
+    (runtime, connection)
+}
+
+/// Opens a connection; each call of what it returns is one prepared `SELECT`.
+pub(crate) fn selecting(url: &str) -> impl FnMut() + Send + use<> {
+    let (runtime, mut connection) = connect(url);
+    move || {
+        let query = sqlx::query_scalar("SELECT $1::int8").bind(7_i64);
+        let answer: i64 = runtime.block_on(query.fetch_one(&mut connection)).unwrap();
+        assert_eq!(answer, 7);
+    }
+}
