@@ -1,5 +1,6 @@
 //! Rehearsals of 100, 1,000 and 10,000 messages of the document service: how long they take,
-//! how much memory and processor time the harness takes, and how large their histories are.
+//! until all is counted, how much memory and processor time the harness takes, and how large
+//! their compressed histories are.
 //! `MESSAGES=100,1000 cargo bench --bench scale` says which.
 //!
 //! The system is built in the release profile, too.
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rehearsal::history;
+use rehearsal::history::{self, Event};
 
 fn main() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -57,7 +58,10 @@ fn run(root: &Path, count: usize) {
     let history = history_in(&reports);
     let size = fs::metadata(&history).unwrap().len() / 1024;
     let entries = history::read(&history).unwrap();
-    let took = Duration::from_micros(entries.last().unwrap().at_us);
+    let counted = entries
+        .iter()
+        .rfind(|it| matches!(it.event, Event::Counted { .. }));
+    let took = Duration::from_micros(counted.unwrap().at_us);
     println!(
         "{count:>8} {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}",
         took.as_secs_f64(),
@@ -135,7 +139,7 @@ fn history_in(reports: &Path) -> PathBuf {
         .unwrap()
         .map(|entry| entry.unwrap().path());
     scenarios
-        .map(|path| path.join("history.jsonl"))
+        .map(|path| path.join("history.jsonl.gz"))
         .find(|path| path.is_file())
         .unwrap()
 }
