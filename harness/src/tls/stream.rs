@@ -215,6 +215,16 @@ impl WriteHalf {
     pub(crate) async fn write_all_buf(&mut self, bytes: &mut impl Buf) -> io::Result<()> {
         match &self.session {
             Some(session) => session.write(self.half.as_ref(), bytes).await,
+            // One piece goes by `send`, which spares it the checks that `writev` makes for files.
+            None if bytes.chunk().len() == bytes.remaining() => {
+                while bytes.has_remaining() {
+                    match self.half.write(bytes.chunk()).await? {
+                        0 => return Err(ErrorKind::WriteZero.into()),
+                        count => bytes.advance(count),
+                    }
+                }
+                Ok(())
+            }
             None => self.half.write_all_buf(bytes).await,
         }
     }

@@ -2,12 +2,12 @@
 
 use std::future::Future;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::body::Rest;
 use super::chunked;
-use super::message::{RequestMessage, ResponseMessage};
+use super::message::{RequestMessage, ResponseMessage, joined};
 use super::reader::{BODY_LIMIT, End, MalformedHttp, NoMessage, Reader, RequestHead};
 use crate::tap::Discard;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
@@ -87,11 +87,10 @@ impl Client {
 
     /// Reads the next request, of its body so much as is to be held.
     pub(crate) async fn next(&mut self, held: usize) -> Incoming {
-        let closing = self.closing.clone();
         tokio::select! {
             biased;
-            () = closing.cancelled() => Incoming::Left,
-            incoming = self.read_request(held) => match incoming {
+            () = self.closing.cancelled() => Incoming::Left,
+            incoming = Self::read_request(&mut self.reader, &mut self.writer, held) => match incoming {
                 Ok((request, rest)) => Incoming::Request(request, rest),
                 Err(NoMessage::Ended(_)) => Incoming::Left,
                 Err(NoMessage::Malformed(malformed)) => Incoming::Refused(malformed),
@@ -100,18 +99,18 @@ impl Client {
     }
 
     async fn read_request(
-        &mut self,
+        reader: &mut Reader<ReadHalf>,
+        writer: &mut WriteHalf,
         at_most: usize,
     ) -> Result<(RequestMessage, Option<Rest>), NoMessage> {
-        let head: RequestHead = self.reader.request_head().await?;
-        if head.expects_continue() && self.reader.lacks_body(&head) {
+        let head: RequestHead = reader.request_head().await?;
+        if head.expects_continue() && reader.lacks_body(&head) {
             // A client that is gone is noticed by the next read.
-            let _ = self
-                .writer
+            let _ = writer
                 .write_all_buf(&mut &b"HTTP/1.1 100 Continue\r\n\r\n"[..])
                 .await;
         }
-        self.reader.request_body(head, at_most).await
+        reader.request_body(head, at_most).await
     }
 
     /// The next piece of a request's body; nothing once it is whole. May be dropped at any
@@ -198,7 +197,7 @@ impl Client {
     }
 
     async fn write(&mut self, head: Vec<u8>, body: Bytes) -> bool {
-        let mut wire = Bytes::from(head).chain(body);
+        let mut wire = joined(head, body);
         tokio::select! {
             biased;
             written = self.writer.write_all_buf(&mut wire) => written.is_ok(),

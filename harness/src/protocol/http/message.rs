@@ -4,99 +4,26 @@
 //! connections (hop-by-hop headers, framing) is left out when the message is written
 //! to the other, and replaced by what holds there.
 
-use bytes::Bytes;
+use std::io::{Cursor, Write as _};
 
+use bytes::{Buf, Bytes};
+
+use super::headers::{Headers, write_header};
 use super::{HttpReply, HttpRequest};
 
-/// Headers with their names as written, in their order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Headers(pub(crate) Vec<(String, Vec<u8>)>);
+/// Room for a usual head.
+const HEAD: usize = 1024;
 
-/// Headers that never pass from one connection to the other.
-const HOP_BY_HOP: [&str; 10] = [
-    "connection",
-    "keep-alive",
-    "proxy-connection",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-    "http2-settings",
-    "expect",
-    "content-length",
-];
-
-impl Headers {
-    /// The values under a name, of any case.
-    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
-        let known = move |known: &str| known.eq_ignore_ascii_case(name);
-        self.0
-            .iter()
-            .filter(move |(name, _)| known(name))
-            .map(|(_, value)| value.as_slice())
-    }
-
-    /// The first value under a name, if it is text.
-    pub(crate) fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
-        self.all(name)
-            .next()
-            .and_then(|value| std::str::from_utf8(value).ok())
-    }
-
-    /// The comma-separated words under a name, in lower case.
-    pub(crate) fn words<'a>(&'a self, name: &'a str) -> impl Iterator<Item = String> {
-        self.all(name)
-            .flat_map(|value| value.split(|&byte| byte == b','))
-            .map(|word| String::from_utf8_lossy(word).trim().to_ascii_lowercase())
-            .filter(|word| !word.is_empty())
-    }
-
-    /// Takes all under a name out.
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.0
-            .retain(|(known, _)| !known.eq_ignore_ascii_case(name));
-    }
-
-    /// Adds one.
-    pub(crate) fn push(&mut self, name: &str, value: impl Into<Vec<u8>>) {
-        self.0.push((name.to_owned(), value.into()));
-    }
-
-    /// As calls record them.
-    pub(crate) fn recorded(&self) -> Vec<(String, String)> {
-        self.0
-            .iter()
-            .map(|(name, value)| {
-                (
-                    name.to_ascii_lowercase(),
-                    String::from_utf8_lossy(value).into_owned(),
-                )
-            })
-            .collect()
-    }
-
-    fn from_recorded(headers: &[(String, String)]) -> Self {
-        let owned = |(name, value): &(String, String)| (name.clone(), value.clone().into_bytes());
-        Self(headers.iter().map(owned).collect())
-    }
-
-    /// Writes all that may pass on to the other connection.
-    fn write_end_to_end(&self, wire: &mut Vec<u8>) {
-        let named: Vec<String> = self.words("connection").collect();
-        for (name, value) in &self.0 {
-            let lower = name.to_ascii_lowercase();
-            if !HOP_BY_HOP.contains(&lower.as_str()) && !named.contains(&lower) {
-                write_header(wire, name, value);
-            }
-        }
-    }
+fn write_length(wire: &mut Vec<u8>, length: usize) {
+    let _ = write!(wire, "content-length: {length}\r\n");
 }
 
-fn write_header(wire: &mut Vec<u8>, name: &str, value: &[u8]) {
-    wire.extend_from_slice(name.as_bytes());
-    wire.extend_from_slice(b": ");
-    wire.extend_from_slice(value);
-    wire.extend_from_slice(b"\r\n");
+/// A head and its body, in one piece where they fit into the head's room.
+pub(super) fn joined(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
+    if body.len() <= head.capacity() - head.len() {
+        head.extend_from_slice(&std::mem::take(&mut body));
+    }
+    Cursor::new(head).chain(body)
 }
 
 /// The minor version of HTTP/1.
@@ -112,7 +39,7 @@ pub(crate) enum Version {
 impl Version {
     /// Whether a message of this version leaves its connection open.
     pub(crate) fn keeps_alive(self, headers: &Headers) -> bool {
-        let says = |word: &str| headers.words("connection").any(|said| said == word);
+        let says = |word: &str| headers.says("connection", word);
         match self {
             Self::Eleven => !says("close"),
             Self::Ten => says("keep-alive") && !says("close"),
@@ -145,7 +72,7 @@ impl RequestMessage {
 
     /// The same for a body of this length, or in chunks if none was told.
     pub(crate) fn head_with(&self, length: Option<usize>) -> Vec<u8> {
-        let mut wire = Vec::with_capacity(512);
+        let mut wire = Vec::with_capacity(HEAD);
         wire.extend_from_slice(self.method.as_bytes());
         wire.push(b' ');
         wire.extend_from_slice(self.target.as_bytes());
@@ -157,7 +84,7 @@ impl RequestMessage {
         self.headers.write_end_to_end(&mut wire);
         match length {
             Some(length) if self.announced_body || length > 0 => {
-                write_header(&mut wire, "content-length", length.to_string().as_bytes());
+                write_length(&mut wire, length);
             }
             Some(_) => {}
             None => write_header(&mut wire, "transfer-encoding", b"chunked"),
@@ -255,11 +182,17 @@ impl ResponseMessage {
         }
     }
 
+    /// The status line, and the headers that pass on.
+    fn opening(&self) -> Vec<u8> {
+        let mut wire = Vec::with_capacity(HEAD);
+        let _ = write!(wire, "HTTP/1.1 {} {}\r\n", self.status, self.reason);
+        self.headers.write_end_to_end(&mut wire);
+        wire
+    }
+
     /// The response as the client gets it: the head, and the body that follows it.
     pub(crate) fn wire(&self, request: &RequestMessage, keeps_alive: bool) -> (Vec<u8>, Bytes) {
-        let mut wire = Vec::with_capacity(512);
-        wire.extend_from_slice(format!("HTTP/1.1 {} {}\r\n", self.status, self.reason).as_bytes());
-        self.headers.write_end_to_end(&mut wire);
+        let mut wire = self.opening();
         let body = if has_no_body(self.status) || request.method == "HEAD" {
             // These announce the length that the body would have had.
             if let (false, Some(length)) = (self.status == 204, self.headers.get("content-length"))
@@ -268,11 +201,7 @@ impl ResponseMessage {
             }
             Bytes::new()
         } else {
-            write_header(
-                &mut wire,
-                "content-length",
-                self.body.len().to_string().as_bytes(),
-            );
+            write_length(&mut wire, self.body.len());
             self.body.clone()
         };
         match (request.version, keeps_alive) {
@@ -304,12 +233,10 @@ impl ResponseMessage {
         keeps_alive: bool,
         delimited: Delimited,
     ) -> Vec<u8> {
-        let mut wire = Vec::with_capacity(512);
-        wire.extend_from_slice(format!("HTTP/1.1 {} {}\r\n", self.status, self.reason).as_bytes());
-        self.headers.write_end_to_end(&mut wire);
+        let mut wire = self.opening();
         match delimited {
             Delimited::Length(length) => {
-                write_header(&mut wire, "content-length", length.to_string().as_bytes());
+                write_length(&mut wire, length);
             }
             Delimited::Chunks => write_header(&mut wire, "transfer-encoding", b"chunked"),
             Delimited::End => {}

@@ -35,6 +35,7 @@ mod config;
 pub(crate) mod connection;
 mod definition;
 pub(crate) mod dialect;
+mod headers;
 pub(crate) mod message;
 mod place;
 pub(crate) mod reader;

@@ -1,13 +1,15 @@
 //! Reads whole HTTP/1.1 messages from a stream of bytes, however they are cut.
 
+use std::mem::MaybeUninit;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::Instant;
 
 use super::body::{Begun, Rest};
-use super::message::{Headers, RequestMessage, ResponseMessage, Version, has_no_body};
+use super::headers::Headers;
+use super::message::{RequestMessage, ResponseMessage, Version, has_no_body};
 
 /// The longest head that is read.
 const HEAD_LIMIT: usize = 256 * 1024;
@@ -112,11 +114,7 @@ impl RequestHead {
     pub(crate) fn expects_continue(&self) -> bool {
         self.framing != Framing::None
             && self.message.version == Version::Eleven
-            && self
-                .message
-                .headers
-                .words("expect")
-                .any(|word| word == "100-continue")
+            && self.message.headers.says("expect", "100-continue")
     }
 }
 
@@ -156,7 +154,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if let Some(end) = &self.end {
             return Err(end.clone());
         }
-        self.buffer.reserve(READ);
+        // A message that is still in use shares the buffer: asking for all the room would make a new one.
+        if self.buffer.capacity() - self.buffer.len() < READ / 4 {
+            self.buffer.reserve(READ);
+        }
         let end = match self.half.read_buf(&mut self.buffer).await {
             Ok(0) => End::Closed,
             Ok(_) => return Ok(()),
@@ -236,19 +237,19 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     fn take_request_head(&mut self) -> Result<Option<RequestHead>, MalformedHttp> {
         foreign(&self.buffer)?;
-        let mut slots = [httparse::EMPTY_HEADER; HEADERS_LIMIT];
-        let mut parsed = httparse::Request::new(&mut slots);
-        let parse = parsed.parse(&self.buffer).map_err(MalformedHttp::Syntax)?;
-        let httparse::Status::Complete(length) = parse else {
+        let mut slots = [MaybeUninit::uninit(); HEADERS_LIMIT];
+        let mut parsed = httparse::Request::new(&mut []);
+        let parse = parsed.parse_with_uninit_headers(&self.buffer, &mut slots);
+        let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::Syntax)? else {
             return self.within_head_limit().map(|()| None);
         };
-        let headers = owned(parsed.headers);
+        let headers = Headers::parsed(parsed.headers, length);
         let version = version(parsed.version);
         let framing = if headers.all("transfer-encoding").next().is_some() {
             if headers.all("content-length").next().is_some() {
                 return Err(MalformedHttp::TwoLengths);
             }
-            if !headers.words("transfer-encoding").eq(["chunked"]) {
+            if !is_chunked(&headers) {
                 return Err(MalformedHttp::Encoding);
             }
             Framing::Chunked
@@ -263,7 +264,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             body: Bytes::new(),
             announced_body: framing != Framing::None,
         };
-        drop(self.buffer.split_to(length));
+        self.buffer.advance(length);
         Ok(Some(RequestHead { message, framing }))
     }
 
@@ -271,18 +272,20 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         &mut self,
         to_head: bool,
     ) -> Result<Option<(ResponseMessage, Framing)>, MalformedHttp> {
-        let mut slots = [httparse::EMPTY_HEADER; HEADERS_LIMIT];
-        let mut parsed = httparse::Response::new(&mut slots);
-        let parse = parsed.parse(&self.buffer).map_err(MalformedHttp::Syntax)?;
-        let httparse::Status::Complete(length) = parse else {
+        let mut slots = [MaybeUninit::uninit(); HEADERS_LIMIT];
+        let mut parsed = httparse::Response::new(&mut []);
+        let parser = httparse::ParserConfig::default();
+        let parse =
+            parser.parse_response_with_uninit_headers(&mut parsed, &self.buffer, &mut slots);
+        let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::Syntax)? else {
             return self.within_head_limit().map(|()| None);
         };
-        let headers = owned(parsed.headers);
+        let headers = Headers::parsed(parsed.headers, length);
         let status = parsed.code.unwrap_or_default();
         let framing = if to_head || has_no_body(status) {
             Framing::None
         } else if headers.all("transfer-encoding").next().is_some() {
-            if !headers.words("transfer-encoding").eq(["chunked"]) {
+            if !is_chunked(&headers) {
                 return Err(MalformedHttp::Encoding);
             }
             Framing::Chunked
@@ -298,7 +301,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             body: Bytes::new(),
             keeps_alive,
         };
-        drop(self.buffer.split_to(length));
+        self.buffer.advance(length);
         Ok(Some((message, framing)))
     }
 
@@ -398,23 +401,21 @@ fn version(minor: Option<u8>) -> Version {
     }
 }
 
-fn owned(headers: &[httparse::Header<'_>]) -> Headers {
-    Headers(
-        headers
-            .iter()
-            .map(|header| (header.name.to_owned(), header.value.to_vec()))
-            .collect(),
-    )
+fn is_chunked(headers: &Headers) -> bool {
+    headers.words("transfer-encoding").count() == 1 && headers.says("transfer-encoding", "chunked")
 }
 
 fn content_length(headers: &Headers) -> Result<Option<usize>, MalformedHttp> {
     let mut length = None;
     for word in headers.words("content-length") {
         // A sign, which `parse` would take, is not allowed here.
-        if !word.bytes().all(|byte| byte.is_ascii_digit()) {
+        if !word.iter().all(u8::is_ascii_digit) {
             return Err(MalformedHttp::Length);
         }
-        let said = word.parse().map_err(|_| MalformedHttp::Length)?;
+        let said = std::str::from_utf8(word)
+            .ok()
+            .and_then(|it| it.parse().ok());
+        let said = said.ok_or(MalformedHttp::Length)?;
         if length.is_some_and(|length| length != said) {
             return Err(MalformedHttp::Length);
         }

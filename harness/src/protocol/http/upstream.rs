@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes};
 use super::body::Rest;
 use super::chunked;
 use super::client::{AHEAD_OF_STREAM, Client};
-use super::message::ResponseMessage;
+use super::message::{ResponseMessage, joined};
 use super::reader::{BODY_LIMIT, End, NoMessage, Reader};
 use crate::tap::{Discard, Extent, Gate, TapContext};
 use crate::tls::{ReadHalf, Stream, WriteHalf};
@@ -135,7 +135,7 @@ impl Upstream {
         }
         match &mut self.link {
             Some(link) => {
-                let wire = Bytes::from(head).chain(body);
+                let wire = joined(head, body);
                 link.forward(gate, client, wire, BODY_LIMIT).await
             }
             None => Forwarded::nothing(),

@@ -190,7 +190,7 @@ impl Dialect for SqsDialect {
             message.body = body;
         }
         let words = message.headers.words(DELETIONS);
-        let deletions = words.filter_map(|word| deletion(&word)).collect();
+        let deletions = words.filter_map(deletion).collect();
         message.headers.remove(DELETIONS);
         Reply::new(SqsReply {
             status: message.status,
@@ -237,11 +237,11 @@ impl SqsDialect {
     }
 }
 
-fn deletion(word: &str) -> Option<Deletion> {
+fn deletion(word: &[u8]) -> Option<Deletion> {
     match word {
-        "deleted" => Some(Deletion::Deleted),
-        "kept" => Some(Deletion::Kept),
-        "gone" => Some(Deletion::Gone),
+        b"deleted" => Some(Deletion::Deleted),
+        b"kept" => Some(Deletion::Kept),
+        b"gone" => Some(Deletion::Gone),
         _ => None,
     }
 }
