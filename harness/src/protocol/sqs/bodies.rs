@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::names::QueueNames;
@@ -41,18 +42,20 @@ impl Origin {
 /// What every member that has to be looked at contains.
 const TRACES: [&str; 3] = ["ueueUrl", "QueueName", "arn:"];
 
-type Members<'b> = IndexMap<Cow<'b, str>, Cow<'b, RawValue>>;
+type Names<'b, V> = IndexMap<Cow<'b, str>, V, FxBuildHasher>;
+type Members<'b> = Names<'b, Cow<'b, RawValue>>;
 
 impl Rewriting<'_> {
     /// The body as its reader must see it; nothing if that is as it is.
     pub(super) fn of(&self, action: &str, body: &Bytes) -> Option<Bytes> {
         let lists = action == "ListQueues" && self.reader == Audience::Server;
+        let body = std::str::from_utf8(body).ok()?;
         // Most replies name no queue, and need not be parsed for it.
-        if !lists && !TRACES.iter().any(|trace| contains(body, trace)) {
+        if !lists && !TRACES.iter().any(|trace| body.contains(trace)) {
             return None;
         }
         let mut members = if body.is_empty() {
-            Members::new()
+            Members::default()
         } else {
             read(body)?
         };
@@ -148,14 +151,14 @@ impl Rewriting<'_> {
 
     /// Received messages: only where they came from as dead letters.
     fn messages(&self, value: &RawValue) -> Option<Box<RawValue>> {
-        if !contains(value.get().as_bytes(), "DeadLetterQueueSourceArn") {
+        if !value.get().contains("DeadLetterQueueSourceArn") {
             return None;
         }
         let raw: Vec<&RawValue> = serde_json::from_str(value.get()).ok()?;
         let mut changed = false;
         let mut messages = Vec::new();
         for raw in raw {
-            let mut message = read(raw.get().as_bytes())?;
+            let mut message = read(raw.get())?;
             if let Some(attributes) = message.get_mut("Attributes")
                 && let Some(new) = self.source(attributes)
             {
@@ -168,7 +171,7 @@ impl Rewriting<'_> {
     }
 
     fn source(&self, attributes: &RawValue) -> Option<Box<RawValue>> {
-        let mut members = read(attributes.get().as_bytes())?;
+        let mut members = read(attributes.get())?;
         let source = members.get_mut("DeadLetterQueueSourceArn")?;
         *source = Cow::Owned(self.arns(source)?);
         to_raw_value(&members).ok()
@@ -180,17 +183,12 @@ fn text(value: &RawValue, new: impl FnOnce(&str) -> Option<String>) -> Option<Bo
     to_raw_value(&new(&text)?).ok()
 }
 
-fn contains(body: &[u8], trace: &str) -> bool {
-    let trace = trace.as_bytes();
-    body.windows(trace.len()).any(|window| window == trace)
-}
-
-fn read(body: &[u8]) -> Option<Members<'_>> {
-    let members: IndexMap<String, &RawValue> = serde_json::from_slice(body).ok()?;
+fn read(body: &str) -> Option<Members<'_>> {
+    let members: Names<'_, &RawValue> = serde_json::from_str(body).ok()?;
     let members = members.into_iter();
     Some(
         members
-            .map(|(name, value)| (Cow::Owned(name), Cow::Borrowed(value)))
+            .map(|(name, value)| (name, Cow::Borrowed(value)))
             .collect(),
     )
 }
