@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{fixed, from_binary};
+use super::{fixed, from_binary, oid};
 
 /// More elements than a tap prints; such an array stays opaque.
 const MOST: usize = 100_000;
@@ -40,6 +40,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
     } else {
         format!("{lower_bounds}=")
     };
+    text.reserve(bytes.len());
     reader.nested(&lengths, oid, &mut text)?;
     reader.0.is_empty().then_some(text)
 }
@@ -76,24 +77,30 @@ impl ArrayReader<'_> {
         }
         let (element, rest) = self.0.split_at_checked(usize::try_from(length).ok()?)?;
         self.0 = rest;
-        push_quoted(&from_binary(oid, element)?, text);
+        if oid::TEXTS.contains(&oid) {
+            push_quoted(std::str::from_utf8(element).ok()?, text);
+        } else {
+            push_quoted(&from_binary(oid, element)?, text);
+        }
         Some(())
     }
 }
 
 /// Quotes an element where the array's own syntax would be mistaken for it.
 fn push_quoted(element: &str, text: &mut String) {
-    let special = |sign: char| sign.is_ascii_whitespace() || "{},\"\\".contains(sign);
-    if !element.is_empty() && !element.eq_ignore_ascii_case("NULL") && !element.contains(special) {
+    let is_escaped = |sign: u8| matches!(sign, b'"' | b'\\');
+    let is_special = |sign: u8| sign.is_ascii_whitespace() || matches!(sign, b'{' | b'}' | b',');
+    if element.bytes().any(is_escaped) {
+        text.push('"');
+        text.push_str(&element.replace('\\', "\\\\").replace('"', "\\\""));
+    } else if element.is_empty()
+        || element.eq_ignore_ascii_case("NULL")
+        || element.bytes().any(is_special)
+    {
+        text.push('"');
         text.push_str(element);
-        return;
-    }
-    text.push('"');
-    for sign in element.chars() {
-        if matches!(sign, '"' | '\\') {
-            text.push('\\');
-        }
-        text.push(sign);
+    } else {
+        return text.push_str(element);
     }
     text.push('"');
 }

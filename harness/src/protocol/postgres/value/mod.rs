@@ -5,11 +5,10 @@ mod array;
 mod number;
 mod time;
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
 
 use super::message::{Format, Value};
+use crate::history::hex;
 use crate::protocol::postgres::Bind;
 
 /// Type OIDs, which are the same in every server.
@@ -37,6 +36,8 @@ pub(in crate::protocol::postgres) mod oid {
     pub(in crate::protocol::postgres) const NUMERIC: u32 = 1700;
     pub(in crate::protocol::postgres) const UUID: u32 = 2950;
     pub(in crate::protocol::postgres) const JSONB: u32 = 3802;
+    /// Those whose binary form is their text.
+    pub(super) const TEXTS: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
     /// The first OID of what a schema defines.
     pub(in crate::protocol::postgres) const FIRST_DEFINED: u32 = 16_384;
     /// The array types of those above.
@@ -117,15 +118,6 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     bytes.try_into().ok()
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
-}
-
 /// The label of an enum, which is sent as text in both formats.
 fn label(bytes: &[u8]) -> Option<String> {
     utf8(bytes).filter(|label| !label.contains(char::is_control))
@@ -141,19 +133,12 @@ fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
         oid::FLOAT4 => number::float4(f32::from_be_bytes(fixed(bytes)?)),
         oid::FLOAT8 => number::float8(f64::from_be_bytes(fixed(bytes)?)),
         oid::NUMERIC => number::numeric(bytes)?,
-        oid::CHAR
-        | oid::NAME
-        | oid::TEXT
-        | oid::JSON
-        | oid::XML
-        | oid::UNKNOWN
-        | oid::BPCHAR
-        | oid::VARCHAR => utf8(bytes)?,
+        _ if oid::TEXTS.contains(&oid) => utf8(bytes)?,
         oid::JSONB => match bytes {
             [1, json @ ..] => utf8(json)?,
             _ => return None,
         },
-        oid::UUID => uuid_of_digits(hex(&fixed::<16>(bytes)?).as_bytes())?,
+        oid::UUID => uuid::Uuid::from_bytes(fixed(bytes)?).to_string(),
         oid::BYTEA => format!("\\x{}", hex(bytes)),
         oid::DATE => time::date(i32::from_be_bytes(fixed(bytes)?)),
         oid::TIME => time::time_of_day(i64::from_be_bytes(fixed(bytes)?))?,
