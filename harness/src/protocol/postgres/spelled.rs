@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use rustc_hash::FxHashSet;
 use serde_json::Value;
 
 use super::{Bind, Statement};
@@ -57,15 +58,11 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<SpelledRow> {
         Cell::Other => Vec::new(),
     };
     let first = &values[0];
-    let column_of = |position: usize| {
-        first
-            .iter()
-            .position(|cell| *cell == Cell::Parameter(position))
-    };
-    let in_tuples = |position: usize| {
-        let is = |cell: &Cell| *cell == Cell::Parameter(position);
-        values.iter().any(|tuple| tuple.iter().any(is))
-    };
+    let columns: FxHashSet<usize> = parameters(first).collect();
+    let in_tuples: FxHashSet<usize> = values.iter().flat_map(|it| parameters(it)).collect();
+    let told = |position| Some((position, texts(bind(statement, position)?)));
+    let beside = (1..=statement.binds.len()).filter(|position| !in_tuples.contains(position));
+    let beside: Vec<(usize, Vec<String>)> = beside.filter_map(told).collect();
     values
         .iter()
         .map(|tuple| {
@@ -81,17 +78,20 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<SpelledRow> {
                 by_position.insert(position, texts);
             }
             // Values beside the list hold for each row, others of the tuple by their own bind.
-            for position in 1..=statement.binds.len() {
-                let own = tuple.contains(&Cell::Parameter(position));
-                if column_of(position).is_none() && (own || !in_tuples(position)) {
-                    let texts = bind(statement, position).map(texts).unwrap_or_default();
-                    by_position.entry(position).or_insert(texts);
-                }
-            }
+            by_position.extend(beside.iter().cloned());
+            let others = parameters(tuple).filter(|position| !columns.contains(position));
+            by_position.extend(others.filter_map(told));
             by_position.retain(|_, texts: &mut Vec<String>| !texts.is_empty());
             SpelledRow { by_position }
         })
         .collect()
+}
+
+fn parameters(tuple: &[Cell]) -> impl Iterator<Item = usize> {
+    tuple.iter().filter_map(|cell| match cell {
+        Cell::Parameter(number) => Some(*number),
+        Cell::Literal(_) | Cell::Other => None,
+    })
 }
 
 /// One row for each element, where lists are taken apart that are all of one length; else
@@ -114,14 +114,13 @@ fn elements(statement: &Statement) -> Vec<SpelledRow> {
     if length == 0 || lengths.any(|other| other != length) {
         return whole();
     }
+    let column = |(bind, list): (&Bind, Option<Vec<Vec<String>>>)| {
+        list.unwrap_or_else(|| vec![texts(bind); length])
+            .into_iter()
+    };
+    let mut columns: Vec<_> = statement.binds.iter().zip(lists).map(column).collect();
     (0..length)
-        .map(|at| {
-            let value = |(bind, list): (&Bind, &Option<Vec<Vec<String>>>)| match list {
-                Some(list) => list[at].clone(),
-                None => texts(bind),
-            };
-            SpelledRow::of(statement.binds.iter().zip(&lists).map(value))
-        })
+        .map(|_| SpelledRow::of(columns.iter_mut().filter_map(Iterator::next)))
         .collect()
 }
 
@@ -256,6 +255,21 @@ mod tests {
         let statement = statement(sql, &["7", "p", "8", "q", "9"]);
         assert_eq!(at(&statement, 1), [["7"], ["8"], ["9"]]);
         assert_eq!(at(&statement, 2), [["p"], ["q"], ["x"]]);
+    }
+
+    /// At a cost that is cubic in the tuples this would take hours.
+    #[test]
+    fn twenty_thousand_tuples_are_read() {
+        let tuples = (0..20_000).map(|row| format!("(${}, ${})", 2 * row + 1, 2 * row + 2));
+        let sql = format!(
+            "insert into t values {}",
+            tuples.collect::<Vec<_>>().join(", ")
+        );
+        let values: Vec<String> = (1..=40_000).map(|value| value.to_string()).collect();
+        let binds: Vec<&str> = values.iter().map(String::as_str).collect();
+        let second = at(&statement(&sql, &binds), 2);
+        assert_eq!(second.len(), 20_000);
+        assert_eq!(second[19_999], ["40000"]);
     }
 
     #[test]
