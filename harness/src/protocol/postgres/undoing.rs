@@ -2,52 +2,67 @@
 
 use std::collections::BTreeSet;
 
-use super::Bind;
+use rustc_hash::FxHashMap;
+
 use super::names::Executed;
+use super::{Bind, Statement};
 use crate::sql::StatementKind;
 
 /// Lowers the counts of rows that later statements of the same transaction took away, and
 /// forgets them where the wire does not tell which.
 pub(super) fn apply(executed: &mut [Executed]) {
-    for later in 1..executed.len() {
-        let (before, rest) = executed.split_at_mut(later);
-        let taking = &rest[0];
-        for earlier in before {
-            let StatementKind::Insert(table) = &earlier.kind else {
-                continue;
-            };
-            match &taking.kind {
-                StatementKind::Truncate(tables) | StatementKind::Drop(tables)
-                    if tables.contains(table) =>
-                {
-                    earlier.statement.wrote = Some(0);
+    let mut inserts: FxHashMap<&str, Inserts<'_>> = FxHashMap::default();
+    for Executed {
+        kind, statement, ..
+    } in executed
+    {
+        match &*kind {
+            StatementKind::Insert(table) => inserts.entry(table).or_default().fresh.push(statement),
+            StatementKind::Truncate(tables) | StatementKind::Drop(tables) => {
+                let emptied = tables.iter().filter_map(|it| inserts.remove(it.as_str()));
+                for inserted in emptied.flat_map(|it| it.fresh.into_iter().chain(it.doubtful)) {
+                    inserted.wrote = Some(0);
                 }
-                StatementKind::Delete(tables)
-                    if tables.contains(table) && taking.statement.wrote != Some(0) =>
-                {
-                    take_away(earlier, taking);
-                }
-                _ => {}
             }
+            StatementKind::Delete(tables) if statement.wrote != Some(0) => {
+                let named = values(statement);
+                for table in tables {
+                    if let Some(Inserts { fresh, doubtful }) = inserts.get_mut(table.as_str()) {
+                        for inserted in fresh.drain(..) {
+                            take_away(inserted, &named, statement.wrote);
+                            doubtful.push(inserted);
+                        }
+                    }
+                }
+            }
+            _ => {}
         }
     }
 }
 
+/// The inserts into one table.
+#[derive(Default)]
+struct Inserts<'s> {
+    fresh: Vec<&'s mut Statement>,
+    /// Those that a delete followed: a further one tells nothing more of them.
+    doubtful: Vec<&'s mut Statement>,
+}
+
 /// A delete that names the row by what was inserted took it away; another one may have.
-fn take_away(inserted: &mut Executed, taking: &Executed) {
-    let wrote = inserted.statement.wrote;
+fn take_away(inserted: &mut Statement, named: &[&str], deleted: Option<u64>) {
+    let wrote = inserted.wrote;
     if wrote.is_none_or(|rows| rows == 0) {
         return;
     }
-    let (into, of) = (values(&inserted.statement), values(&taking.statement));
+    let into = values(inserted);
     let known: BTreeSet<_> = into.iter().collect();
-    let same = into.first() == of.first() && of.iter().all(|value| known.contains(value));
-    let all = same && !of.is_empty() && taking.statement.wrote >= wrote;
-    inserted.statement.wrote = all.then_some(0);
+    let same = into.first() == named.first() && named.iter().all(|value| known.contains(value));
+    let all = same && !named.is_empty() && deleted >= wrote;
+    inserted.wrote = all.then_some(0);
 }
 
 /// Its bind values and literals in order.
-fn values(statement: &crate::protocol::postgres::Statement) -> Vec<&str> {
+fn values(statement: &Statement) -> Vec<&str> {
     let binds = statement.binds.iter().filter_map(|bind| match bind {
         Bind::Text(text) => Some(text.as_str()),
         Bind::Null | Bind::Opaque { .. } => None,
