@@ -1,6 +1,7 @@
 //! Whom a part of a call is about, as far as the ids in it tell.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// What one part of a call says about whom it concerns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -8,7 +9,7 @@ pub struct Subject {
     /// Ids that may name a message: job ids, message ids, receipts.
     pub ids: Vec<String>,
     /// Ids in the rest of the transaction, which count where `ids` name no message.
-    pub inherited: Vec<String>,
+    pub inherited: Arc<[String]>,
     /// Values picked for the stage.
     pub captured: BTreeMap<String, String>,
     /// What the dependency told of the effect.
@@ -28,7 +29,7 @@ pub enum Effect {
     Rows(u64),
     /// A transaction with this statement is durable, and nothing tells whether it wrote, or
     /// which of its rows.
-    Untold(String),
+    Untold(Arc<str>),
 }
 
 impl Subject {

@@ -169,7 +169,7 @@ impl Seen {
             }
             // A commit makes durable what its transaction did.
             if passed.durable {
-                for statement in &request.transaction {
+                for statement in request.transaction.in_order() {
                     sightings.extend(self.in_statement(statement));
                 }
             }

@@ -56,7 +56,7 @@ impl Aliases {
     pub(super) fn of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         let own = self.messages(&subject.ids);
         if own.is_empty() {
-            self.messages(&subject.inherited)
+            self.messages(&*subject.inherited)
         } else {
             own
         }
@@ -149,7 +149,7 @@ mod tests {
         assert!(!aliases.learn("a", &"M2".into()));
         let mut subject = Subject {
             ids: vec!["b".to_owned()],
-            inherited: vec!["a".to_owned()],
+            inherited: ["a".to_owned()].into(),
             ..Subject::default()
         };
         assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M2".into()]));

@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
+use super::Statements;
 use crate::call::{Answers, Asks, QueueEffect};
 use crate::history::Said;
 use crate::protocol::{ORDERED, shortened};
@@ -19,7 +20,7 @@ pub struct PgRequest {
     /// What this round trip executes, in order.
     pub statements: Vec<Statement>,
     /// What the open transaction executed before this round trip.
-    pub transaction: Vec<Statement>,
+    pub transaction: Statements,
     /// Whether a transaction ends durably with this round trip if all goes well:
     /// it is a COMMIT, or it runs outside a transaction block.
     pub commits: bool,
@@ -338,7 +339,7 @@ mod tests {
         let wrote = |sql: &str, rows| {
             let nothing = Request::new(PgRequest {
                 statements: Vec::new(),
-                transaction: Vec::new(),
+                transaction: Statements::default(),
                 commits: true,
                 elsewhere: None,
             });

@@ -53,6 +53,7 @@ mod copy;
 mod definition;
 mod ending;
 mod frame;
+mod ids;
 mod injection;
 mod message;
 mod misbehaving;
@@ -66,6 +67,7 @@ mod shape;
 mod shared;
 mod spelled;
 mod startup;
+mod statements;
 pub(crate) mod subject;
 mod table_names;
 mod transaction;
@@ -78,6 +80,7 @@ pub use self::call::{Bind, Copied, PgError, PgReply, PgRequest, Statement, Trans
 pub use self::config::PgConfig;
 pub use self::definition::POSTGRES;
 pub use self::shared::{PreparedTransactions, Shared};
+pub use self::statements::Statements;
 
 use crate::tap::{Tap, TapContext};
 

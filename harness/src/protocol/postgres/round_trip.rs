@@ -16,7 +16,7 @@ use super::segment::{Segment, SegmentEnd};
 use super::shared::PreparedTransactions;
 use super::transaction::Transaction;
 use super::value;
-use super::{PgError, PgReply, PgRequest, Statement, TransactionStatus};
+use super::{PgError, PgReply, PgRequest, Statement, Statements, TransactionStatus};
 use crate::protocol::table::{Returned, Seen};
 use crate::sql::{StatementKind, split};
 
@@ -107,6 +107,8 @@ pub(super) struct RoundTrip {
     /// What is yet to be answered; the first is the step numbered `answered`.
     steps: VecDeque<Step>,
     answered: usize,
+    /// What its transaction executed before it.
+    earlier: Statements,
     /// The tags that a successful answer would begin its parts with.
     shape: Vec<u8>,
     tags: Vec<String>,
@@ -126,6 +128,7 @@ pub(super) struct RoundTrip {
 impl RoundTrip {
     /// Resolves a segment's messages against the session.
     pub(super) fn begin(segment: &Segment, session: &mut PgSession) -> Result<Self, MalformedPg> {
+        let earlier = session.transaction.statements();
         let names = &mut session.names;
         names.begin_segment();
         let mut steps = VecDeque::new();
@@ -184,6 +187,7 @@ impl RoundTrip {
             end: segment.end,
             steps,
             answered: 0,
+            earlier,
             shape,
             tags: Vec::new(),
             error: None,
@@ -237,13 +241,11 @@ impl RoundTrip {
             StatementKind::CommitPrepared(name) => Some(session.prepared.get(name)),
             _ => None,
         });
+        let mut earlier = self.earlier.clone();
+        earlier.extend(second_phase.flatten());
         Some(PgRequest {
             statements,
-            transaction: transaction
-                .executed()
-                .cloned()
-                .chain(second_phase.flatten())
-                .collect(),
+            transaction: earlier,
             commits: transaction.commits(self.executed().map(|it| &it.kind), ends),
             elsewhere: session.elsewhere.clone(),
         })

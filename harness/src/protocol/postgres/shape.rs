@@ -4,15 +4,13 @@ use super::{PgRequest, Statement};
 use crate::shape::{self, Asked, statement};
 
 pub(super) fn of_round_trip(request: &PgRequest) -> Asked {
-    let shapes = |statements: &[Statement]| -> Vec<String> {
-        statements.iter().map(Statement::shape).collect()
-    };
-    let own = shapes(&request.statements);
+    let own: Vec<String> = request.statements.iter().map(Statement::shape).collect();
     let is_commit = matches!(own.as_slice(), [only] if statement::commits(only));
     if !is_commit {
         return Asked::Statements(own.join("; "));
     }
-    let mut written = shapes(&request.transaction);
+    let earlier = request.transaction.in_order().into_iter();
+    let mut written: Vec<String> = earlier.map(Statement::shape).collect();
     written.retain(|shape| statement::may_write(shape));
     written.dedup();
     Asked::Commit(written.join("; "))

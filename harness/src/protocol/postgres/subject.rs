@@ -1,44 +1,31 @@
 //! What statements say: which stage they pass, with which ids, and what they wrote.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::call::ReturnedRow;
+use super::ids::IdPlaces;
 use super::queued::{affected_ids, became};
 use super::settled;
 use super::spelled::{self, SpelledRow};
 use super::{PgRequest, Statement};
-use crate::call::{Concerns, Effect, Item, Subject, Wire, is_telling};
+use crate::call::{Concerns, Effect, Item, Subject, Wire};
 use crate::ids::DependencyName;
-use crate::manifest::{CapturePlace, Manifest, Pattern, Recognise, Stage};
+use crate::manifest::{CapturePlace, Manifest, Pattern, Stage};
 use crate::protocol::postgres::{PgConfig, PgReply};
-use crate::protocol::table;
 use crate::shape::Asked;
 use crate::sql::{Found, Sql};
 use crate::tap::Reply;
 
-/// What the rows of tables that are queues are called which a statement names.
-fn row_copies(
-    manifest: &Manifest,
-    dependency: &DependencyName,
-    statement: &Statement,
-    row: &SpelledRow,
-) -> Vec<String> {
-    let known = manifest.dependencies.get(dependency);
-    let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
-        return Vec::new();
-    };
-    let named = queues
-        .iter()
-        .filter(|(_, queue)| queue.is_named_in(statement));
-    named
-        .flat_map(|(name, _)| row.all().map(|value| table::copy_id(name, value)))
-        .collect()
-}
+type Captured = BTreeMap<String, String>;
 
 impl PgRequest {
     /// All that its transaction executed so far, with what it executes itself.
     fn of_transaction(&self) -> impl Iterator<Item = &Statement> {
-        self.transaction.iter().chain(&self.statements)
+        self.transaction
+            .in_order()
+            .into_iter()
+            .chain(&self.statements)
     }
 
     /// Whether it works on a table that is this queue, or on any.
@@ -66,7 +53,7 @@ impl Concerns for PgRequest {
     fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
         vec![Subject {
             ids: ids(manifest, dependency, self.statements.iter()),
-            inherited: ids(manifest, dependency, self.transaction.iter()),
+            inherited: ids(manifest, dependency, self.transaction.in_order()).into(),
             ..Subject::default()
         }]
     }
@@ -192,10 +179,11 @@ fn transaction(
     if matching.is_empty() {
         return None;
     }
-    let inherited = ids(wire.manifest, wire.dependency, all.iter().copied());
+    let inherited: Arc<[String]> = ids(wire.manifest, wire.dependency, all.iter().copied()).into();
+    let common = captured_by_any(stage, &matching);
     let mut found = Vec::new();
     for (statement, effect) in matching.iter().zip(effects) {
-        let mut subjects = of(wire, stage, statement, &matching);
+        let mut subjects = of(wire, stage, statement, &common);
         let rows = subjects.len();
         // Rows that name nobody are nobody's where another one names somebody.
         let named = rows > 1 && subjects.iter().any(|subject| !subject.ids.is_empty());
@@ -203,7 +191,7 @@ fn transaction(
         let effect = match effect {
             Effect::Rows(written) if rows > 1 => {
                 if usize::try_from(written).is_ok_and(|written| written < rows) {
-                    Effect::Untold(statement.sql.to_string())
+                    Effect::Untold(Arc::from(&*statement.sql))
                 } else {
                     Effect::Whole
                 }
@@ -228,7 +216,7 @@ fn effect(statement: &Statement, text: &Sql) -> Option<Effect> {
         (Found::Main | Found::Unqualified, Some(0)) => None,
         (Found::Main | Found::Unqualified, Some(rows)) => Some(Effect::Rows(rows)),
         (Found::Aside, _) | (Found::Main | Found::Unqualified, None) => {
-            Some(Effect::Untold(statement.sql.to_string()))
+            Some(Effect::Untold(Arc::from(&*statement.sql)))
         }
     }
 }
@@ -237,16 +225,12 @@ fn effect(statement: &Statement, text: &Sql) -> Option<Effect> {
 fn ids<'s>(
     manifest: &Manifest,
     dependency: &DependencyName,
-    statements: impl Iterator<Item = &'s Statement>,
+    statements: impl IntoIterator<Item = &'s Statement>,
 ) -> Vec<String> {
-    statements
-        .flat_map(|statement| {
-            spelled::rows(statement)
-                .iter()
-                .flat_map(|row| row_ids(manifest, dependency, statement, row))
-                .collect::<Vec<_>>()
-        })
-        .collect()
+    let of = |statement| {
+        IdPlaces::of(manifest, dependency, statement).in_rows(&spelled::rows(statement))
+    };
+    statements.into_iter().flat_map(of).collect()
 }
 
 /// The values of each row that statements spell out.
@@ -255,74 +239,48 @@ pub(crate) fn together(statements: &[Statement]) -> Vec<Vec<String>> {
     rows.map(|row| row.all().cloned().collect()).collect()
 }
 
-fn row_ids(
-    manifest: &Manifest,
-    dependency: &DependencyName,
-    statement: &Statement,
-    row: &SpelledRow,
-) -> Vec<String> {
-    let mut ids = told_ids(manifest, dependency, statement, row);
-    ids.extend(row_copies(manifest, dependency, statement, row));
-    ids
-}
-
-fn told_ids(
-    manifest: &Manifest,
-    dependency: &DependencyName,
-    statement: &Statement,
-    row: &SpelledRow,
-) -> Vec<String> {
-    match manifest.messages.recognise.get(dependency) {
-        Some(Recognise::AnyBind) => row.all().cloned().collect(),
-        Some(Recognise::Binds(places)) => places
-            .iter()
-            .filter(|place| statement.sql.find(&place.statement).is_some())
-            .filter_map(|place| row.by_position.get(&place.position))
-            .flatten()
-            .cloned()
-            .collect(),
-        Some(Recognise::Places(_) | Recognise::AnyValue) => Vec::new(),
-        // Where nobody says it, only what can hardly be anything else.
-        None => row
-            .all()
-            .filter(|value| is_telling(value))
-            .cloned()
-            .collect(),
-    }
-}
-
 fn subjects(wire: Wire<'_>, stage: &Stage, statements: &[&Statement]) -> Vec<Subject> {
+    let common = captured_by_any(stage, statements);
     statements
         .iter()
-        .flat_map(|statement| of(wire, stage, statement, statements))
+        .flat_map(|statement| of(wire, stage, statement, &common))
         .collect()
 }
 
-/// One subject for a statement, or one for each of its rows where each has values of its
-/// own to tell.
-fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement]) -> Vec<Subject> {
-    let rows = spelled::rows(statement);
-    let ids_of = |row: &SpelledRow| row_ids(wire.manifest, wire.dependency, statement, row);
-    // Its own value comes before one of another statement.
-    let captured = |own: &[SpelledRow]| {
-        let mut captured = BTreeMap::new();
-        for other in others {
-            capture(stage, other, &spelled::rows(other), &mut captured);
+/// What a stage captures from statements, the first value of each name.
+fn captured_by_any(stage: &Stage, statements: &[&Statement]) -> Captured {
+    let mut captured = Captured::new();
+    for statement in statements {
+        let mut binds = captured_binds(stage, statement);
+        binds.retain(|(name, _)| !captured.contains_key(*name));
+        if !binds.is_empty() {
+            captured.extend(capture(&binds, &spelled::rows(statement)));
         }
-        let mut mine = BTreeMap::new();
-        capture(stage, statement, own, &mut mine);
-        captured.extend(mine);
+    }
+    captured
+}
+
+/// One subject for a statement, or one for each of its rows where each has values of its
+/// own to tell. These come before what is `common` to all statements.
+fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -> Vec<Subject> {
+    let rows = spelled::rows(statement);
+    let places = IdPlaces::of(wire.manifest, wire.dependency, statement);
+    let binds = captured_binds(stage, statement);
+    let captured = |own: &[SpelledRow]| {
+        let mut captured = common.clone();
+        captured.extend(capture(&binds, own));
         captured
     };
     if let (Some(returned), Some(_)) = (&statement.returned, stage.columns().next()) {
-        let asked: Vec<String> = rows.iter().flat_map(ids_of).collect();
+        let (asked, of_all) = (places.in_rows(&rows), captured(&rows));
+        let known = asked.iter().collect();
         let of_row = |row: &ReturnedRow| {
-            let mut ids = returned_ids(wire, statement, row, &asked);
+            let mut ids = places.in_returned(row, &known);
             if returned.len() == 1 && rows.len() == 1 {
                 ids.extend(asked.iter().cloned());
             }
             let value = |column: &str| Some(row.iter().find(|(it, _)| it == column)?.1.clone());
-            let mut captured = captured(&rows);
+            let mut captured = of_all.clone();
             captured.extend(columns(stage, value));
             Subject {
                 ids,
@@ -334,7 +292,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement
     }
     if stage.capture.is_empty() || rows.len() < 2 {
         return vec![Subject {
-            ids: rows.iter().flat_map(ids_of).collect(),
+            ids: places.in_rows(&rows),
             captured: captured(&rows),
             settles: settled::by(statement),
             ..Subject::default()
@@ -342,7 +300,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, others: &[&Statement
     }
     rows.iter()
         .map(|row| Subject {
-            ids: ids_of(row),
+            ids: places.in_row(row),
             captured: captured(std::slice::from_ref(row)),
             ..Subject::default()
         })
@@ -358,48 +316,26 @@ pub(super) fn columns(
     stage.columns().filter_map(named).collect()
 }
 
-/// The ids in a row of a reply. A small number is one only in the id column of a queue, or where
-/// the statement asked for it.
-fn returned_ids(
-    wire: Wire<'_>,
-    statement: &Statement,
-    row: &ReturnedRow,
-    asked: &[String],
-) -> Vec<String> {
-    let values = row.iter().map(|(_, value)| value);
-    let mut ids: Vec<String> = values
-        .filter(|it| is_telling(it) || asked.contains(it))
-        .cloned()
-        .collect();
-    let known = wire.manifest.dependencies.get(wire.dependency);
-    if let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) {
-        for (name, queue) in queues.iter().filter(|(_, it)| it.is_named_in(statement)) {
-            let id = row.iter().find(|(column, _)| column == queue.id_column());
-            ids.extend(id.map(|(_, id)| table::copy_id(name, id)));
+/// The names under which a stage captures binds of this statement, with their positions.
+fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s String, usize)> {
+    let bind = |(name, place): (&'s String, &CapturePlace)| match place {
+        CapturePlace::Bind(place) if statement.sql.find(&place.statement).is_some() => {
+            Some((name, place.position))
         }
-    }
-    ids
+        _ => None,
+    };
+    stage.capture.iter().filter_map(bind).collect()
 }
 
-/// Adds what the stage captures from these rows, the first value of each name.
-fn capture(
-    stage: &Stage,
-    statement: &Statement,
-    rows: &[SpelledRow],
-    captured: &mut BTreeMap<String, String>,
-) {
-    for (name, place) in &stage.capture {
-        let CapturePlace::Bind(place) = place else {
-            continue;
-        };
-        if captured.contains_key(name) || statement.sql.find(&place.statement).is_none() {
-            continue;
-        }
-        let value = rows
-            .iter()
-            .find_map(|row| row.by_position.get(&place.position)?.first());
-        captured.extend(value.map(|value| (name.clone(), value.clone())));
+/// The first value of each of these binds.
+fn capture(binds: &[(&String, usize)], rows: &[SpelledRow]) -> Captured {
+    let mut captured = Captured::new();
+    for (name, position) in binds {
+        let mut rows = rows.iter();
+        let value = rows.find_map(|row| row.by_position.get(position)?.first());
+        captured.extend(value.map(|value| ((*name).clone(), value.clone())));
     }
+    captured
 }
 
 impl Statement {

@@ -3,7 +3,7 @@
 use super::names::Executed;
 use super::table_names::TableNames;
 use super::undoing;
-use super::{Statement, TransactionStatus};
+use super::{Statement, Statements, TransactionStatus};
 use crate::sql::StatementKind;
 
 /// The transaction of one session.
@@ -14,6 +14,10 @@ pub(super) struct Transaction {
     /// What was executed since the transaction opened and not rolled back, without the
     /// statements that only mark a transaction.
     executed: Vec<Executed>,
+    /// The first of them, as calls were given them.
+    shared: Statements,
+    /// The places of those whose portals may go on.
+    suspended: Vec<usize>,
     savepoints: Vec<Savepoint>,
     tables: TableNames,
     /// What names meant before it opened.
@@ -33,6 +37,8 @@ impl Default for Transaction {
         Self {
             status: TransactionStatus::Idle,
             executed: Vec::new(),
+            shared: Statements::default(),
+            suspended: Vec::new(),
             savepoints: Vec::new(),
             tables: TableNames::default(),
             before: TableNames::default(),
@@ -51,8 +57,12 @@ impl Transaction {
         self.status
     }
 
-    pub(super) fn executed(&self) -> impl Iterator<Item = &Statement> {
-        self.executed.iter().map(|executed| &executed.statement)
+    /// What it executed so far.
+    pub(super) fn statements(&mut self) -> Statements {
+        let new = &self.executed[self.shared.len()..];
+        self.shared
+            .extend(new.iter().map(|executed| executed.statement.clone()));
+        self.shared.clone()
     }
 
     /// Whether an implicit transaction has executed something that the next Sync ends.
@@ -124,7 +134,7 @@ impl Transaction {
             }
             StatementKind::RollbackTo(name) => {
                 if let Some(at) = self.savepoint(&name) {
-                    self.executed.truncate(self.savepoints[at].executed);
+                    self.truncate(self.savepoints[at].executed);
                     self.tables.clone_from(&self.savepoints[at].tables);
                     self.savepoints.truncate(at + 1);
                 }
@@ -151,6 +161,8 @@ impl Transaction {
             begun.statement.wrote = wrote.map(|rows| rows + begun.returned);
             begun.statement.add_returned(&executed.statement);
             begun.portal = None;
+            let all = &self.executed;
+            self.suspended.retain(|&at| all[at].portal.is_some());
             return;
         }
         match &executed.kind {
@@ -178,15 +190,26 @@ impl Transaction {
         if !tag.is_empty() {
             executed.portal = None;
         }
+        if executed.portal.is_some() {
+            self.suspended.push(self.executed.len());
+        }
         self.executed.push(executed);
     }
 
     /// The statement that this one goes on with.
     fn begun(&mut self, executed: &Executed) -> Option<&mut Executed> {
         let portal = executed.portal.as_ref()?;
-        self.executed
-            .iter_mut()
-            .rfind(|begun| begun.portal.as_ref() == Some(portal))
+        let mut places = self.suspended.iter().copied();
+        let at = places.rfind(|&at| self.executed[at].portal.as_ref() == Some(portal))?;
+        self.shared.truncate(at);
+        self.executed.get_mut(at)
+    }
+
+    /// Forgets all but the first statements.
+    fn truncate(&mut self, len: usize) {
+        self.executed.truncate(len);
+        self.shared.truncate(len);
+        self.suspended.retain(|&at| at < len);
     }
 
     /// The round trip ended. What an implicit transaction made durable is appended.
@@ -216,12 +239,13 @@ impl Transaction {
         self.tables.commit();
         self.before.clone_from(&self.tables);
         let mut executed = std::mem::take(&mut self.executed);
+        self.truncate(0);
         undoing::apply(&mut executed);
         executed.into_iter().map(|executed| executed.statement)
     }
 
     fn rolled_back(&mut self) {
-        self.executed.clear();
+        self.truncate(0);
         self.savepoints.clear();
         self.tables.clone_from(&self.before);
     }

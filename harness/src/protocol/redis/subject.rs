@@ -238,7 +238,7 @@ fn passed(
     };
     let subject = |(command, part): &(&Command, Part)| Subject {
         ids: part_ids(manifest, dependency, part),
-        inherited: inherited.clone(),
+        inherited: inherited.clone().into(),
         captured: captured(stage, part),
         settles: command.settles(),
         ..Subject::default()

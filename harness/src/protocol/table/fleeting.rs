@@ -69,7 +69,7 @@ mod tests {
     fn mention(id: u64, by_consumer: bool, beside: u64) -> Mention {
         let request = PgRequest {
             statements: Vec::new(),
-            transaction: Vec::new(),
+            transaction: crate::protocol::postgres::Statements::default(),
             commits: true,
             elsewhere: None,
         };

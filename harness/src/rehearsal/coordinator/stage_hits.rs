@@ -186,8 +186,9 @@ impl Coordinator {
     /// or may turn out to be one.
     pub(super) fn is_nobodys(&self, subject: &Subject) -> bool {
         let state = self.state();
-        let ids = || subject.ids.iter().chain(&subject.inherited);
-        ids().any(|id| state.nobodys.contains(id))
+        let ids = || subject.ids.iter().chain(&*subject.inherited);
+        !state.nobodys.is_empty()
+            && ids().any(|id| state.nobodys.contains(id))
             && state.aliases.of_subject(subject).is_empty()
             && ids().all(|id| state.deferred.ids_of_copy(id).is_empty())
     }

@@ -35,7 +35,10 @@ async fn what_is_prepared_for_a_second_phase_is_durable_when_that_commits() {
     second.query("COMMIT PREPARED 'it''s'").await;
     let commit = &stage.recorder.requests()[0];
     assert!(commit.commits);
-    assert_eq!(&*commit.transaction[0].sql, "INSERT INTO t VALUES (1)");
+    assert_eq!(
+        &*commit.transaction.in_order()[0].sql,
+        "INSERT INTO t VALUES (1)"
+    );
     assert_eq!(
         stage.recorder.durable(),
         ["INSERT INTO t VALUES (1)", "COMMIT PREPARED 'it''s'"]

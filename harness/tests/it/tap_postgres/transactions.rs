@@ -125,7 +125,10 @@ async fn a_transaction_is_durable_at_its_commit_and_not_before() {
         (reply.status, reply.tags),
         (TransactionStatus::Idle, vec!["COMMIT".to_owned()])
     );
-    assert_eq!(reply.durable, commit.transaction);
+    assert_eq!(
+        Vec::from_iter(&reply.durable),
+        commit.transaction.in_order()
+    );
     assert_eq!(reply.durable[1].binds, [Bind::Text("2".into())]);
 }
 

@@ -234,7 +234,7 @@ async fn another_id_of_whom_a_passage_named_already_tells_of_no_other_passage() 
     one.wrote = Some(2);
     let request = Request::new(PgRequest {
         statements: vec![one],
-        transaction: Vec::new(),
+        transaction: crate::protocol::postgres::Statements::default(),
         commits: true,
         elsewhere: None,
     });

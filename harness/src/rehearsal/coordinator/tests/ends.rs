@@ -8,7 +8,7 @@ async fn durable(bench: &Bench, sql: &str, binds: &[&str], wrote: Option<u64>) {
     statement.wrote = wrote;
     let request = Request::new(PgRequest {
         statements: vec![statement],
-        transaction: Vec::new(),
+        transaction: crate::protocol::postgres::Statements::default(),
         commits: true,
         elsewhere: None,
     });

@@ -197,7 +197,7 @@ impl Bench {
         let statement = statement(sql, binds);
         let request = Request::new(PgRequest {
             statements: vec![statement],
-            transaction: Vec::new(),
+            transaction: crate::protocol::postgres::Statements::default(),
             commits: true,
             elsewhere: None,
         });

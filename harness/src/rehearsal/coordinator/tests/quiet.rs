@@ -165,7 +165,7 @@ async fn a_timer_must_begin_twice_after_the_last_effect() {
     let tick = || {
         let request = Request::new(PgRequest {
             statements: vec![statement("select id from unsent", &[])],
-            transaction: Vec::new(),
+            transaction: crate::protocol::postgres::Statements::default(),
             commits: true,
             elsewhere: None,
         });

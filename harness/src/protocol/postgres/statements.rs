@@ -1,0 +1,101 @@
+//! The statements of a transaction, shared by all its calls.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::Statement;
+
+/// Statements in the order of their execution. A copy costs the same however many there are:
+/// each call of a transaction has one.
+#[derive(Clone, Default)]
+pub struct Statements {
+    last: Option<Arc<Link>>,
+    len: usize,
+}
+
+struct Link {
+    statement: Statement,
+    before: Option<Arc<Link>>,
+}
+
+impl Statements {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// From the first to the last.
+    pub fn in_order(&self) -> Vec<&Statement> {
+        let links = std::iter::successors(self.last.as_deref(), |link| link.before.as_deref());
+        let mut all: Vec<&Statement> = links.map(|link| &link.statement).collect();
+        all.reverse();
+        all
+    }
+
+    /// Keeps the first `len`.
+    pub(super) fn truncate(&mut self, len: usize) {
+        while self.len > len {
+            self.last = self.last.as_ref().and_then(|link| link.before.clone());
+            self.len -= 1;
+        }
+    }
+}
+
+impl Extend<Statement> for Statements {
+    fn extend<I: IntoIterator<Item = Statement>>(&mut self, statements: I) {
+        for statement in statements {
+            let before = self.last.take();
+            self.last = Some(Arc::new(Link { statement, before }));
+            self.len += 1;
+        }
+    }
+}
+
+impl Drop for Link {
+    /// One after the other: dropping each within the next would overflow the stack.
+    fn drop(&mut self) {
+        let mut before = self.before.take();
+        while let Some(mut link) = before.and_then(Arc::into_inner) {
+            before = link.before.take();
+        }
+    }
+}
+
+impl fmt::Debug for Statements {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.in_order().fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(statements: &Statements) -> Vec<&str> {
+        let all = statements.in_order().into_iter();
+        all.map(|statement| &*statement.sql).collect()
+    }
+
+    #[test]
+    fn a_copy_stays_as_it_was() {
+        let of = |sql| Statement::new(sql, Vec::new());
+        let mut statements = Statements::default();
+        statements.extend([of("a"), of("b")]);
+        let copy = statements.clone();
+        statements.truncate(1);
+        statements.extend([of("c")]);
+        assert_eq!(texts(&statements), ["a", "c"]);
+        assert_eq!(texts(&copy), ["a", "b"]);
+    }
+
+    #[test]
+    fn a_long_transaction_is_dropped_without_recursion() {
+        let mut statements = Statements::default();
+        let one = Statement::new("select 1", Vec::new());
+        statements.extend(std::iter::repeat_n(one, 200_000));
+        assert_eq!(statements.len(), 200_000);
+    }
+}
