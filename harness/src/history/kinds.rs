@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::num::NonZeroU32;
 
+use rustc_hash::FxHashMap;
+
 use super::{Event, Shared, Text, Words};
 use crate::shape::Shape;
 
@@ -19,7 +21,8 @@ struct CallKind {
 /// The kinds of a history that is being written.
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
-    known: HashMap<Shape, Vec<CallKind>>,
+    /// Actions may hold keys: one shape has thousands of kinds then.
+    known: FxHashMap<Shared<Shape>, FxHashMap<Words, CallKind>>,
     count: u32,
 }
 
@@ -46,13 +49,9 @@ impl Kinds {
         else {
             return None;
         };
-        if !self.known.contains_key(&**shape) {
-            self.known.insert((**shape).clone(), Vec::new());
-        }
-        let of_shape = self.known.get_mut(&**shape)?;
+        let of_shape = self.known.entry(shape.clone()).or_default();
         let mut new = None;
-        let place = of_shape.iter().position(|known| known.actions == *actions);
-        let place = place.unwrap_or_else(|| {
+        let known = of_shape.entry(actions.clone()).or_insert_with(|| {
             let number = NonZeroU32::MIN.saturating_add(self.count);
             self.count = number.get();
             let known = CallKind {
@@ -63,10 +62,8 @@ impl Kinds {
                 statements: statements.map(Text::from),
             };
             new = Some(known.entry());
-            of_shape.push(known);
-            of_shape.len() - 1
+            known
         });
-        let known = &of_shape[place];
         *kind = Some(known.number);
         *shape = known.shape.clone();
         *actions = known.actions.clone();
