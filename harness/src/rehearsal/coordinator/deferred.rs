@@ -26,6 +26,8 @@ pub(super) struct Deferrals {
     by_id: HashMap<String, Vec<u64>>,
     /// By texts in which an id may stand.
     by_text: BTreeMap<String, Vec<u64>>,
+    /// Those that are about a copy, by its id.
+    by_copy: HashMap<String, Vec<u64>>,
     /// Whose id became known just now.
     pub(super) due: Vec<u64>,
     /// What those came to that are clear.
@@ -153,14 +155,36 @@ impl Deferrals {
         for id in deferred.ids.iter().chain(&deferred.instead) {
             self.await_id(id, self.next);
         }
+        if let About::Copy { message_id, .. } = &deferred.about {
+            let of_copy = self.by_copy.entry(message_id.clone()).or_default();
+            of_copy.push(self.next);
+        }
         self.all.insert(self.next, deferred);
         self.next
     }
 
+    /// Nothing more is to be told of it: no id that is learnt is searched for in its texts.
+    pub(super) fn forget(&mut self, number: u64, deferred: &Deferred) {
+        let is_last = |waiting: &mut Vec<u64>| {
+            waiting.retain(|one| *one != number);
+            waiting.is_empty()
+        };
+        for id in deferred.ids.iter().chain(&deferred.instead) {
+            if self.by_text.get_mut(id).is_some_and(is_last) {
+                self.by_text.remove(id);
+            }
+        }
+        if let About::Copy { message_id, .. } = &deferred.about
+            && self.by_copy.get_mut(message_id).is_some_and(is_last)
+        {
+            self.by_copy.remove(message_id);
+        }
+    }
+
     /// The ids that a copy was sent or received with.
     pub(super) fn ids_of_copy(&self, wanted: &str) -> Vec<String> {
-        let of = |deferred: &&Deferred| matches!(&deferred.about, About::Copy { message_id, .. } if message_id == wanted);
-        let all = self.all.values().filter(of);
+        let numbers = self.by_copy.get(wanted).into_iter().flatten();
+        let all = numbers.filter_map(|number| self.all.get(number));
         all.flat_map(|deferred| deferred.ids.iter().cloned())
             .collect()
     }

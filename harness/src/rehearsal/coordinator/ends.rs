@@ -21,10 +21,13 @@ impl Coordinator {
     ) -> Vec<Option<MessageName>> {
         let manifest = &self.0.manifest;
         if manifest.replay.as_ref() == Some(stage) {
-            let replayed = |message: &MessageName| passing.contains(&Some(message.clone()));
             let mut known = self.state();
-            known.ends.ended.retain(|(_, message)| !replayed(message));
-            known.ends.settled.retain(|message, _| !replayed(message));
+            for message in passing.iter().flatten() {
+                known.ends.settled.remove(message);
+                for end in manifest.stages.keys() {
+                    known.ends.ended.remove(&(end.clone(), message.clone()));
+                }
+            }
         }
         let fleet = manifest.stages.get(stage).is_some_and(|it| it.fleet);
         if fleet || !manifest.is_end(stage) {
@@ -184,10 +187,14 @@ impl Coordinator {
                 let gone = {
                     let known = self.state();
                     let messages = known.aliases.messages(&ids);
-                    let mut ended = known.ends.ended.iter().filter(|(of, _)| of == end);
-                    ended
-                        .find(|(_, message)| messages.is_empty() || messages.contains(message))
-                        .map(|(_, message)| message.clone())
+                    let ended = &known.ends.ended;
+                    if messages.is_empty() {
+                        let first = ended.range((end.clone(), MessageName::from(""))..).next();
+                        first.filter(|(of, _)| of == end).map(|(_, it)| it.clone())
+                    } else {
+                        let mut messages = messages.into_iter();
+                        messages.find(|it| ended.contains(&(end.clone(), it.clone())))
+                    }
                 };
                 if let Some(message) = gone {
                     self.doubt_once(&format!(
@@ -208,13 +215,15 @@ fn chooses_its_rows(stage: &Stage, statement: &Statement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;
     };
-    let written = statement.sql.to_string().to_ascii_lowercase();
+    let is_conditional = || {
+        let written = statement.sql.to_ascii_lowercase();
+        written.trim_start().starts_with("insert") && written.contains(" where ")
+    };
     statement.wrote.is_some_and(|rows| rows > 0)
         && statement.sql.values().is_empty()
         && !statement.sql.takes_lists_apart()
-        && written.trim_start().starts_with("insert")
-        && written.contains(" where ")
         && statement.sql.find(text) == Some(Found::Main)
+        && is_conditional()
 }
 
 /// The text by which the statements of a stage are known.

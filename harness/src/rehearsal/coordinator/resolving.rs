@@ -80,7 +80,9 @@ impl Coordinator {
         named.extend(found);
         let is_over = deferred.entries.is_empty()
             || (by_itself && !matches!(deferred.about, About::StageHit { .. }));
-        if !is_over {
+        if is_over {
+            state.deferred.forget(number, &deferred);
+        } else {
             let unknown = deferred
                 .ids
                 .iter()
