@@ -3,6 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use indexmap::IndexSet;
+use rustc_hash::FxHashSet;
+
 use super::{Calls, Effect, Fault, Point, Trigger, Whose};
 use crate::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use crate::tap::{Call, Side};
@@ -19,6 +22,8 @@ pub(crate) struct Armed {
     pub(crate) phase: Phase,
     /// The phase whose time is being counted.
     pub(crate) clock: Option<Phase>,
+    /// The messages that its scope names: a range may have thousands.
+    named: FxHashSet<MessageName>,
     /// Stage hits toward its next trigger.
     toward_next: u32,
     /// Hits in its scope: of each message for itself, where the fault counts so.
@@ -50,6 +55,7 @@ impl Faults {
         let waits = fault.lasts() || fault.trigger.is_some();
         self.0.push(Armed {
             id,
+            named: fault.scope.whose.named().iter().cloned().collect(),
             fault,
             side,
             phase: if waits { Phase::Waiting } else { Phase::On },
@@ -92,23 +98,22 @@ impl Faults {
         &self,
         call: &Call,
         messages: &BTreeSet<MessageName>,
-        declared: &[MessageName],
+        declared: &IndexSet<MessageName>,
     ) -> Option<&Armed> {
         let author = call.author.incarnation()?;
         let asks = call.request.asks();
         let is_one_in = |count: u32| {
             let mut places = messages
                 .iter()
-                .filter_map(|message| declared.iter().position(|known| known == message));
+                .filter_map(|message| declared.get_index_of(message));
             places.any(|place| (place + 1) % (count.max(1) as usize) == 0)
         };
         let found = self.outages().find(|(armed, calls)| {
-            let named = armed.fault.scope.whose.named();
             armed.is_on()
                 && calls.are_on(author, &call.dependency)
                 && calls.only.as_ref().is_none_or(|only| asks.is_only(only))
                 && (armed.fault.effect != Effect::ReadOnly || asks.needs_writing())
-                && (named.is_empty() || named.iter().any(|one| messages.contains(one)))
+                && (armed.named.is_empty() || messages.iter().any(|one| armed.names(one)))
                 && calls.one_in.is_none_or(is_one_in)
         });
         found.map(|(armed, _)| armed)
@@ -197,6 +202,11 @@ impl Armed {
         self.phase == Phase::On
     }
 
+    /// Whether its scope names this message.
+    pub(crate) fn names(&self, message: &MessageName) -> bool {
+        self.named.contains(message)
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.phase > Phase::On
     }
@@ -264,7 +274,7 @@ impl Armed {
     /// acted on it.
     pub(crate) fn count_unseen(&mut self, message: &MessageName) -> bool {
         let whose = &self.fault.scope.whose;
-        if !self.is_on() || !(*whose == Whose::Each || whose.named().contains(message)) {
+        if !self.is_on() || !(*whose == Whose::Each || self.names(message)) {
             return false;
         }
         let number = self.count(Some(message.clone()));

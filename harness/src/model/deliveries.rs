@@ -74,7 +74,10 @@ pub enum DeliveryState {
 pub struct Deliveries {
     /// By receipt.
     open: BTreeMap<String, Delivery>,
-    of_owner: BTreeMap<Incarnation, BTreeSet<String>>,
+    of_owner: Receipts<Incarnation>,
+    /// Those of them that are not [`DeliveryState::Touched`].
+    held_by: Receipts<Incarnation>,
+    of_message: Receipts<MessageName>,
     of_copy: HashMap<String, String>,
     /// What a receiver may still say of a delivery that is over.
     over: HashMap<String, DeliveredCopy>,
@@ -84,6 +87,36 @@ pub struct Deliveries {
     exited: BTreeSet<Incarnation>,
     /// Those that are stopped and never go on.
     left_standing: BTreeSet<Incarnation>,
+}
+
+/// The receipts of deliveries that are not over, by what they have in common.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Receipts<K>(BTreeMap<K, BTreeSet<String>>);
+
+impl<K> Default for Receipts<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Clone + Ord> Receipts<K> {
+    fn insert(&mut self, key: &K, receipt: &str) {
+        let receipts = self.0.entry(key.clone()).or_default();
+        receipts.insert(receipt.to_owned());
+    }
+
+    fn remove(&mut self, key: &K, receipt: &str) {
+        if let Some(receipts) = self.0.get_mut(key)
+            && receipts.remove(receipt)
+            && receipts.is_empty()
+        {
+            self.0.remove(key);
+        }
+    }
+
+    fn of(&self, key: &K) -> impl Iterator<Item = &String> + use<'_, K> {
+        self.0.get(key).into_iter().flatten()
+    }
 }
 
 /// What is known of a delivery for good.
@@ -154,8 +187,11 @@ impl Deliveries {
         self.end(&receipt);
         self.of_copy
             .insert(delivery.message_id.clone(), receipt.clone());
-        let of_owner = self.of_owner.entry(delivery.owner.clone()).or_default();
-        of_owner.insert(receipt.clone());
+        self.of_owner.insert(&delivery.owner, &receipt);
+        self.held_by.insert(&delivery.owner, &receipt);
+        if let Some(message) = &delivery.message {
+            self.of_message.insert(message, &receipt);
+        }
         self.over.remove(&receipt);
         self.open.insert(receipt, delivery);
     }
@@ -176,10 +212,11 @@ impl Deliveries {
         let Some(receipt) = self.unnamed.remove(&entry) else {
             return;
         };
-        let open = self.open.get_mut(&receipt).map(|open| &mut open.message);
-        let over = self.over.get_mut(&receipt).map(|over| &mut over.message);
-        if let Some(whose) = open.or(over) {
-            whose.get_or_insert_with(|| message.clone());
+        if let Some(open) = self.open.get_mut(&receipt) {
+            let whose = open.message.get_or_insert_with(|| message.clone());
+            self.of_message.insert(whose, &receipt);
+        } else if let Some(over) = self.over.get_mut(&receipt) {
+            over.message.get_or_insert_with(|| message.clone());
         }
     }
 
@@ -188,11 +225,10 @@ impl Deliveries {
         let Some(delivery) = self.open.remove(receipt) else {
             return;
         };
-        if let Some(of_owner) = self.of_owner.get_mut(&delivery.owner) {
-            of_owner.remove(receipt);
-            if of_owner.is_empty() {
-                self.of_owner.remove(&delivery.owner);
-            }
+        self.of_owner.remove(&delivery.owner, receipt);
+        self.held_by.remove(&delivery.owner, receipt);
+        if let Some(message) = &delivery.message {
+            self.of_message.remove(message, receipt);
         }
         self.of_copy.remove(&delivery.message_id);
         self.over
@@ -200,7 +236,7 @@ impl Deliveries {
     }
 
     fn end_all_of(&mut self, owner: &Incarnation) {
-        for receipt in self.of_owner.remove(owner).unwrap_or_default() {
+        for receipt in self.of_owner.0.remove(owner).unwrap_or_default() {
             self.end(&receipt);
         }
     }
@@ -209,43 +245,35 @@ impl Deliveries {
     fn touch(&mut self, receipt: &str) {
         if let Some(delivery) = self.open.get_mut(receipt) {
             delivery.state = DeliveryState::Touched;
+            self.held_by.remove(&delivery.owner, receipt);
         }
     }
 
     /// What an incarnation surely has in hand.
-    #[cfg(test)]
-    fn held_by(&self, owner: &Incarnation) -> Vec<&Delivery> {
-        let mut held = self.unsettled_of(owner);
-        held.retain(|delivery| delivery.state == DeliveryState::Held);
-        held
+    fn held_by(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
+        self.held_by.of(owner).map(|receipt| &self.open[receipt])
     }
 
     /// What an incarnation has, or gave back for a while: what would stay invisible
     /// after its death.
-    pub fn unsettled_of(&self, owner: &Incarnation) -> Vec<&Delivery> {
-        self.of(owner).collect()
+    pub fn unsettled_of(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
+        self.of_owner.of(owner).map(|receipt| &self.open[receipt])
     }
 
     /// The one that an incarnation has in hand or, with none in hand, gave back for a while.
     /// Every call that names no message asks this, and a hand may hold thousands.
     pub fn sole_of(&self, owner: &Incarnation) -> Option<&Delivery> {
-        let mut held = self.of(owner).filter(|it| it.state == DeliveryState::Held);
-        let (first, second) = held.next().map_or_else(
-            || (self.of(owner).next(), self.of(owner).nth(1)),
-            |first| (Some(first), held.next()),
-        );
-        first.filter(|_| second.is_none())
-    }
-
-    fn of(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
-        let receipts = self.of_owner.get(owner).into_iter().flatten();
-        receipts.filter_map(|receipt| self.open.get(receipt))
+        let mut first: Vec<&Delivery> = self.held_by(owner).take(2).collect();
+        if first.is_empty() {
+            first.extend(self.unsettled_of(owner).take(2));
+        }
+        first.pop().filter(|_| first.is_empty())
     }
 
     /// The latest delivery of each copy of a message that was not settled.
     pub fn unsettled_for(&self, message: &MessageName) -> Vec<Delivery> {
-        let of_message = |delivery: &&Delivery| delivery.message.as_ref() == Some(message);
-        self.open.values().filter(of_message).cloned().collect()
+        let receipts = self.of_message.of(message);
+        receipts.map(|receipt| self.open[receipt].clone()).collect()
     }
 
     /// What was given back for a while.
@@ -297,10 +325,10 @@ mod tests {
         let mut deliveries = Deliveries::default();
         let (first, second) = (delivery("r1", "m", 1), delivery("r2", "m", 2));
         deliveries.deliver(first.clone());
-        assert_eq!(deliveries.held_by(&first.owner).len(), 1);
+        assert_eq!(deliveries.held_by(&first.owner).count(), 1);
         deliveries.deliver(second.clone());
-        assert!(deliveries.held_by(&first.owner).is_empty());
-        assert_eq!(deliveries.held_by(&second.owner).len(), 1);
+        assert!(deliveries.held_by(&first.owner).next().is_none());
+        assert_eq!(deliveries.held_by(&second.owner).count(), 1);
     }
 
     #[test]
@@ -309,10 +337,10 @@ mod tests {
         let one = delivery("r1", "m", 1);
         deliveries.deliver(one.clone());
         deliveries.touch("r1");
-        assert!(deliveries.held_by(&one.owner).is_empty());
-        assert_eq!(deliveries.unsettled_of(&one.owner).len(), 1);
+        assert!(deliveries.held_by(&one.owner).next().is_none());
+        assert_eq!(deliveries.unsettled_of(&one.owner).count(), 1);
         deliveries.end("r1");
-        assert!(deliveries.unsettled_of(&one.owner).is_empty());
+        assert!(deliveries.unsettled_of(&one.owner).next().is_none());
     }
 
     #[test]
@@ -326,7 +354,7 @@ mod tests {
                 deliveries.end(&format!("r{}", number - 1));
             }
             assert_eq!(deliveries.open.len(), 1);
-            assert_eq!(deliveries.unsettled_of(&owner).len(), 1);
+            assert_eq!(deliveries.unsettled_of(&owner).count(), 1);
         }
         assert_eq!(deliveries.of_copy.len(), 1);
         assert!(deliveries.get("r1").is_none());
@@ -334,7 +362,7 @@ mod tests {
         deliveries.touch("r1");
         assert!(deliveries.get("r1").is_none());
         deliveries.end("r999");
-        assert!(deliveries.of_owner.is_empty());
+        assert!(deliveries.of_owner.0.is_empty());
     }
 
     #[test]

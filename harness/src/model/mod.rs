@@ -31,6 +31,8 @@ pub struct Model {
     identified: BTreeSet<MessageName>,
     /// Messages whose submission told no id.
     unanswered: BTreeSet<MessageName>,
+    /// Those that are submitting or unanswered. Each passage asks for them, and there may be thousands.
+    untold: Arc<BTreeSet<MessageName>>,
     /// The role that a message is announced to kill.
     kills: BTreeMap<MessageName, String>,
     /// How many messages the system made, by the message that they were made for.
@@ -114,16 +116,24 @@ impl Model {
                 probe: false,
             } => {
                 self.submitting.insert(message.clone());
+                Arc::make_mut(&mut self.untold).insert(message.clone());
             }
             Event::Accepted { message, .. } => {
                 self.submitting.remove(message);
                 self.identified.insert(message.clone());
                 self.unanswered.remove(message);
+                Arc::make_mut(&mut self.untold).remove(message);
             }
             Event::Refused { message, .. } => {
                 self.submitting.remove(message);
                 if !self.identified.contains(message) {
                     self.unanswered.insert(message.clone());
+                }
+                let untold = Arc::make_mut(&mut self.untold);
+                if self.unanswered.contains(message) {
+                    untold.insert(message.clone());
+                } else {
+                    untold.remove(message);
                 }
             }
             _ => {}
@@ -212,6 +222,11 @@ impl Model {
     /// The messages whose submission ended without an id.
     pub fn unanswered(&self) -> &BTreeSet<MessageName> {
         &self.unanswered
+    }
+
+    /// The messages whose job's id nobody was told yet.
+    pub fn untold(&self) -> Arc<BTreeSet<MessageName>> {
+        Arc::clone(&self.untold)
     }
 
     /// The name of the next message that the system makes for this one.

@@ -1,7 +1,6 @@
 //! A call is matched once at each boundary: which stages it passes, and which faults have it in
 //! their scope.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use super::calls::is_announcement;
@@ -13,7 +12,7 @@ use super::{Coordinator, State};
 use crate::call::Subject;
 use crate::fault::inject;
 use crate::fault::{Point, Whose};
-use crate::ids::{Author, MessageName, RoleName, StageName};
+use crate::ids::{Author, FaultId, MessageName, RoleName, StageName};
 use crate::manifest::Binding;
 use crate::rehearsal::client::is_submission;
 use crate::shape::Shape;
@@ -221,11 +220,11 @@ impl Coordinator {
             here.filter(|armed| armed.side == side && spot.is(&armed.fault.scope.point, call));
         let here = here.filter(|armed| !inject::is_its_own(&armed.fault.effect, call));
         for id in here.map(|armed| armed.id).collect::<Vec<_>>() {
-            let in_hand = state.may_have_in_hand(&call.author);
+            let is_meant = is_meant(state, id, call, message);
             let in_flight = hands::in_flight(state, call, message);
             let armed = state.faults.get(id);
             let invocation = call.request.asks().invocation();
-            match is_meant(&armed.fault.scope.whose, message, &in_hand) {
+            match is_meant {
                 Some(true) if armed.acts_on(invocation, message) => {
                     triggered.push(Triggered::of(armed, message, in_flight));
                 }
@@ -300,17 +299,21 @@ impl fmt::Display for Spot<'_> {
 
 /// Whether a fault waits for the message of a hit; none: it cannot be told.
 fn is_meant(
-    whose: &Whose,
+    state: &mut State,
+    fault: FaultId,
+    call: &Call,
     seen: Option<&MessageName>,
-    in_hand: &BTreeSet<MessageName>,
 ) -> Option<bool> {
-    match (whose, seen) {
+    let armed = state.faults.get(fault);
+    match (&armed.fault.scope.whose, seen) {
         (Whose::Any, _) | (Whose::Each, Some(_)) => Some(true),
         (Whose::Each, None) => None,
-        (Whose::These(wanted), Some(seen)) => Some(wanted.contains(seen)),
+        (Whose::These(_), Some(seen)) => Some(armed.names(seen)),
         // What its author has in hand may rule the wanted messages out.
-        (Whose::These(wanted), None) => {
-            let may_be = in_hand.is_empty() || wanted.iter().any(|one| in_hand.contains(one));
+        (Whose::These(_), None) => {
+            let in_hand = state.may_have_in_hand(&call.author);
+            let armed = state.faults.get(fault);
+            let may_be = in_hand.is_empty() || in_hand.iter().any(|one| armed.names(one));
             (!may_be).then_some(false)
         }
     }

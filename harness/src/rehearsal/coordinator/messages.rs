@@ -18,7 +18,7 @@ impl Coordinator {
             state.learn(id, message);
         }
         self.resolve(&mut state);
-        state.declared.push(message.clone());
+        state.declared.insert(message.clone());
     }
 
     /// Whether an id, or a name, is one of this message.

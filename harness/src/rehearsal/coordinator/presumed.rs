@@ -1,6 +1,7 @@
 //! Whom a call can only be about, while its id is not told yet.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::Coordinator;
 use super::deferred::{About, Deferrals, Open, Whom};
@@ -8,15 +9,21 @@ use super::state::State;
 use crate::call::{Effect, Subject};
 use crate::history::Event;
 use crate::ids::{Author, MessageName};
+use crate::model::{Delivery, Model};
 use crate::protocol::http::{HttpRequest, ReplyBody, Route, lookup};
 use crate::tap::Call;
 use crate::url::match_path;
 
 impl State {
     /// Messages whose job's id nobody was told yet.
-    pub(super) fn untold(&self) -> BTreeSet<MessageName> {
-        self.model
-            .read(|model| model.submitting() | model.unanswered())
+    pub(super) fn untold(&self) -> Arc<BTreeSet<MessageName>> {
+        self.model.read(Model::untold)
+    }
+
+    /// No more of a hand than tells whether it holds nothing, one, or several.
+    fn glance_at_hand(&self, author: &Author) -> Vec<Delivery> {
+        let of = |owner| self.deliveries(|all| all.unsettled_of(owner).take(2).cloned().collect());
+        author.incarnation().map(of).unwrap_or_default()
     }
 
     /// The one message that these ids can mean.
@@ -29,7 +36,7 @@ impl State {
         if by_company.is_some() {
             return by_company;
         }
-        let hand = self.hand(author.incarnation());
+        let hand = self.glance_at_hand(author);
         let copy = match hand.as_slice() {
             [] => None,
             [one] if one.message.is_none() => Some(&one.message_id),
@@ -39,7 +46,7 @@ impl State {
         let sent_with = copy.map(|copy| self.deferred.ids_of_copy(copy));
         let by_copy = sent_with.and_then(|ids| company.presume(&ids, &untold));
         by_copy.or_else(|| match untold.len() {
-            1 => untold.into_iter().next(),
+            1 => untold.first().cloned(),
             _ => None,
         })
     }
@@ -49,7 +56,7 @@ impl State {
         let hand = self.hand(author.incarnation());
         let mut messages: BTreeSet<_> = hand.iter().filter_map(|one| one.message.clone()).collect();
         if hand.iter().any(|one| one.message.is_none()) {
-            messages.extend(self.untold());
+            messages.extend(self.untold().iter().cloned());
         }
         messages
     }
@@ -74,7 +81,7 @@ impl Coordinator {
         let mut instead = Vec::new();
         if messages.is_empty() {
             instead = unknown(&subject.inherited);
-            if let [one] = state.hand(call.author.incarnation()).as_slice() {
+            if let [one] = state.glance_at_hand(&call.author).as_slice() {
                 instead.push(one.message_id.clone());
             }
         }
@@ -90,7 +97,7 @@ impl Coordinator {
             .is_empty()
             .then(|| state.presume(&call.author, &ids, &instead))
             .flatten();
-        let others = untold.difference(&messages).count();
+        let others = untold.len() - untold.intersection(&messages).count();
         let more = if guessed {
             others.saturating_sub(1)
         } else {
@@ -200,7 +207,7 @@ impl Coordinator {
         let untold = state.untold();
         let by_company = state.deferred.company.presume([&job.to_owned()], &untold);
         by_company.or_else(|| match untold.len() {
-            1 => untold.into_iter().next(),
+            1 => untold.first().cloned(),
             _ => None,
         })
     }

@@ -9,6 +9,7 @@ use aws_sdk_sqs::primitives::Blob;
 use aws_sdk_sqs::types::MessageAttributeValue;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use indexmap::IndexSet;
 use serde_json::{Map, Value};
 
 use super::super::aliases::Aliases;
@@ -47,7 +48,7 @@ pub(super) struct State {
     /// What was delivered of each message, the first time.
     pub(super) bodies: BTreeMap<MessageName, DeliveredMessage>,
     /// The messages of the scenario, in their order.
-    pub(super) declared: Vec<MessageName>,
+    pub(super) declared: IndexSet<MessageName>,
     /// Messages that the harness itself puts on a queue, by what they hold.
     pub(super) foreign: Vec<(String, MessageName)>,
 }
@@ -254,8 +255,7 @@ impl State {
 
     /// What an incarnation has, or gave back for a while.
     pub(super) fn hand(&self, owner: Option<&Incarnation>) -> Vec<Delivery> {
-        let of =
-            |owner| self.deliveries(|all| all.unsettled_of(owner).into_iter().cloned().collect());
+        let of = |owner| self.deliveries(|all| all.unsettled_of(owner).cloned().collect());
         owner.map(of).unwrap_or_default()
     }
 
