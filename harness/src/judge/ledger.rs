@@ -1,6 +1,7 @@
 //! The ledger: the accounts of all messages, fed entry by entry, so that a history that
 //! grows is never read again from its beginning.
 
+mod answers;
 mod entering;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ pub struct Ledger {
     unclaimed: FxHashMap<String, Vec<(u64, Write)>>,
     /// Receipts that are no longer in force: outdated, expired or given back.
     over: FxHashSet<String>,
+    redelivered: bool,
     /// Where calls to queues began.
     began: FxHashMap<CallId, u64>,
     /// Those of them in whose messages `recognise` names places: each value there means a job.
@@ -299,6 +301,7 @@ impl Ledger {
         copy.undecided = false;
         if let Some((_, earlier)) = copy.latest.replace((seq, receipt.to_owned())) {
             self.over.insert(earlier);
+            self.redelivered = true;
         }
     }
 
@@ -402,44 +405,8 @@ impl Ledger {
         }
     }
 
-    /// How many copies queues must still hold: at least, and at most.
-    pub fn copies_left(&self) -> (i64, i64) {
-        let count = |holds: fn(&Copy) -> bool| {
-            let copies = self.copies.values().filter(|copy| holds(copy));
-            i64::try_from(copies.count()).unwrap_or(i64::MAX)
-        };
-        (
-            count(|copy| !copy.deleted && !copy.undecided),
-            count(|copy| !copy.deleted || copy.undecided),
-        )
-    }
-
     fn of_mut(&mut self, message: &MessageName) -> &mut Account {
         self.accounts.entry(message.clone()).or_default()
-    }
-
-    /// The messages of each delivery, by its entry.
-    pub(super) fn deliveries(&self) -> FxHashMap<u64, Vec<&MessageName>> {
-        let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
-        for (message, account) in &self.accounts {
-            for at in &account.delivered {
-                deliveries.entry(*at).or_default().push(message);
-            }
-        }
-        deliveries
-    }
-
-    /// Messages with this end in their last series.
-    pub fn ended(&self, end: &str) -> BTreeSet<&MessageName> {
-        self.accounts
-            .iter()
-            .filter(|(_, account)| {
-                account.ends.last().is_some_and(|(seq, last)| {
-                    last == end && account.series_at(*seq) + 1 == account.series.len().max(1)
-                })
-            })
-            .map(|(message, _)| message)
-            .collect()
     }
 }
 

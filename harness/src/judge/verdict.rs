@@ -1,6 +1,7 @@
 //! From a history to a verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
 
 use super::invariant::{claims, deaths};
 use super::{Evidence, Finding, Ground, Ledger, Violation, invariant, sight};
@@ -98,11 +99,17 @@ pub fn judge(evidence: Evidence<'_>) -> Judgement {
 
 /// Like [`judge`], by a ledger that has read all of it.
 pub(crate) fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
-    let mut violations = invariant::violations(evidence, ledger);
+    let (mut violations, (warnings, shown)) = side_by_side(
+        evidence,
+        || invariant::violations(evidence, ledger),
+        || {
+            let warnings = invariant::warnings(evidence, ledger);
+            (warnings, sight::doubts(evidence, ledger))
+        },
+    );
     let deaths = deaths::unexpected(evidence);
     violations.extend(deaths.violations);
     violations.extend(claims::check(evidence, &violations));
-    let shown = sight::doubts(evidence, ledger);
     let doubts = noted(evidence, true).chain(shown.iter().cloned()).collect();
     let mut errors: Vec<Finding> = noted(evidence, false).chain(shown).collect();
     errors.extend(deaths.errors);
@@ -138,11 +145,30 @@ pub(crate) fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
         errors,
         doubts,
         unproven,
-        warnings: invariant::warnings(evidence, ledger),
+        warnings,
         faults,
     };
     judgement.verdict = Verdict::of(&judgement);
     judgement
+}
+
+/// Reads a history in two ways: at the same time where it is long enough to be worth a thread.
+fn side_by_side<A, B: Send>(
+    evidence: Evidence<'_>,
+    one: impl FnOnce() -> A,
+    other: impl Fn() -> B + Sync,
+) -> (A, B) {
+    const LONG: usize = 50_000;
+    std::thread::scope(|scope| {
+        let spawn = || std::thread::Builder::new().spawn_scoped(scope, &other).ok();
+        let beside = (evidence.entries.len() >= LONG).then(spawn).flatten();
+        let first = one();
+        let second = match beside {
+            Some(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            None => other(),
+        };
+        (first, second)
+    })
 }
 
 /// Messages that were declared and never came into the system: nothing is proven of them.

@@ -1,6 +1,8 @@
 //! A message is deleted only after a terminal state of its job is durable, after the job
 //! came to rest where a person sees it, or after a queue took another copy that carries it on.
 
+use std::cell::LazyCell;
+
 use crate::ids::MessageName;
 use crate::judge::account::{Account, Deletion};
 use crate::judge::hops::Hops;
@@ -13,7 +15,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
-    let hops = Hops::of(evidence, ledger);
+    let hops = LazyCell::new(|| Hops::of(evidence, ledger));
     let unfounded = |(message, account): (&MessageName, &Account)| -> Vec<Violation> {
         let mut violations = Vec::new();
         for deletion in &account.deletions {

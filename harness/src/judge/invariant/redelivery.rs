@@ -68,6 +68,9 @@ struct Watch<'e> {
 }
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    if !ledger.has_redelivered() {
+        return Vec::new();
+    }
     let whose = ledger.accounts.iter().flat_map(|(message, account)| {
         let delivered = account.delivered.iter();
         delivered.map(move |at| (*at, message.as_str()))

@@ -24,6 +24,9 @@ struct Tenure<'e> {
 }
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    if ledger.accounts.values().all(|it| it.delivered.len() < 2) {
+        return Vec::new();
+    }
     let mut tenures = Vec::from_iter(tenures(evidence, ledger));
     tenures.retain(|(_, of_message)| of_message.len() > 1);
     tenures.sort_unstable_by_key(|(message, _)| *message);
