@@ -237,6 +237,8 @@ pub(super) fn run<A: Application>(
     let plan = Plan::new(&scenarios, &vocabulary, arguments.seed)
         .map_err(Halt::invalid)?
         .repeated(arguments.repeat);
+    // Its expressions take megabytes, and every step has been read.
+    drop(vocabulary);
     let options = RunOptions {
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
         fail_fast: arguments.fail_fast,
