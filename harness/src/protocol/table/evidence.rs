@@ -18,27 +18,6 @@ impl Returned {
             self.0.push((column.into(), value));
         }
     }
-
-    fn extend(&mut self, other: Self) {
-        self.0.extend(other.0);
-    }
-
-    /// The values that may be ids of a queue's rows: those of the column of that name, or of
-    /// all columns where none has it.
-    pub(super) fn ids(&self, queue: &TableQueue) -> HashSet<&str> {
-        let own = queue.id_column();
-        let named: HashSet<&str> = self
-            .0
-            .iter()
-            .filter(|(column, _)| column == own)
-            .map(|(_, value)| value.as_str())
-            .collect();
-        if !named.is_empty() {
-            return named;
-        }
-        let all = self.0.iter().flat_map(|(_, value)| fields(value));
-        all.collect()
-    }
 }
 
 /// The fields of a row that came as one value; else the value itself.
@@ -50,67 +29,119 @@ fn fields(value: &str) -> impl Iterator<Item = &str> {
     std::iter::once(value).chain(fields.map(|field| field.trim_matches('"')))
 }
 
-/// What a transaction said and was told up to now.
+/// What a transaction said and was told up to now, as far as it will be asked for.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
-    statements: Vec<Statement>,
-    returned: Returned,
+    /// Whether any statement is more than a plain question.
+    acts: bool,
+    queues: Vec<OfQueue>,
+}
+
+/// What of that concerns one queue.
+#[derive(Clone, Debug, Default)]
+struct OfQueue {
+    queue: TableQueue,
+    /// Whether any statement works on it.
+    works: bool,
+    /// Whether any of those does more than put rows there.
+    changes: bool,
+    /// The values of those statements.
+    values: HashSet<String>,
+    /// Whether any reply had a column that is called like its id.
+    has_id: bool,
+    /// The values that may be ids of its rows: those of that column, or else of all columns.
+    ids: HashSet<String>,
+}
+
+impl OfQueue {
+    /// Whether the wire tells the same of both.
+    fn is_of(&self, queue: &TableQueue) -> bool {
+        let own = &self.queue;
+        own.table == queue.table && own.id == queue.id && own.calls == queue.calls
+    }
+
+    fn add(&mut self, statements: &[Statement], returned: &Returned) {
+        for statement in statements.iter().filter(|it| self.queue.is_named_in(it)) {
+            self.works = true;
+            self.changes = self.changes || !inserts(statement);
+            self.values.extend(statement.values());
+        }
+        let own = self.queue.id_column();
+        if !self.has_id && returned.0.iter().any(|(column, _)| column == own) {
+            self.has_id = true;
+            self.ids.clear();
+        }
+        for (column, value) in &returned.0 {
+            if !self.has_id {
+                self.ids.extend(fields(value).map(str::to_owned));
+            } else if column == own {
+                self.ids.insert(value.clone());
+            }
+        }
+    }
 }
 
 impl Evidence {
-    pub(super) fn add(&mut self, statements: &[Statement], returned: Returned) {
-        self.statements.extend(statements.iter().cloned());
-        self.returned.extend(returned);
+    /// Nothing yet, of these queues.
+    pub(super) fn new<'q>(queues: impl IntoIterator<Item = &'q TableQueue>) -> Self {
+        let mut evidence = Self::default();
+        for queue in queues {
+            if evidence.of(queue).is_none() {
+                evidence.queues.push(OfQueue {
+                    queue: queue.clone(),
+                    ..OfQueue::default()
+                });
+            }
+        }
+        evidence
+    }
+
+    pub(super) fn add(&mut self, statements: &[Statement], returned: &Returned) {
+        self.acts = self.acts || !statements.iter().all(asks);
+        for of_queue in &mut self.queues {
+            of_queue.add(statements, returned);
+        }
+    }
+
+    fn of(&self, queue: &TableQueue) -> Option<&OfQueue> {
+        self.queues.iter().find(|it| it.is_of(queue))
     }
 
     /// Whether a reply handed this row over.
     pub(super) fn brought(&self, queue: &TableQueue, row: &str) -> bool {
-        self.returned.ids(queue).contains(row)
+        self.of(queue).is_some_and(|it| it.ids.contains(row))
     }
 
     /// What may be ids of the queue's rows in the replies, if any statement works on it. With
     /// `named`, only what stands in a column that is called like its id.
-    pub(super) fn mentioned(&self, queue: &TableQueue, named: bool) -> HashSet<&str> {
-        let works = self.statements.iter().any(|it| queue.is_named_in(it));
-        let has_id = self
-            .returned
-            .0
-            .iter()
-            .any(|(it, _)| it == queue.id_column());
-        if works && (has_id || !named) {
-            self.returned.ids(queue)
-        } else {
-            HashSet::new()
-        }
+    pub(super) fn mentioned(&self, queue: &TableQueue, named: bool) -> impl Iterator<Item = &str> {
+        let told = self
+            .of(queue)
+            .filter(|it| it.works && (it.has_id || !named));
+        told.into_iter().flat_map(|it| &it.ids).map(String::as_str)
     }
 
     /// Whether all its statements are plain questions.
     pub(super) fn only_reads(&self) -> bool {
-        self.statements.iter().all(|statement| {
-            let word = statement.sql.split_whitespace().next().unwrap_or_default();
-            let word = word.trim_end_matches(';').to_lowercase();
-            matches!(word.as_str(), "select" | "begin" | "commit")
-                && !Statement::calls_function(statement)
-        })
+        !self.acts
     }
 
     /// Whether all that works on the queue puts rows there.
     pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
-        let mut works = self
-            .statements
-            .iter()
-            .filter(|statement| queue.is_named_in(statement))
-            .peekable();
-        works.peek().is_some() && works.all(inserts)
+        self.of(queue).is_some_and(|it| it.works && !it.changes)
     }
 
     /// Whether a statement that works on the queue names this row.
     pub(super) fn names(&self, queue: &TableQueue, row: &str) -> bool {
-        self.statements
-            .iter()
-            .filter(|statement| queue.is_named_in(statement))
-            .any(|statement| statement.values().iter().any(|value| value == row))
+        self.of(queue).is_some_and(|it| it.values.contains(row))
     }
+}
+
+/// Whether a statement is a plain question, or marks a transaction.
+fn asks(statement: &Statement) -> bool {
+    let word = statement.sql.split_whitespace().next().unwrap_or_default();
+    let word = word.trim_end_matches(';').to_lowercase();
+    matches!(word.as_str(), "select" | "begin" | "commit") && !statement.calls_function()
 }
 
 /// Whether a statement puts rows there and does nothing else, as far as its words tell.

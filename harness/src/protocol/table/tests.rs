@@ -39,8 +39,8 @@ fn said(sql: &str, returned: &[(&str, &str)]) -> Evidence {
     for (column, value) in returned {
         values.push(*column, (*value).to_owned());
     }
-    let mut evidence = Evidence::default();
-    evidence.add(&[Statement::new(sql, Vec::new())], values);
+    let mut evidence = Evidence::new([&queue()]);
+    evidence.add(&[Statement::new(sql, Vec::new())], &values);
     evidence
 }
 
@@ -175,6 +175,19 @@ fn the_column_of_the_id_goes_before_any_other_value() {
     assert!(both.brought(&queue, "17") && !both.brought(&queue, "3"));
     let whole = said("select take()", &[("take", "(17,taken,\"{}\")")]);
     assert!(whole.brought(&queue, "17") && !whole.brought(&queue, "taken "));
+}
+
+#[test]
+fn a_later_reply_with_the_column_of_the_id_goes_before_earlier_values() {
+    let queue = queue();
+    let mut evidence = said("select count_jobs()", &[("count", "3")]);
+    assert!(evidence.brought(&queue, "3"));
+    for (column, value) in [("id", "17"), ("count", "4")] {
+        let mut returned = Returned::default();
+        returned.push(column, value.to_owned());
+        evidence.add(&[], &returned);
+    }
+    assert_eq!(evidence.mentioned(&queue, true).collect::<Vec<_>>(), ["17"]);
 }
 
 #[test]

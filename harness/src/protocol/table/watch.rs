@@ -72,6 +72,9 @@ pub(crate) struct Seen {
     pub(crate) returned: Returned,
 }
 
+/// A call that may have changed rows, with what its transaction said and was told.
+type Candidate<'a> = (&'a Arc<Call>, &'a Evidence);
+
 type Looks = HashMap<String, BTreeMap<String, Row>>;
 
 impl Watch {
@@ -142,8 +145,8 @@ impl Watch {
         let mut state = self.state.lock().await;
         let looked = self.look().await;
         self.forget(call.id);
-        let mut evidence = state.open.remove(&call.connection).unwrap_or_default();
-        evidence.add(&request.statements, seen.returned);
+        let mut evidence = self.evidence(&mut state, call.connection);
+        evidence.add(&request.statements, &seen.returned);
         let Ok(looks) = looked else {
             state.late.push((Arc::clone(call), evidence));
             return Vec::new();
@@ -169,9 +172,9 @@ impl Watch {
         let mut told = Vec::new();
         let mut state = self.state.lock().await;
         if let Some(call) = last.filter(|call| self.flying().remove(&call.id)) {
-            let mut evidence = state.open.remove(&connection).unwrap_or_default();
+            let mut evidence = self.evidence(&mut state, connection);
             if let Some(request) = requested(call) {
-                evidence.add(&request.statements, Returned::default());
+                evidence.add(&request.statements, &Returned::default());
             }
             match self.look().await {
                 Ok(looks) => {
@@ -192,6 +195,12 @@ impl Watch {
         }
         told.retain(|(_, effects)| !effects.is_empty());
         told
+    }
+
+    /// Takes out what the open transaction of a connection said and was told.
+    fn evidence(&self, state: &mut WatchState, connection: ConnectionId) -> Evidence {
+        let open = state.open.remove(&connection);
+        open.unwrap_or_else(|| Evidence::new(self.queues.values()))
     }
 
     /// Rows that the open transaction of a call took.
@@ -232,10 +241,10 @@ impl Watch {
         evidence: &Evidence,
         ended: bool,
     ) -> Told {
-        let mut candidates: Vec<(Arc<Call>, Evidence)> = std::mem::take(&mut state.late);
-        if ended {
-            candidates.push((Arc::clone(call), evidence.clone()));
-        }
+        let late = std::mem::take(&mut state.late);
+        let late = late.iter().map(|(call, evidence)| (call, evidence));
+        let candidates: Vec<Candidate<'_>> =
+            late.chain(ended.then_some((call, evidence))).collect();
         let flying = self.flying().clone();
         let mut told: Told = Vec::new();
         let none = BTreeMap::new();
@@ -247,12 +256,12 @@ impl Watch {
             for id in ids {
                 let row = now.get(&id);
                 let place = (name.clone(), id.clone());
-                let author = |(call, evidence): &(Arc<Call>, Evidence)| {
+                let author = |(call, evidence): &Candidate<'_>| {
                     let by = by(call, evidence);
                     change::is_changed(queue, rows.copies.get(&id), row, &by)
                 };
-                let mut able: Vec<&(Arc<Call>, Evidence)> =
-                    candidates.iter().filter(|one| author(one)).collect();
+                let mut able: Vec<Candidate<'_>> =
+                    candidates.iter().copied().filter(author).collect();
                 // Nobody who could have done it was answered yet.
                 if able.is_empty() {
                     continue;
@@ -283,7 +292,7 @@ impl Watch {
                     (name, queue),
                     rows,
                     (&id, row),
-                    &by(&doer.0, &doer.1),
+                    &by(doer.0, doer.1),
                     may_claim,
                 );
                 // Nothing tells whose it was, and it makes a difference.
@@ -293,10 +302,10 @@ impl Watch {
                         command: format!("one of several calls at once ({})", doer.0.id),
                     });
                 }
-                told.push((Arc::clone(&doer.0), effects));
+                told.push((Arc::clone(doer.0), effects));
             }
         }
-        for candidate in &candidates {
+        for candidate in candidates {
             told.extend(self.fleeting(state, looks, candidate, &flying));
         }
         state.fleeting.keep_for(&flying);
@@ -308,7 +317,7 @@ impl Watch {
         &self,
         state: &mut WatchState,
         looks: &Looks,
-        by: &(Arc<Call>, Evidence),
+        by: Candidate<'_>,
         flying: &HashSet<CallId>,
     ) -> Told {
         let mut told = Vec::new();
@@ -324,7 +333,7 @@ impl Watch {
                 let mention = Mention {
                     queue: name.clone(),
                     row: row.to_owned(),
-                    call: Arc::clone(&by.0),
+                    call: Arc::clone(by.0),
                     by_consumer,
                     beside: flying.clone(),
                 };
@@ -339,7 +348,7 @@ impl Watch {
     fn may_claim(
         &self,
         (name, queue): (&str, &TableQueue),
-        (call, evidence): &(Arc<Call>, Evidence),
+        (call, evidence): Candidate<'_>,
     ) -> bool {
         let said = self.consumers.get(name);
         let consumes = match (&call.author, said) {
@@ -389,7 +398,7 @@ impl Watch {
 /// Which of these calls the wire shows to have changed a row: it names the row, or its author had
 /// the row in hand and has no longer.
 fn told_by_wire(
-    able: &[&(Arc<Call>, Evidence)],
+    able: &[Candidate<'_>],
     queue: &TableQueue,
     id: &str,
     copy: Option<&RowCopy>,
