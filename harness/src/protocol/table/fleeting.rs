@@ -1,7 +1,7 @@
 //! Rows that were added and popped between two looks. No look shows them, but the replies of two
 //! calls that were under way together name them.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::state::{Row, RowAt, Rows};
@@ -18,25 +18,43 @@ pub(super) struct Mention {
     pub(super) call: Arc<Call>,
     pub(super) by_consumer: bool,
     /// The other calls that were under way.
-    pub(super) beside: HashSet<CallId>,
+    pub(super) beside: Arc<HashSet<CallId>>,
+}
+
+impl Mention {
+    fn key(&self) -> (String, String) {
+        (self.queue.clone(), self.row.clone())
+    }
 }
 
 /// Mentions that wait for their counterparts.
 #[derive(Debug, Default)]
-pub(super) struct Fleeting(Vec<Mention>);
+pub(super) struct Fleeting {
+    mentions: Vec<Mention>,
+    /// Where those of each queue and row stand.
+    places: HashMap<(String, String), BTreeSet<usize>>,
+}
 
 impl Fleeting {
     /// What became of the row, if this is the second of its two mentions.
     pub(super) fn note(&mut self, second: Mention, rows: &mut Rows) -> Told {
-        let found = self.0.iter().position(|first| {
-            (&first.queue, &first.row) == (&second.queue, &second.row)
-                && first.by_consumer != second.by_consumer
-                && first.beside.contains(&second.call.id)
+        let places = self.places.entry(second.key()).or_default();
+        let found = places.iter().copied().find(|at| {
+            let first = &self.mentions[*at];
+            first.by_consumer != second.by_consumer && first.beside.contains(&second.call.id)
         });
-        let Some(first) = found.map(|at| self.0.swap_remove(at)) else {
-            self.0.push(second);
+        let Some(at) = found else {
+            places.insert(self.mentions.len());
+            self.mentions.push(second);
             return Vec::new();
         };
+        places.remove(&at);
+        let first = self.mentions.swap_remove(at);
+        if let Some(moved) = self.mentions.get(at) {
+            let places = self.places.entry(moved.key()).or_default();
+            places.remove(&self.mentions.len());
+            places.insert(at);
+        }
         let Mention {
             queue, row, call, ..
         } = second;
@@ -55,7 +73,14 @@ impl Fleeting {
 
     /// Forgets the mentions whose counterparts cannot come any more.
     pub(super) fn keep_for(&mut self, flying: &HashSet<CallId>) {
-        self.0.retain(|mention| !mention.beside.is_disjoint(flying));
+        let before = self.mentions.len();
+        self.mentions.retain(|it| !it.beside.is_disjoint(flying));
+        if self.mentions.len() < before || self.mentions.is_empty() {
+            self.places = HashMap::new();
+            for (at, mention) in self.mentions.iter().enumerate() {
+                self.places.entry(mention.key()).or_default().insert(at);
+            }
+        }
     }
 }
 
@@ -85,7 +110,7 @@ mod tests {
             row: "7".to_owned(),
             call: Arc::new(call),
             by_consumer,
-            beside: HashSet::from([CallId(beside)]),
+            beside: Arc::new(HashSet::from([CallId(beside)])),
         }
     }
 

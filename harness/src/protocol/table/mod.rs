@@ -106,7 +106,7 @@ impl TableQueue {
     pub(super) fn left_sql(&self) -> String {
         format!(
             "select ({id})::text, to_jsonb(queued)::text from {table} queued \
-             where ({id})::text = any($1)",
+             where ({id})::text in (select unnest($1::text[]))",
             id = self.id,
             table = self.table,
         )

@@ -15,7 +15,7 @@ use super::change::{self, Suspects};
 use super::evidence::{Evidence, Returned, may_write};
 use super::fleeting::{Fleeting, Mention};
 use super::state::{Row, RowAt, RowCopy, Rows};
-use crate::call::{Item, QueueEffect};
+use crate::call::QueueEffect;
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
 use crate::protocol::postgres::PgRequest;
 use crate::tap::{Call, Director};
@@ -245,7 +245,7 @@ impl Watch {
         let late = late.iter().map(|(call, evidence)| (call, evidence));
         let candidates: Vec<Candidate<'_>> =
             late.chain(ended.then_some((call, evidence))).collect();
-        let flying = self.flying().clone();
+        let flying = Arc::new(self.flying().clone());
         let mut told: Told = Vec::new();
         let none = BTreeMap::new();
         for (name, queue) in &self.queues {
@@ -318,7 +318,7 @@ impl Watch {
         state: &mut WatchState,
         looks: &Looks,
         by: Candidate<'_>,
-        flying: &HashSet<CallId>,
+        flying: &Arc<HashSet<CallId>>,
     ) -> Told {
         let mut told = Vec::new();
         // Under a `where` nobody can tell whether such a row was the queue's.
@@ -335,7 +335,7 @@ impl Watch {
                     row: row.to_owned(),
                     call: Arc::clone(by.0),
                     by_consumer,
-                    beside: flying.clone(),
+                    beside: Arc::clone(flying),
                 };
                 let rows = state.rows.entry(name.clone()).or_default();
                 told.extend(state.fleeting.note(mention, rows));
@@ -357,41 +357,6 @@ impl Watch {
             _ => false,
         };
         consumes && !evidence.only_inserts(queue)
-    }
-
-    /// What rows that left their queue hold now, if they are in the table still.
-    async fn read_left(&self, told: &mut Told) {
-        let Some(pool) = &self.pool else { return };
-        for (name, queue) in &self.queues {
-            let left = told.iter_mut().flat_map(|(_, effects)| effects);
-            let mut left: Vec<&mut Item> = left
-                .filter_map(|effect| match effect {
-                    QueueEffect::Deleted(item, _) if item.queue == *name => Some(item),
-                    _ => None,
-                })
-                .collect();
-            if left.is_empty() {
-                continue;
-            }
-            let row = |item: &Item| -> Option<String> {
-                Some(String::from_utf8_lossy(item.entry.as_ref()?).into_owned())
-            };
-            let ids: Vec<String> = left.iter().filter_map(|item| row(item)).collect();
-            let asked =
-                sqlx::query_as::<_, (String, String)>(sqlx::AssertSqlSafe(queue.left_sql()))
-                    .bind(ids)
-                    .fetch_all(pool);
-            // Those that cannot be read hold what they held.
-            let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, asked).await else {
-                continue;
-            };
-            for (id, text) in rows {
-                let of_row = |item: &&mut Item| row(item).as_deref() == Some(id.as_str());
-                if let Some(item) = left.iter_mut().map(|item| &mut **item).find(of_row) {
-                    item.text = text.into();
-                }
-            }
-        }
     }
 }
 

@@ -1,10 +1,11 @@
 //! Reading the tables, on a connection of the harness's own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use sqlx::PgExecutor;
 
-use super::{Looks, PATIENCE, Watch};
+use super::{Looks, PATIENCE, Told, Watch};
+use crate::call::{Item, QueueEffect};
 use crate::protocol::table::state::Row;
 use crate::protocol::table::{TableQueue, copy_id};
 
@@ -61,5 +62,39 @@ impl Watch {
             (id, row)
         };
         Ok(rows.into_iter().map(row).collect())
+    }
+
+    /// What rows that left their queue hold now, if they are in the table still.
+    pub(super) async fn read_left(&self, told: &mut Told) {
+        let Some(pool) = &self.pool else { return };
+        for (name, queue) in &self.queues {
+            let mut left: HashMap<String, &mut Item> = HashMap::new();
+            for effect in told.iter_mut().flat_map(|(_, effects)| effects) {
+                if let QueueEffect::Deleted(item, _) = effect
+                    && item.queue == *name
+                    && let Some(entry) = &item.entry
+                {
+                    let id = String::from_utf8_lossy(entry).into_owned();
+                    left.entry(id).or_insert(item);
+                }
+            }
+            if left.is_empty() {
+                continue;
+            }
+            let ids: Vec<String> = left.keys().cloned().collect();
+            let asked =
+                sqlx::query_as::<_, (String, String)>(sqlx::AssertSqlSafe(queue.left_sql()))
+                    .bind(ids)
+                    .fetch_all(pool);
+            // Those that cannot be read hold what they held.
+            let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, asked).await else {
+                continue;
+            };
+            for (id, text) in rows {
+                if let Some(item) = left.get_mut(&id) {
+                    item.text = text.into();
+                }
+            }
+        }
     }
 }
