@@ -31,17 +31,36 @@ pub(super) fn is_changed(
     }
 }
 
-/// Whether a row in hand was claimed once more: what is another with each claim is another,
-/// or, where nobody says what that is, a reply handed it over that wrote it.
-fn is_claimed_again(queue: &TableQueue, copy: &RowCopy, now: &Row, by: &Suspects<'_>) -> bool {
+/// Whether nothing became of a row, whoever asks: `is_changed` holds for nobody.
+pub(super) fn is_settled(queue: &TableQueue, copy: Option<&RowCopy>, now: Option<&Row>) -> bool {
+    match (copy, now) {
+        (None, None) => true,
+        (Some(copy), Some(now)) => match &copy.at {
+            RowAt::Waiting => !now.in_hand,
+            RowAt::Hand => now.in_hand && !has_moved_on(queue, copy, now),
+            RowAt::Taken(..) => false,
+        },
+        _ => false,
+    }
+}
+
+/// Whether the row itself allows that it was claimed once more.
+fn has_moved_on(queue: &TableQueue, copy: &RowCopy, now: &Row) -> bool {
     if queue.claim.is_some() {
         // Who only forgets whose it was claims nothing.
         return now.turn.is_some() && copy.seen.turn != now.turn;
     }
     copy.seen.version != now.version
-        && !by.evidence.only_reads()
-        && by.evidence.brought(queue, &copy.row)
-        && !by.evidence.names(queue, &copy.row)
+}
+
+/// Whether a row in hand was claimed once more: what is another with each claim is another,
+/// or, where nobody says what that is, a reply handed it over that wrote it.
+fn is_claimed_again(queue: &TableQueue, copy: &RowCopy, now: &Row, by: &Suspects<'_>) -> bool {
+    has_moved_on(queue, copy, now)
+        && (queue.claim.is_some()
+            || (!by.evidence.only_reads()
+                && by.evidence.brought(queue, &copy.row)
+                && !by.evidence.names(queue, &copy.row)))
 }
 
 /// Takes a change in, and says what it was. A row that came and is in hand already, and not by

@@ -22,6 +22,7 @@ mod change;
 mod config;
 mod evidence;
 mod fleeting;
+mod mirror;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -35,6 +36,9 @@ pub(crate) use self::watch::{Seen, Watch};
 use crate::call::Item;
 use crate::call::{is_telling, text_with_telling_ids};
 use crate::protocol::postgres::Statement;
+
+/// Into so many parts the ids of a queue's rows fall. A power of two.
+const PARTS: u32 = 512;
 
 /// A table, or some rows of one, that serve as a queue. All but names are SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,7 +84,12 @@ impl TableQueue {
         text.contains(&table) || names.any(|name| text.contains(&name))
     }
 
-    /// Its rows that are not done, and those of its table that belong to none of `all` queues.
+    /// Its rows that are not done, and those of its table that belong to none of `all` queues:
+    /// of those parts only that are not as `$1` (parts) and `$2` (their digests) say. Each such
+    /// part is also named by a line without a mark, since it may have no rows any more.
+    ///
+    /// A row's mark is all that is read of it but its text. Conditions may depend on the time and
+    /// on other tables, so they are worked out for every row, whether or not it was written.
     pub(super) fn rows_sql<'q>(&self, all: impl Iterator<Item = &'q Self>) -> String {
         let declared: Vec<String> = all
             .filter(|other| other.table == self.table)
@@ -89,16 +98,37 @@ impl TableQueue {
         let declared = declared.join(" or ");
         let in_hand = self.in_hand.as_deref().unwrap_or("false");
         let claim = self.claim.as_deref().unwrap_or("null");
+        let (id, table, waiting) = (&self.id, &self.table, &self.waiting);
+        let only = self.only.as_deref().unwrap_or("true");
+        let last = PARTS - 1;
+        let part = format!("coalesce(hashtext(({id})::text collate \"C\"), 0) & {last}");
+        let columns = format!(
+            "{part} as part, ({id})::text as id, ({in_hand}) is true as in_hand, \
+             ({claim})::text as turn, queued.xmin::text as version, \
+             case when queued.xmax::text <> '0' then \
+             ((select jsonb_object_agg(backend_xid::text, pid) from pg_stat_activity \
+             where backend_xid is not null) ->> queued.xmax::text)::int end as holder, \
+             ({only}) is true as own"
+        );
+        let rows = format!(
+            "from {table} queued \
+             where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_hand}))"
+        );
+        let mark = "convert_to(row(id, in_hand, turn, version, holder, own)::text, 'UTF8')";
+        // `offset 0` has each column worked out once.
         format!(
-            "select ({id})::text, ({in_hand}) is true, ({claim})::text, queued.xmin::text, \
-             to_jsonb(queued)::text, case when queued.xmax::text <> '0' then \
-             (select pid from pg_stat_activity where backend_xid = queued.xmax) end, \
-             ({only}) is true from {table} queued \
-             where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_hand}))",
-            id = self.id,
-            table = self.table,
-            only = self.only.as_deref().unwrap_or("true"),
-            waiting = self.waiting,
+            "with rehearsal_changed as materialized (select part from \
+             (select part, sha256(string_agg(mark, ''::bytea order by mark)) as digest from \
+             (select part, {mark} as mark from (select {columns} {rows}) seen) marked \
+             group by part) found \
+             full join unnest($1::int[], $2::bytea[]) known (part, digest) using (part) \
+             where found.digest is distinct from known.digest) \
+             select seen.*, {mark} as mark from \
+             (select {columns}, to_jsonb(queued)::text as text {rows} \
+             and exists (select from rehearsal_changed) \
+             and (({part}) in (select part from rehearsal_changed)) is true offset 0) seen \
+             union all select part, null, null, null, null, null, null, null, null \
+             from rehearsal_changed"
         )
     }
 

@@ -14,6 +14,7 @@ use super::TableQueue;
 use super::change::{self, Suspects};
 use super::evidence::{Evidence, Returned, may_write};
 use super::fleeting::{Fleeting, Mention};
+use super::mirror::Mirror;
 use super::state::{Row, RowAt, RowCopy, Rows};
 use crate::call::QueueEffect;
 use crate::ids::{Author, CallId, ConnectionId, RoleName};
@@ -44,13 +45,20 @@ pub(crate) struct Watch {
 
 #[derive(Debug, Default)]
 struct WatchState {
-    rows: HashMap<String, Rows>,
+    /// What was told of the rows of each queue, and what its table holds.
+    queues: HashMap<String, (Rows, Mirror)>,
     open: HashMap<ConnectionId, Evidence>,
     /// Calls after which the tables could not be read.
     late: Vec<(Arc<Call>, Evidence)>,
     /// Changes of which it is not known yet whose they are.
     unclear: BTreeMap<(String, String), Unclear>,
     fleeting: Fleeting,
+}
+
+impl WatchState {
+    fn of(&mut self, queue: &str) -> &mut (Rows, Mirror) {
+        self.queues.entry(queue.to_owned()).or_default()
+    }
 }
 
 /// A change that one of several calls made.
@@ -74,8 +82,6 @@ pub(crate) struct Seen {
 
 /// A call that may have changed rows, with what its transaction said and was told.
 type Candidate<'a> = (&'a Arc<Call>, &'a Evidence);
-
-type Looks = HashMap<String, BTreeMap<String, Row>>;
 
 impl Watch {
     pub(crate) fn new(
@@ -143,18 +149,18 @@ impl Watch {
             return Vec::new();
         }
         let mut state = self.state.lock().await;
-        let looked = self.look().await;
+        let looked = self.look(&mut state).await;
         self.forget(call.id);
         let mut evidence = self.evidence(&mut state, call.connection);
         evidence.add(&request.statements, &seen.returned);
-        let Ok(looks) = looked else {
+        if looked.is_err() {
             state.late.push((Arc::clone(call), evidence));
             return Vec::new();
-        };
-        let mut told = self.compare(&mut state, &looks, call, &evidence, seen.ended);
+        }
+        let mut told = self.compare(&mut state, call, &evidence, seen.ended);
         self.read_left(&mut told).await;
         if seen.open {
-            let taken = self.taken(&mut state, &looks, call, &evidence);
+            let taken = self.taken(&mut state, call, &evidence);
             told.push((Arc::clone(call), taken));
             state.open.insert(call.connection, evidence);
         }
@@ -176,19 +182,21 @@ impl Watch {
             if let Some(request) = requested(call) {
                 evidence.add(&request.statements, &Returned::default());
             }
-            match self.look().await {
-                Ok(looks) => {
-                    told = self.compare(&mut state, &looks, call, &evidence, true);
+            match self.look(&mut state).await {
+                Ok(()) => {
+                    told = self.compare(&mut state, call, &evidence, true);
                     self.read_left(&mut told).await;
                 }
                 Err(_) => state.late.push((Arc::clone(call), evidence)),
             }
         }
         state.open.remove(&connection);
-        for rows in state.rows.values_mut() {
-            let taken = rows.copies.values_mut();
-            for copy in taken.filter(|copy| copy.is_taken_on(connection)) {
-                if let RowAt::Taken(_, call) = copy.at.clone() {
+        for (rows, mirror) in state.queues.values_mut() {
+            for id in mirror.unsettled() {
+                if let Some(copy) = rows.copies.get_mut(id)
+                    && copy.is_taken_on(connection)
+                    && let RowAt::Taken(_, call) = copy.at.clone()
+                {
                     told.push((call, vec![copy.release()]));
                 }
             }
@@ -207,7 +215,6 @@ impl Watch {
     fn taken(
         &self,
         state: &mut WatchState,
-        looks: &Looks,
         call: &Arc<Call>,
         evidence: &Evidence,
     ) -> Vec<QueueEffect> {
@@ -217,16 +224,20 @@ impl Watch {
             return effects;
         };
         for (name, queue) in &self.queues {
-            let (Some(rows), Some(now)) = (state.rows.get_mut(name), looks.get(name)) else {
-                continue;
-            };
-            let held = |row: &str| now.get(row).is_some_and(|row| row.holder == Some(holder));
-            let waits = |at: &RowAt| matches!(at, RowAt::Waiting);
-            let copies = rows.copies.values_mut().filter(|copy| waits(&copy.at));
-            let taken = |copy: &&mut RowCopy| held(&copy.row) && evidence.brought(queue, &copy.row);
-            for copy in copies.filter(taken) {
-                let at = RowAt::Taken(call.connection, Arc::clone(call));
-                effects.push(copy.deliver(name, &call.author, at));
+            let (rows, mirror) = state.of(name);
+            let mut taken = Vec::new();
+            for id in mirror.held_by(holder) {
+                if let Some(copy) = rows.copies.get_mut(id)
+                    && matches!(copy.at, RowAt::Waiting)
+                    && evidence.brought(queue, id)
+                {
+                    let at = RowAt::Taken(call.connection, Arc::clone(call));
+                    effects.push(copy.deliver(name, &call.author, at));
+                    taken.push(id.clone());
+                }
+            }
+            for id in taken {
+                mirror.unsettle(id);
             }
         }
         effects
@@ -236,7 +247,6 @@ impl Watch {
     fn compare(
         &self,
         state: &mut WatchState,
-        looks: &Looks,
         call: &Arc<Call>,
         evidence: &Evidence,
         ended: bool,
@@ -247,18 +257,13 @@ impl Watch {
             late.chain(ended.then_some((call, evidence))).collect();
         let flying = Arc::new(self.flying().clone());
         let mut told: Told = Vec::new();
-        let none = BTreeMap::new();
         for (name, queue) in &self.queues {
-            let rows = state.rows.entry(name.clone()).or_default();
-            let now = looks.get(name).unwrap_or(&none);
-            let ids: BTreeSet<&String> = rows.copies.keys().chain(now.keys()).collect();
-            let ids: Vec<String> = ids.into_iter().cloned().collect();
-            for id in ids {
-                let row = now.get(&id);
-                let place = (name.clone(), id.clone());
+            let (rows, mirror) = state.queues.entry(name.clone()).or_default();
+            for id in mirror.unsettled() {
+                let row = mirror.get(id);
                 let author = |(call, evidence): &Candidate<'_>| {
                     let by = by(call, evidence);
-                    change::is_changed(queue, rows.copies.get(&id), row, &by)
+                    change::is_changed(queue, rows.copies.get(id), row, &by)
                 };
                 let mut able: Vec<Candidate<'_>> =
                     candidates.iter().copied().filter(author).collect();
@@ -266,7 +271,8 @@ impl Watch {
                 if able.is_empty() {
                     continue;
                 }
-                let told_by_wire = told_by_wire(&able, queue, &id, rows.copies.get(&id), row);
+                let place = (name.clone(), id.clone());
+                let told_by_wire = told_by_wire(&able, queue, id, rows.copies.get(id), row);
                 let mut others: Vec<Author> = Vec::new();
                 let doer = if let Some(at) = told_by_wire {
                     able.swap_remove(at)
@@ -291,7 +297,7 @@ impl Watch {
                 let mut effects = change::apply(
                     (name, queue),
                     rows,
-                    (&id, row),
+                    (id, row),
                     &by(doer.0, doer.1),
                     may_claim,
                 );
@@ -306,7 +312,7 @@ impl Watch {
             }
         }
         for candidate in candidates {
-            told.extend(self.fleeting(state, looks, candidate, &flying));
+            told.extend(self.fleeting(state, candidate, &flying));
         }
         state.fleeting.keep_for(&flying);
         in_order(told)
@@ -316,7 +322,6 @@ impl Watch {
     fn fleeting(
         &self,
         state: &mut WatchState,
-        looks: &Looks,
         by: Candidate<'_>,
         flying: &Arc<HashSet<CallId>>,
     ) -> Told {
@@ -325,9 +330,8 @@ impl Watch {
         for (name, queue) in self.queues.iter().filter(|(_, it)| it.only.is_none()) {
             let by_consumer = self.may_claim((name, queue), by);
             for row in by.1.mentioned(queue, by_consumer) {
-                if looks.values().any(|now| now.contains_key(row))
-                    || state.rows.values().any(|rows| rows.ever_had(row))
-                {
+                let mut queues = state.queues.values();
+                if queues.any(|(rows, mirror)| mirror.get(row).is_some() || rows.ever_had(row)) {
                     continue;
                 }
                 let mention = Mention {
@@ -337,7 +341,7 @@ impl Watch {
                     by_consumer,
                     beside: Arc::clone(flying),
                 };
-                let rows = state.rows.entry(name.clone()).or_default();
+                let (rows, _) = state.queues.entry(name.clone()).or_default();
                 told.extend(state.fleeting.note(mention, rows));
             }
         }

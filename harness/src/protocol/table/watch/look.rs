@@ -1,67 +1,53 @@
 //! Reading the tables, on a connection of the harness's own.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
-use sqlx::PgExecutor;
+use sqlx::postgres::PgRow;
+use sqlx::{PgExecutor, Row as _};
 
-use super::{Looks, PATIENCE, Told, Watch};
+use super::{PATIENCE, Told, Watch, WatchState};
 use crate::call::{Item, QueueEffect};
-use crate::protocol::table::state::Row;
+use crate::protocol::table::mirror::{Found, Mirror};
+use crate::protocol::table::state::{Row, Rows};
 use crate::protocol::table::{TableQueue, copy_id};
 
 impl Watch {
-    pub(super) async fn look(&self) -> Result<Looks, String> {
-        let mut looks = Looks::new();
+    /// Brings the mirrors of all queues up to date.
+    pub(super) async fn look(&self, state: &mut WatchState) -> Result<(), String> {
         for (name, queue) in &self.queues {
-            looks.insert(name.clone(), self.look_at(name, queue).await?);
+            let pool = self.pool.as_ref().ok_or("no connection")?;
+            let (rows, mirror) = state.of(name);
+            self.look_on(pool, (name, queue), rows, mirror).await?;
         }
-        Ok(looks)
-    }
-
-    pub(super) async fn look_at(
-        &self,
-        name: &str,
-        queue: &TableQueue,
-    ) -> Result<BTreeMap<String, Row>, String> {
-        let pool = self.pool.as_ref().ok_or("no connection")?;
-        self.look_on(pool, name, queue).await
+        Ok(())
     }
 
     pub(super) async fn look_on(
         &self,
         connection: impl PgExecutor<'_>,
-        name: &str,
-        queue: &TableQueue,
-    ) -> Result<BTreeMap<String, Row>, String> {
-        type Columns = (
-            String,
-            bool,
-            Option<String>,
-            String,
-            String,
-            Option<i32>,
-            bool,
-        );
+        (name, queue): (&str, &TableQueue),
+        rows: &Rows,
+        mirror: &mut Mirror,
+    ) -> Result<(), String> {
+        mirror.settle(queue, rows);
+        let (parts, digests) = mirror.digests();
         let sql = queue.rows_sql(self.queues.values());
-        let asked = sqlx::query_as::<_, Columns>(sqlx::AssertSqlSafe(sql)).fetch_all(connection);
-        let rows = tokio::time::timeout(PATIENCE, asked)
+        let asked = sqlx::query(sqlx::AssertSqlSafe(sql))
+            .bind(parts)
+            .bind(digests)
+            .fetch_all(connection);
+        let lines = tokio::time::timeout(PATIENCE, asked)
             .await
-            .map_err(|_| "no answer".to_owned())?
+            .map_err(|_| "no answer".to_owned())?;
+        let (parts, others) = lines
+            .and_then(|lines| read(&lines))
             .map_err(|error| error.to_string())?;
-        let (rows, others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(.., own)| *own);
-        let others = others.iter().map(|(id, ..)| copy_id(name, id));
-        self.nobodys().extend(others);
-        let row = |(id, in_hand, turn, version, text, holder, _): Columns| {
-            let row = Row {
-                in_hand,
-                turn,
-                version,
-                text,
-                holder,
-            };
-            (id, row)
-        };
-        Ok(rows.into_iter().map(row).collect())
+        self.nobodys()
+            .extend(others.iter().map(|id| copy_id(name, id)));
+        for (at, found) in parts {
+            mirror.replace(at, found);
+        }
+        Ok(())
     }
 
     /// What rows that left their queue hold now, if they are in the table still.
@@ -97,4 +83,31 @@ impl Watch {
             }
         }
     }
+}
+
+/// The parts that a look brought, and the ids of those of their rows that are nobody's.
+fn read(lines: &[PgRow]) -> Result<(HashMap<i32, Found>, Vec<String>), sqlx::Error> {
+    let mut parts: HashMap<i32, Found> = HashMap::new();
+    let mut others = Vec::new();
+    for line in lines {
+        let found = parts.entry(line.try_get("part")?).or_default();
+        let Some(mark) = line.try_get::<Option<Vec<u8>>, _>("mark")? else {
+            continue;
+        };
+        found.marks.push(mark);
+        let id: String = line.try_get("id")?;
+        if line.try_get::<bool, _>("own")? {
+            let row = Row {
+                in_hand: line.try_get("in_hand")?,
+                turn: line.try_get("turn")?,
+                version: line.try_get("version")?,
+                text: line.try_get("text")?,
+                holder: line.try_get("holder")?,
+            };
+            found.rows.insert(id, row);
+        } else {
+            others.push(id);
+        }
+    }
+    Ok((parts, others))
 }

@@ -1,7 +1,5 @@
 //! What the harness itself does to the tables: it counts rows, puts them there, and ends claims.
 
-use std::collections::BTreeMap;
-
 use super::{Watch, by};
 use crate::protocol::redis::Expiry;
 use crate::protocol::table::state::RowAt;
@@ -29,20 +27,15 @@ impl Watch {
         if state.late.is_empty() {
             return Ok(());
         }
-        let looks = self.look().await.map_err(sqlx::Error::Protocol)?;
-        let late = state.late.clone();
+        self.look(&mut state).await.map_err(sqlx::Error::Protocol)?;
+        let late = &state.late;
         let unknown = self.queues.iter().find(|(name, queue)| {
-            let (rows, now) = (state.rows.get(*name), looks.get(*name));
-            let known = |id: &String| rows.and_then(|rows| rows.copies.get(id));
-            let here = now.into_iter().flat_map(BTreeMap::keys);
-            let mut ids = rows
-                .into_iter()
-                .flat_map(|rows| rows.copies.keys())
-                .chain(here);
-            ids.any(|id| {
-                let row = now.and_then(|now| now.get(id));
-                late.iter().any(|(call, evidence)| {
-                    change::is_changed(queue, known(id), row, &by(call, evidence))
+            state.queues.get(*name).is_some_and(|(rows, mirror)| {
+                mirror.unsettled().any(|id| {
+                    let (copy, row) = (rows.copies.get(id), mirror.get(id));
+                    late.iter().any(|(call, evidence)| {
+                        change::is_changed(queue, copy, row, &by(call, evidence))
+                    })
                 })
             })
         });
@@ -72,11 +65,14 @@ impl Watch {
             .fetch_one(&mut *transaction)
             .await?;
         let id = row.0.trim_matches(['(', ')']).to_owned();
-        let now = self.look_on(&mut *transaction, name, queue).await;
-        let now = now.map_err(sqlx::Error::Protocol)?;
+        let (rows, mirror) = state.of(name);
+        mirror.read_anew(&id);
+        self.look_on(&mut *transaction, (name, queue), rows, mirror)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
         transaction.commit().await?;
-        let rows = state.rows.entry(name.to_owned()).or_default();
-        if let Some(row) = now.get(&id) {
+        mirror.unsettle(id.clone());
+        if let Some(row) = mirror.get(&id) {
             return Ok(rows.come(name, &id, row).id.clone());
         }
         Ok(copy_id(name, &id))
@@ -88,7 +84,7 @@ impl Watch {
             return Ok(Expiry::Stays);
         };
         let mut state = self.state.lock().await;
-        let rows = state.rows.entry(name.to_owned()).or_default();
+        let (rows, mirror) = state.of(name);
         let mut copies = rows.copies.values_mut();
         let Some(copy) = copies.find(|copy| copy.receipt() == receipt) else {
             return Ok(Expiry::Stays);
@@ -105,15 +101,16 @@ impl Watch {
         let Some(expire) = &queue.expire else {
             return Ok(Expiry::Stays);
         };
+        let id = copy.row.clone();
         sqlx::query(sqlx::AssertSqlSafe(expire.clone()))
-            .bind(copy.row.clone())
+            .bind(id.clone())
             .execute(pool)
             .await?;
-        let now = self
-            .look_at(name, queue)
+        self.look_on(pool, (name, queue), rows, mirror)
             .await
             .map_err(sqlx::Error::Protocol)?;
-        let Some(row) = now.get(&copy.row).filter(|row| !row.in_hand) else {
+        let row = mirror.get(&id).filter(|row| !row.in_hand);
+        let (Some(copy), Some(row)) = (rows.copies.get_mut(&id), row) else {
             return Ok(Expiry::Stays);
         };
         copy.at = RowAt::Waiting;
