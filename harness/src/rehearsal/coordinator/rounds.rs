@@ -3,17 +3,47 @@
 //! No statement says by itself that it asks for work. One that claimed rows once does; and who
 //! makes the same call again, without an effect in between, has gone round its loop.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Instant;
+
+use sha2::{Digest as _, Sha256};
 
 use super::Coordinator;
 use super::state::{Receive, State};
-use crate::ids::Author;
+use crate::ids::{Author, CallId, DependencyName};
 use crate::protocol::postgres::{PgConfig, PgRequest};
 use crate::sql::StatementKind;
 use crate::tap::Call;
 
 /// So many texts are kept: those with values in them would grow for ever.
 const MOST: usize = 4_096;
+
+/// The digest of what a call says.
+pub(super) type Text = [u8; 32];
+
+/// The calls that claimed rows.
+#[derive(Debug, Default)]
+pub(super) struct Claiming {
+    texts: HashSet<(DependencyName, Text)>,
+    /// Whether each of the latest has a text: a call is told of once for each of its rows.
+    read: HashMap<CallId, bool>,
+}
+
+impl Claiming {
+    /// Keeps the text of a call; whether it has one.
+    fn note(&mut self, call: &Call, request: &PgRequest) -> bool {
+        if self.read.len() >= MOST {
+            self.read.clear();
+        }
+        *self.read.entry(call.id).or_insert_with(|| {
+            let Some(text) = text_of(request) else {
+                return false;
+            };
+            self.texts.insert((call.dependency.clone(), digest(&text)));
+            true
+        })
+    }
+}
 
 impl Coordinator {
     /// A call began that may ask a table for more.
@@ -37,17 +67,21 @@ impl Coordinator {
             .filter(|(of, queue)| *of == call.dependency && queues.contains_key(queue))
             .map(|(_, queue)| queue)
             .collect();
-        let Some(text) = text_of(request).filter(|_| !consumed.is_empty()) else {
+        if consumed.is_empty() {
+            return;
+        }
+        let Some(text) = text_of(request) else {
             return;
         };
-        let claims = (call.dependency.clone(), text.clone());
-        let claims = state.activity.claiming.contains(&claims);
+        let said = digest(&text);
+        let claims = (call.dependency.clone(), said);
+        let claims = state.activity.claiming.texts.contains(&claims);
         if state.activity.rounds.len() >= MOST {
             state.activity.rounds.clear();
         }
         // Who waits for notices has looked, or looks once it hears of something.
         let listens = text.trim_start().to_lowercase().starts_with("listen");
-        let round = (incarnation.clone(), call.dependency.clone(), text);
+        let round = (incarnation.clone(), call.dependency.clone(), said);
         let before = state.activity.rounds.insert(round, began);
         let asks = process.ready.is_first_receive(&call.dependency);
         if asks && (claims || listens || before.is_some()) {
@@ -74,12 +108,8 @@ impl Coordinator {
     /// A call claimed a row.
     pub(super) fn note_claim(state: &mut State, call: &Call) {
         if let Some(request) = call.request.get::<PgRequest>()
-            && let Some(text) = text_of(request)
+            && state.activity.claiming.note(call, request)
         {
-            state
-                .activity
-                .claiming
-                .insert((call.dependency.clone(), text));
             // A claim may be all of the work: who made it is not at rest.
             state
                 .activity
@@ -87,6 +117,10 @@ impl Coordinator {
                 .insert(call.author.clone(), Instant::now());
         }
     }
+}
+
+fn digest(text: &str) -> Text {
+    Sha256::digest(text).into()
 }
 
 /// What a call says, without what only marks a transaction.
