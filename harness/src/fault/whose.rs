@@ -4,6 +4,9 @@ use std::fmt;
 
 use crate::ids::MessageName;
 
+/// More messages in a row are told as a range: the text stands in every line of a fault.
+const LISTED: usize = 20;
+
 /// The messages that a fault waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Whose {
@@ -31,9 +34,42 @@ impl fmt::Display for Whose {
             Self::Any => write!(f, "any message"),
             Self::Each => write!(f, "each message"),
             Self::These(messages) => {
-                let names: Vec<&str> = messages.iter().map(MessageName::as_str).collect();
-                write!(f, "{}", names.join(", "))
+                let mut parts = Vec::new();
+                for run in messages.chunk_by(follows) {
+                    match run {
+                        [first, .., last] if run.len() > LISTED => {
+                            parts.push(format!("{first} to {last}"));
+                        }
+                        _ => parts.extend(run.iter().map(ToString::to_string)),
+                    }
+                }
+                f.write_str(&parts.join(", "))
             }
         }
+    }
+}
+
+fn follows(one: &MessageName, next: &MessageName) -> bool {
+    let number = |name: &MessageName| name.as_str().strip_prefix('M')?.parse::<u32>().ok();
+    let numbers = number(one).zip(number(next));
+    numbers.is_some_and(|(one, next)| one.checked_add(1) == Some(next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn told(numbers: impl Iterator<Item = u32>) -> String {
+        let names = numbers.map(|number| MessageName::new(format!("M{number}")));
+        Whose::These(names.collect()).to_string()
+    }
+
+    #[test]
+    fn more_than_twenty_in_a_row_are_a_range() {
+        assert_eq!(told(1..=3), "M1, M2, M3");
+        assert_eq!(told(1..=20).split(", ").count(), 20);
+        assert_eq!(told(1..=21), "M1 to M21");
+        let mixed = [1, 2].into_iter().chain(5..=10_000).chain([3]);
+        assert_eq!(told(mixed), "M1, M2, M5 to M10000, M3");
     }
 }
