@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rustc_hash::FxHashMap;
+
 use super::{Messages, ScenarioWorld, Step, StepResult};
 use crate::gherkin::{Phrase, Row, StepError};
 use crate::history::{Entry, Event};
@@ -35,8 +37,9 @@ async fn judge(
 ) -> StepResult {
     world.check_known(messages).await?;
     let history = world.at_rest().await?.history();
+    let mut all = history.read(|entries| Between::of_each(entries, later, earlier));
     messages.iter().try_for_each(|message| {
-        let between = history.read(|entries| Between::of(entries, message, later, earlier));
+        let between = all.entry(message.clone()).or_default();
         between.judge(message, later, earlier, rule)
     })
 }
@@ -82,17 +85,20 @@ struct Gap {
 }
 
 /// What lay between the passages of two stages by one message.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 struct Between {
-    /// Where it passed the earlier stage last.
-    earlier: Option<u64>,
+    /// Where and when it passed the earlier stage last.
+    earlier: Option<(u64, u64)>,
     gaps: Vec<Gap>,
 }
 
 impl Between {
-    fn of(entries: &[Entry], message: &MessageName, later: &StageName, of: &StageName) -> Self {
-        let mut last: Option<(u64, u64)> = None;
-        let mut gaps = Vec::new();
+    fn of_each(
+        entries: &[Entry],
+        later: &StageName,
+        of: &StageName,
+    ) -> FxHashMap<MessageName, Self> {
+        let mut all: FxHashMap<MessageName, Self> = FxHashMap::default();
         for entry in entries {
             let Event::Stage {
                 stage,
@@ -102,22 +108,21 @@ impl Between {
             else {
                 continue;
             };
-            if by != message {
-                continue;
-            }
-            if let (true, Some((from, at))) = (stage == later, last) {
-                gaps.push(Gap {
+            if stage == later
+                && let Some(between) = all.get_mut(by)
+                && let Some((from, at)) = between.earlier
+            {
+                between.gaps.push(Gap {
                     from,
                     to: entry.seq,
                     length: Duration::from_micros(entry.at_us.saturating_sub(at)),
                 });
             }
             if stage == of {
-                last = Some((entry.seq, entry.at_us));
+                all.entry(by.clone()).or_default().earlier = Some((entry.seq, entry.at_us));
             }
         }
-        let earlier = last.map(|(seq, _)| seq);
-        Self { earlier, gaps }
+        all
     }
 
     fn judge(
@@ -129,7 +134,7 @@ impl Between {
     ) -> StepResult {
         if self.gaps.is_empty() {
             return Err(match self.earlier {
-                Some(at) if rule.at_most => StepError::failed(format!(
+                Some((at, _)) if rule.at_most => StepError::failed(format!(
                     "{message} passed {earlier} (history: {at}) and never {later} after it"
                 )),
                 _ => StepError::unproven(format!(
@@ -174,8 +179,9 @@ mod tests {
         for (entry, (second, ..)) in entries.iter_mut().skip(1).zip(passages) {
             entry.at_us = second * 1_000_000;
         }
-        let (message, later, earlier) = ("M1".into(), "shipped".into(), "tried".into());
-        let between = Between::of(&entries, &message, &later, &earlier);
+        let (message, later, earlier) = (MessageName::from("M1"), "shipped".into(), "tried".into());
+        let mut all = Between::of_each(&entries, &later, &earlier);
+        let between = all.remove(&message).unwrap_or_default();
         match between.judge(&message, &later, &earlier, rule) {
             Ok(()) => "held",
             Err(StepError::Failed { .. }) => "failed",
