@@ -26,6 +26,7 @@ mod exhausted;
 mod expected_death;
 mod foreign;
 mod hidden;
+mod index;
 mod messages;
 mod occurrences;
 mod operator;

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::Rehearsal;
+use super::index::{Index, Refused};
 use super::unrest::{Reason, Told, seconds};
 use crate::history::{Entry, Event};
-use crate::ids::{CallId, Incarnation};
 use crate::manifest::Manifest;
 
 impl Rehearsal {
@@ -15,11 +15,12 @@ impl Rehearsal {
         let hidden = |reason: Reason| (self.coordinator.hidden(&reason), reason);
         let reasons: Vec<_> = reasons.into_iter().map(hidden).collect();
         self.coordinator.history().read(|entries| {
+ let index = Index::of(&self.manifest, entries);
             reasons
                 .into_iter()
                 .map(|(hidden, reason)| {
-                    let forgotten = forgotten(&self.manifest, entries, &reason);
-                    let mut more = more(&self.manifest, entries, &reason);
+                    let forgotten = forgotten(&index, &reason);
+                    let mut more = more(&self.manifest, &index, &reason);
                     if let Some(end) = forgotten {
                         let _ = write!(
                             more,
@@ -28,7 +29,7 @@ impl Rehearsal {
                     }
                     let returns = match forgotten {
                         Some(_) => None,
-                        None => self.by_clock(entries, &reason, &hidden),
+                        None => self.by_clock(&index, &reason, &hidden),
                     };
                     if let Some(returns) = returns {
                         let _ = write!(
@@ -49,14 +50,24 @@ impl Rehearsal {
     }
 }
 
-fn more(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> String {
+fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
+    let entries = index.entries;
     match reason {
         Reason::InHand { owner, receipt, .. } => {
-            let Some(taken) = delivered(entries, receipt) else {
+            let Some(taken) = index.taken(receipt) else {
                 return String::new();
             };
-            let refused = refused(&entries[taken..], owner);
-            format!("{}{}", since(entries, &entries[taken]), refused)
+            let mut more = since(entries, &entries[taken.place]);
+            if let Some(Refused {
+                seq, asked, answer, ..
+            }) = index.refused(owner, taken.place)
+            {
+                let _ = write!(
+                    more,
+                    "; its last refusal was {answer} to {asked} (history: {seq})"
+                );
+            }
+            more
         }
         Reason::NotAsked { consumer, .. } => {
             let consumption = manifest.consumption.as_ref();
@@ -86,7 +97,7 @@ fn more(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> String {
 }
 
 /// Where a message ended that is still in the hand of an owner who asked for more after it.
-fn forgotten(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> Option<u64> {
+fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
     let Reason::InHand {
         owner,
         message,
@@ -95,57 +106,17 @@ fn forgotten(manifest: &Manifest, entries: &[Entry], reason: &Reason) -> Option<
     else {
         return None;
     };
-    let end = entries.iter().rposition(|entry| {
-        matches!(&entry.event, Event::Stage { stage, message: Some(of), .. }
-            if of.as_str() == message && manifest.is_end(stage))
-    })?;
+    let end = index.end(message)?;
     // A further copy of what has its end may just have come.
-    let taken = delivered(entries, receipt)?;
-    let asked = entries[end.max(taken)..].iter().any(|entry| {
-        matches!(&entry.event, Event::Receiving { incarnation, .. } if incarnation == owner)
-    });
-    asked.then_some(entries[end].seq)
-}
-
-fn delivered(entries: &[Entry], receipt: &str) -> Option<usize> {
-    let mut events = entries.iter().map(|entry| &entry.event);
-    events.rposition(|event| matches!(event, Event::Delivered { receipt: of, .. } if of == receipt))
+    let taken = index.taken(receipt)?;
+    let asked = index.has_asked(owner, end.max(taken.place));
+    asked.then_some(index.entries[end].seq)
 }
 
 fn since(entries: &[Entry], entry: &Entry) -> String {
     let now = entries.last().map_or(entry.at_us, |last| last.at_us);
     let ago = Duration::from_micros(now.saturating_sub(entry.at_us));
     format!(" for {} (history: {})", seconds(ago), entry.seq)
-}
-
-/// The last call of an owner that failed, since it has what it has.
-fn refused(entries: &[Entry], owner: &Incarnation) -> String {
-    let by_owner = |wanted: CallId| {
-        entries.iter().find_map(|entry| match &entry.event {
-            Event::Called {
-                call,
-                author,
-                summary,
-                ..
-            } if *call == wanted && author.incarnation() == Some(owner) => Some(&**summary),
-            _ => None,
-        })
-    };
-    let failed = entries.iter().rev().find_map(|entry| match &entry.event {
-        Event::Replied {
-            call,
-            ok: false,
-            summary,
-            ..
-        } => by_owner(*call).map(|asked| (entry.seq, asked, &**summary)),
-        Event::Injected { call, what, .. } => {
-            by_owner(*call).map(|asked| (entry.seq, asked, what.as_str()))
-        }
-        _ => None,
-    });
-    failed.map_or_else(String::new, |(seq, asked, answer)| {
-        format!("; its last refusal was {answer} to {asked} (history: {seq})")
-    })
 }
 
 #[cfg(test)]
@@ -161,12 +132,21 @@ mod tests {
         }
     }
 
+    fn more_of(story: &Story, receipt: &str) -> String {
+        let entries = story.entries();
+        more(
+            &MANIFEST,
+            &Index::of(&MANIFEST, &entries),
+            &in_hand(receipt),
+        )
+    }
+
     #[test]
     fn what_is_in_hand_is_told_with_its_delivery_and_the_refusal_that_keeps_it_there() {
         let story = Story::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
         let at = story.entries().len();
-        let told = more(&MANIFEST, &story.entries(), &in_hand(&receipt));
+        let told = more_of(&story, &receipt);
         assert_eq!(told, format!(" for 0.0 s (history: {at})"));
         let story = story.called(&packer(1), "DeleteMessage orders");
         let call = story.last_call();
@@ -180,7 +160,7 @@ mod tests {
             wrote: false,
             content: None,
         });
-        let told = more(&MANIFEST, &story.entries(), &in_hand(&receipt));
+        let told = more_of(&story, &receipt);
         assert!(
             told.contains(
                 "its last refusal was 400 ReceiptHandleIsInvalid to DeleteMessage orders"
@@ -193,7 +173,8 @@ mod tests {
     fn what_has_its_end_is_forgotten_once_its_owner_asks_for_more() {
         let story = Story::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
-        let forgets = |story: &Story| forgotten(&MANIFEST, &story.entries(), &in_hand(&receipt));
+        let forgets =
+            |story: &Story| forgotten(&Index::of(&MANIFEST, &story.entries()), &in_hand(&receipt));
         assert_eq!(forgets(&story), None);
         let story = story.passed("shipped", "M1");
         let end = story.entries().len() as u64;
@@ -208,12 +189,15 @@ mod tests {
         assert_eq!(forgets(&story), Some(end));
         let story = story.delivered("M1", "other");
         let fresh = in_hand(&format!("other-{}", story.last_call().0));
-        assert_eq!(forgotten(&MANIFEST, &story.entries(), &fresh), None);
+        assert_eq!(
+            forgotten(&Index::of(&MANIFEST, &story.entries()), &fresh),
+            None
+        );
     }
 
     #[test]
     fn a_delivery_that_nobody_saw_tells_nothing() {
-        let told = more(&MANIFEST, &Story::new().entries(), &in_hand("none"));
+        let told = more_of(&Story::new(), "none");
         assert_eq!(told, "");
     }
 }
