@@ -247,11 +247,18 @@ pub(super) fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
+/// So many reasons are put in words: thousands of messages may be in hand.
+const LISTED: usize = 50;
+
 fn listed(reasons: &[Told]) -> String {
-    let told: Vec<String> = reasons
+    let mut told: Vec<String> = reasons
         .iter()
+        .take(LISTED)
         .map(|told| format!("{}{}", told.reason, told.more))
         .collect();
+    if reasons.len() > LISTED {
+        told.push(format!("and {} more", reasons.len() - LISTED));
+    }
     told.join("; ")
 }
 

@@ -126,3 +126,14 @@ fn no_reason_is_read_back_from_its_words() {
     };
     assert!(!outage.is_own_doing());
 }
+
+#[test]
+fn of_many_reasons_the_first_are_told_and_all_are_weighed() {
+    let mut reasons = vec![held(); LISTED];
+    let words = |reasons: &[Reason]| listed(&reasons.iter().cloned().map(told).collect::<Vec<_>>());
+    let all = words(&reasons);
+    assert_eq!(all.split("; ").count(), LISTED);
+    reasons.extend([in_hand(), in_hand()]);
+    assert_eq!(words(&reasons), format!("{all}; and 2 more"));
+    assert_eq!(blame(reasons, false), Blame::System);
+}
