@@ -1,5 +1,7 @@
 //! What a judgement says of a scenario: evidence, and the lines of the history that show it.
 
+use indexmap::IndexMap;
+
 use crate::gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
 use crate::history::Entry;
 use crate::judge::{Finding, Ground, Judgement, Verdict, Violation};
@@ -64,20 +66,17 @@ pub(super) fn warnings_of(judgement: &Judgement) -> Vec<Warning> {
 /// What is found in the same words is told once, with how often and with all entries that
 /// show it.
 fn once(evidence: Vec<Evidence>) -> Vec<Evidence> {
-    let mut told: Vec<(Evidence, usize)> = Vec::new();
+    let mut told: IndexMap<(Exit, String), (Evidence, usize)> = IndexMap::new();
     for one in evidence {
-        let same = |(other, _): &&mut (Evidence, usize)| {
-            (other.verdict, &other.message) == (one.verdict, &one.message)
-        };
-        match told.iter_mut().find(same) {
-            Some((other, times)) => {
-                other.entries.extend(one.entries);
-                *times += 1;
-            }
-            None => told.push((one, 1)),
+        let words = (one.verdict, one.message.clone());
+        if let Some((other, times)) = told.get_mut(&words) {
+            other.entries.extend(one.entries);
+            *times += 1;
+        } else {
+            told.insert(words, (one, 1));
         }
     }
-    let counted = told.into_iter().map(|(mut one, times)| {
+    let counted = told.into_values().map(|(mut one, times)| {
         if times > 1 {
             one.message = format!("{} ({times} times)", one.message);
         }
@@ -89,20 +88,17 @@ fn once(evidence: Vec<Evidence>) -> Vec<Evidence> {
 /// Rules that are broken in the same words are told once, with how often and with all
 /// entries that show it.
 fn counted(violations: &[Violation]) -> Vec<(Violation, usize)> {
-    let mut counted: Vec<(Violation, usize)> = Vec::new();
+    let mut counted: IndexMap<(&str, &str), (Violation, usize)> = IndexMap::new();
     for violation in violations {
-        let same = |(one, _): &&mut (Violation, usize)| {
-            (one.invariant, &one.text) == (violation.invariant, &violation.text)
-        };
-        match counted.iter_mut().find(same) {
-            Some((one, times)) => {
+        counted
+            .entry((violation.invariant, &violation.text))
+            .and_modify(|(one, times)| {
                 one.evidence.extend(&violation.evidence);
                 *times += 1;
-            }
-            None => counted.push((violation.clone(), 1)),
-        }
+            })
+            .or_insert_with(|| (violation.clone(), 1));
     }
-    counted
+    counted.into_values().collect()
 }
 
 /// The lines of the history that convict: those that the gravest findings cite, and what
