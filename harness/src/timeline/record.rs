@@ -1,7 +1,7 @@
 //! What a report draws of a rehearsal: lanes, what lasts on them, and what happens at a
 //! moment. Small enough to be kept of every scenario.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, BufWriter, Read as _};
 use std::path::Path;
 
@@ -233,21 +233,24 @@ impl Record {
     #[must_use]
     pub fn with_output(mut self, processes: &Path, mask: impl Fn(&str) -> String) -> Self {
         const LINES: usize = 15;
+        let logged: HashSet<String> = self.logs.iter().map(|log| log.process.clone()).collect();
+        let mut ended: HashMap<&str, u64> = HashMap::new();
+        for mark in self.marks.iter().filter(|mark| mark.3 == LineKind::Exited) {
+            ended.entry(&self.lanes[mark.2].name).or_insert(mark.0);
+        }
         for lane in self.lanes.iter().filter(|lane| lane.of == LaneOf::Process) {
             let path = processes.join(format!("{}.log", lane.name));
             let Ok(output) = std::fs::read(&path) else {
                 continue;
             };
-            if self.logs.iter().any(|log| log.process == lane.name) || output.is_empty() {
+            if logged.contains(&lane.name) || output.is_empty() {
                 continue;
             }
             let output = String::from_utf8_lossy(&output);
             let mut lines: Vec<String> = output.lines().rev().take(LINES).map(&mask).collect();
             lines.reverse();
-            let ended =
-                |mark: &&Moment| mark.3 == LineKind::Exited && self.lanes[mark.2].name == lane.name;
             self.logs.push(Log {
-                seq: self.marks.iter().find(ended).map_or(0, |mark| mark.0),
+                seq: ended.get(lane.name.as_str()).copied().unwrap_or(0),
                 process: lane.name.clone(),
                 path: path.display().to_string(),
                 lines,
