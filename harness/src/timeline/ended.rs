@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{DeathCause, Entry, Event};
@@ -127,6 +128,9 @@ fn whereabouts(
 /// The copies that were not deleted, as they lay before the harness ended the deployment.
 fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
     let mut copies: BTreeMap<&str, Copy<'_>> = BTreeMap::new();
+    // What was ever handed over, by receipt and by holder; the copy says whether that lasts.
+    let mut by_receipt: FxHashMap<&str, &str> = FxHashMap::default();
+    let mut by_holder: FxHashMap<&Incarnation, Vec<&str>> = FxHashMap::default();
     for entry in entries {
         match &entry.event {
             Event::Sent {
@@ -151,6 +155,10 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
                 let hand = author
                     .incarnation()
                     .map(|holder| (receipt.as_str(), holder));
+                if let Some((receipt, holder)) = hand {
+                    by_receipt.insert(receipt, message_id);
+                    by_holder.entry(holder).or_default().push(message_id);
+                }
                 let receives = 1 + copies
                     .get(message_id.as_str())
                     .map_or(0, |copy| copy.receives);
@@ -176,18 +184,17 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
                 seconds: 0,
                 ..
             } => {
-                let holds =
-                    |copy: &&mut Copy<'_>| copy.hand.is_some_and(|(of, _)| of == receipt.as_str());
-                if let Some(copy) = copies.values_mut().find(holds) {
-                    copy.hand = None;
+                let id = by_receipt.remove(receipt.as_str());
+                if let Some(copy) = id.and_then(|id| copies.get_mut(id)) {
+                    copy.hand.take_if(|(of, _)| *of == receipt.as_str());
                 }
             }
             Event::Exited {
                 incarnation, cause, ..
             } if *cause != DeathCause::Shutdown => {
-                for copy in copies.values_mut() {
-                    if copy.hand.is_some_and(|(_, holder)| holder == incarnation) {
-                        copy.hand = None;
+                for id in by_holder.remove(incarnation).unwrap_or_default() {
+                    if let Some(copy) = copies.get_mut(id) {
+                        copy.hand.take_if(|(_, holder)| *holder == incarnation);
                     }
                 }
             }
