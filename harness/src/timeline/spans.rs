@@ -74,6 +74,8 @@ struct SpanBuilder<'a, 'l> {
     positions: &'l HashMap<MessageName, usize>,
     followed: usize,
     open: HashMap<Key, Open>,
+    /// The deliveries and held calls that began on each lane, and end with its process.
+    of_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
     callers: HashMap<CallId, Incarnation>,
@@ -93,6 +95,7 @@ pub(super) fn of(
         positions,
         followed,
         open: HashMap::new(),
+        of_lane: HashMap::new(),
         spans: Vec::new(),
         outages: HashMap::new(),
         callers: HashMap::new(),
@@ -166,6 +169,9 @@ impl SpanBuilder<'_, '_> {
             text,
             messages,
         };
+        if matches!(key, Key::Hand(_) | Key::Held(_)) {
+            self.of_lane.entry(lane).or_default().push(key.clone());
+        }
         self.open.insert(key, open);
     }
 
@@ -188,14 +194,10 @@ impl SpanBuilder<'_, '_> {
                 self.end(&Key::Life(incarnation.clone()), entry);
                 let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
                 // What it had in hand, it has no more.
-                let held: Vec<Key> = self
-                    .open
-                    .iter()
-                    .filter(|(_, open)| open.lane == lane)
-                    .map(|(key, _)| key.clone())
-                    .collect();
-                for key in held {
-                    self.end(&key, entry);
+                for key in self.of_lane.remove(&lane).unwrap_or_default() {
+                    if self.open.get(&key).is_some_and(|open| open.lane == lane) {
+                        self.end(&key, entry);
+                    }
                 }
             }
             Event::Signalled {
