@@ -182,8 +182,13 @@ pub fn lines(entries: &[Entry]) -> Vec<Line> {
 
 /// The same without holding all lines at once.
 pub(super) fn each_line(entries: &[Entry]) -> impl Iterator<Item = Line> {
+    entries.iter().map(teller(entries))
+}
+
+/// What tells single entries of a history, in any order.
+pub(super) fn teller(entries: &[Entry]) -> impl Fn(&Entry) -> Line {
     let context = Context::of(entries);
-    entries.iter().map(move |entry| line(entry, &context))
+    move |entry| line(entry, &context)
 }
 
 /// A line that is being made.

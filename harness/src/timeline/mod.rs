@@ -9,7 +9,7 @@ mod record;
 mod spans;
 
 pub use ended::{Part, Whereabouts};
-pub use excerpt::{Excerpt, LEGEND, excerpt, leading_to};
+pub use excerpt::{LEGEND, leading_to};
 pub use line::{Line, LineKind, Weight, lines};
 pub use printed::{Mark, printed};
 pub use record::{CountedTotal, Lane, LaneOf, Log, Moment, RECORD, Record};
