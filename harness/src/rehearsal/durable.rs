@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use super::occurrences::occurrences;
+use super::search::KnownIds;
 use super::{Rehearsal, RehearsalError};
 use crate::dependency::postgres::Database;
 use crate::history::Event;
@@ -74,7 +76,7 @@ impl Rehearsal {
     /// # Errors
     /// When a dependency cannot be asked.
     pub async fn durable(&self) -> Result<Durable, RehearsalError> {
-        let names = IdsByLength::new(self.coordinator.ids());
+        let names = Names::new(self.coordinator.ids());
         let mut durable = Durable {
             writes: self.outside_writes(),
             ..Durable::default()
@@ -108,7 +110,7 @@ impl Rehearsal {
     }
 
     fn outside_writes(&self) -> Vec<Write> {
-        let names = IdsByLength::new(self.coordinator.ids());
+        let names = Names::new(self.coordinator.ids());
         let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
             let performed = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Performed {
@@ -135,18 +137,16 @@ impl Rehearsal {
     }
 }
 
-/// Which ids mean which message, longest first.
-struct IdsByLength(Vec<(String, MessageName)>);
+/// Which ids mean which message.
+struct Names(KnownIds);
 
-impl IdsByLength {
-    fn new(mut ids: Vec<(String, MessageName)>) -> Self {
-        ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
-        Self(ids)
+impl Names {
+    fn new(ids: Vec<(String, MessageName)>) -> Self {
+        Self(ids.into_iter().collect())
     }
 
     fn meaning(&self, id: &str) -> Option<MessageName> {
-        let known = self.0.iter().find(|(known, _)| known == id);
-        known.map(|(_, message)| message.clone())
+        self.0.get(id).cloned()
     }
 
     fn row(&self, table: &str, row: Map<String, Value>) -> Row {
@@ -196,8 +196,11 @@ impl IdsByLength {
 
     /// A text with messages in place of the ids that stand in it as whole words.
     fn in_text(&self, text: &str, found: &mut BTreeSet<MessageName>) -> String {
+        let mut ids: Vec<_> = occurrences(&self.0, text.as_bytes()).into_iter().collect();
+        // The longest first: one id may be a word of another.
+        ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         let mut text = text.to_owned();
-        for (id, message) in &self.0 {
+        for (id, message) in ids {
             let too_short = id.len() < SHORTEST_NUMBER && id.chars().all(|c| c.is_ascii_digit());
             if too_short {
                 continue;
@@ -238,7 +241,7 @@ mod tests {
             ("700001", "M1"),
             ("3", "M2"),
         ];
-        let names = IdsByLength::new(
+        let names = Names::new(
             ids.iter()
                 .map(|(id, message)| ((*id).to_owned(), MessageName::new(*message)))
                 .collect(),
