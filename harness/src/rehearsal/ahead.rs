@@ -8,8 +8,40 @@ use uuid::Uuid;
 
 use super::{DependencyError, Rehearsal, RehearsalError};
 use crate::dependency::queue::{QueueService, admin};
-use crate::history::Event;
+use crate::history::{Entry, Event};
 use crate::ids::{DependencyName, MessageName};
+
+/// The sends that may be of one message: who waits for one looks after every entry.
+#[derive(Default)]
+struct Sends {
+    /// The last entry that was read.
+    read: u64,
+    /// Copy and queue, by the entry of the send.
+    possible: BTreeMap<u64, (String, String)>,
+}
+
+impl Sends {
+    fn catch_up(&mut self, entries: &[Entry], of: &MessageName) {
+        for entry in &entries[entries.partition_point(|entry| entry.seq <= self.read)..] {
+            match &entry.event {
+                Event::Sent {
+                    message_id,
+                    queue,
+                    message,
+                    ..
+                } if message.as_ref().is_none_or(|message| message == of) => {
+                    self.possible
+                        .insert(entry.seq, (message_id.clone(), queue.clone()));
+                }
+                Event::Named { entry, message } if message != of => {
+                    self.possible.remove(entry);
+                }
+                _ => {}
+            }
+            self.read = entry.seq;
+        }
+    }
+}
 
 impl Rehearsal {
     /// Makes the delayed copies of a message due; resolves once there was one.
@@ -39,9 +71,10 @@ impl Rehearsal {
     /// Asks for something to be done to the copies of a message, until it was done to one.
     async fn at_copies(&self, message: &MessageName, what: &str) -> Result<(), RehearsalError> {
         let mut asked = 0;
+        let mut sends = Sends::default();
         loop {
             let copies = self.coordinator.until(|| {
-                let copies = self.copies(message);
+                let copies = self.copies(&mut sends, message);
                 (copies.len() > asked).then_some(copies)
             });
             let copies = copies.await;
@@ -57,20 +90,12 @@ impl Rehearsal {
     }
 
     /// The copies of a message that queues took, each with its queue at the service.
-    fn copies(&self, message: &MessageName) -> BTreeMap<String, String> {
-        let all = self.coordinator.history().read(|entries| {
-            let sent = entries.iter().filter_map(|entry| match &entry.event {
-                Event::Sent {
-                    message_id, queue, ..
-                } => Some((message_id.clone(), queue.clone())),
-                _ => None,
-            });
-            sent.collect::<BTreeMap<_, _>>()
-        });
-        let is_its = |copy: &String, _: &mut String| self.coordinator.means(copy, message);
-        let mut all = all;
-        all.retain(is_its);
-        all
+    fn copies(&self, sends: &mut Sends, message: &MessageName) -> BTreeMap<String, String> {
+        self.coordinator
+            .history()
+            .read(|entries| sends.catch_up(entries, message));
+        let is_its = |(copy, _): &&(String, String)| self.coordinator.means(copy, message);
+        sends.possible.values().filter(is_its).cloned().collect()
     }
 
     async fn at_copy(&self, copy: &str, queue: &str, what: &str) -> Result<bool, DependencyError> {
