@@ -1,21 +1,34 @@
 //! Entries that are named late: a system can be quicker than its answer to the client, who
 //! alone is told what an id means.
 
+use rustc_hash::FxHashMap;
+
 use super::{DeathCause, Entry, Event};
 use crate::ids::MessageName;
 
 /// What an entry said of an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Heeded {
     Nothing,
     /// Whom the entry at this place is about, which nobody knew.
     Named(u64),
-    /// It is about another message than was thought.
-    Renamed,
+    /// The entry at this place is about another message than this one, as was thought.
+    Renamed(u64, MessageName),
 }
 
+/// The role that each message is announced to kill.
+pub(super) type Kills = FxHashMap<MessageName, String>;
+
 /// Heeds what an entry says of those before it.
-pub(super) fn heed(entries: &mut [Entry], entry: &Entry) -> Heeded {
+pub(super) fn heed(entries: &mut [Entry], entry: &Entry, kills: &mut Kills) -> Heeded {
+    if let Event::Declared {
+        message,
+        kills: Some(role),
+        ..
+    } = &entry.event
+    {
+        kills.entry(message.clone()).or_insert_with(|| role.clone());
+    }
     let Event::Named {
         entry: seq,
         message,
@@ -24,25 +37,10 @@ pub(super) fn heed(entries: &mut [Entry], entry: &Entry) -> Heeded {
         return Heeded::Nothing;
     };
     let index = place(entries, *seq);
-    let Some(earlier) = entries.get(index).filter(|earlier| earlier.seq == *seq) else {
+    let Some(earlier) = entries.get_mut(index).filter(|earlier| earlier.seq == *seq) else {
         return Heeded::Nothing;
     };
-    // Only a death asks for it: the search reads all entries.
-    let is_death = matches!(earlier.event, Event::Exited { .. });
-    let announced = is_death.then(|| killed_by(entries, message)).flatten();
-    name(&mut entries[index], message, announced.as_deref())
-}
-
-/// The role that a message is announced to kill.
-fn killed_by(entries: &[Entry], message: &MessageName) -> Option<String> {
-    entries.iter().find_map(|entry| match &entry.event {
-        Event::Declared {
-            message: declared,
-            kills,
-            ..
-        } if declared == message => kills.clone(),
-        _ => None,
-    })
+    name(earlier, message, kills.get(message).map(String::as_str))
 }
 
 /// Where an entry stands, if it does: those that are over are not in memory.
@@ -97,7 +95,7 @@ fn name(earlier: &mut Entry, message: &MessageName, announced: Option<&str>) -> 
     match named.replace(message.clone()) {
         None => Heeded::Named(seq),
         Some(before) if before == *message => Heeded::Nothing,
-        Some(_) => Heeded::Renamed,
+        Some(before) => Heeded::Renamed(seq, before),
     }
 }
 
@@ -109,8 +107,9 @@ mod tests {
 
     fn heeded(story: &Story) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
+        let mut kills = Kills::default();
         for entry in story.entries() {
-            heed(&mut entries, &entry);
+            heed(&mut entries, &entry, &mut kills);
             entries.push(entry);
         }
         entries

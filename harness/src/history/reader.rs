@@ -132,6 +132,7 @@ fn text_of(path: &Path) -> std::io::Result<String> {
 
 fn append(path: &Path, text: &str, entries: &mut Vec<Entry>) -> Result<(), UnreadableHistory> {
     let mut told = Told::default();
+    let mut kills = naming::Kills::default();
     let mut digest = Sha256::new();
     for (line, content) in (1..).zip(text.lines()) {
         let mut entry: Entry =
@@ -170,7 +171,7 @@ fn append(path: &Path, text: &str, entries: &mut Vec<Entry>) -> Result<(), Unrea
         }
         digest.update(content);
         digest.update(b"\n");
-        naming::heed(entries, &entry);
+        naming::heed(entries, &entry, &mut kills);
         entries.push(entry);
     }
     if entries.is_empty() {

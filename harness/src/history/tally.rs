@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 
 use indexmap::IndexMap;
 
+use super::naming::{Kills, place};
 use super::{Entry, Event, Shared};
 use crate::ids::{Incarnation, MessageName, RoleName, StageName};
 use crate::shape::Shape;
@@ -22,6 +23,8 @@ pub struct Tally {
     made: IndexMap<Incarnation, IndexMap<NonZeroU32, OfKind>>,
     jobs: HashMap<MessageName, String>,
     aliases: HashMap<MessageName, String>,
+    /// Kept for the naming of deaths.
+    pub(super) kills: Kills,
 }
 
 /// The calls of one kind that one process made.
@@ -49,6 +52,7 @@ struct Passed {
 }
 
 impl Tally {
+    #[cfg(test)]
     pub(super) fn of(entries: &[Entry]) -> Self {
         let mut tally = Self::default();
         for entry in entries {
@@ -57,15 +61,39 @@ impl Tally {
         tally
     }
 
-    /// Counts anew what is known of messages. Calls are not counted again: memory has not
-    /// all of them.
-    pub(super) fn rename(&mut self, entries: &[Entry]) {
-        let of_messages = Self::of(entries);
-        self.stages = of_messages.stages;
-        self.passed = of_messages.passed;
-        self.extensions = of_messages.extensions;
-        self.jobs = of_messages.jobs;
-        self.aliases = of_messages.aliases;
+    /// Counts an entry for the message that it names now, and no more for the one before.
+    pub(super) fn rename(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
+        let (earlier, rest) = entries.split_at(place(entries, seq));
+        let Some(entry) = rest.first() else { return };
+        match &entry.event {
+            Event::Stage { stage, .. } => self.take_back(earlier, seq, stage, before),
+            Event::VisibilityChanged { seconds, .. } if *seconds > 0 => {
+                if let Some(extensions) = self.extensions.get_mut(before) {
+                    *extensions = extensions.saturating_sub(1);
+                }
+            }
+            _ => return,
+        }
+        self.feed(entry);
+    }
+
+    /// A passage was not this message's.
+    fn take_back(&mut self, earlier: &[Entry], seq: u64, at: &StageName, of: &MessageName) {
+        let place = self.stages.get_index_of(at);
+        let mut all = self.passed.get_mut(of).into_iter().flatten();
+        let Some(passed) = all.find(|passed| Some(passed.stage as usize) == place) else {
+            return;
+        };
+        passed.times = passed.times.saturating_sub(1);
+        if passed.times == 0 {
+            passed.last = 0;
+        } else if passed.last == seq {
+            let last = earlier.iter().rfind(|entry| {
+                matches!(&entry.event, Event::Stage { stage, message: Some(message), .. }
+                    if stage == at && message == of)
+            });
+            passed.last = last.map_or(0, |entry| entry.seq);
+        }
     }
 
     /// Entries come in their order, but for those that were named late.
@@ -226,5 +254,19 @@ mod tests {
         assert_eq!(job(&seen).as_deref(), Some("first"));
         assert_eq!(job(&seen.accepted("M1")).as_deref(), Some("job-of-M1"));
         assert_eq!(job(&Story::new()), None);
+    }
+
+    #[test]
+    fn a_passage_that_is_named_anew_counts_for_the_other_message_alone() {
+        let (one, other, stage) = ("M1".into(), "M2".into(), "tried".into());
+        let story = |first, second| Story::new().passed("tried", first).passed("tried", second);
+        let of = |tally: &Tally| {
+            [&one, &other].map(|it| (tally.passages(it, &stage), tally.last_passage(it, &stage)))
+        };
+        let mut tally = tallied(&story("M1", "M1"));
+        for (renamed, seq) in [(story("M1", "M2"), 3), (story("M2", "M2"), 2)] {
+            tally.rename(&renamed.entries(), seq, &one);
+            assert_eq!(of(&tally), of(&tallied(&renamed)));
+        }
     }
 }

@@ -197,10 +197,10 @@ impl History {
             observer(&entry);
         }
         let Inner { tally, entries, .. } = inner;
-        match naming::heed(entries, &entry) {
+        match naming::heed(entries, &entry, &mut tally.kills) {
             naming::Heeded::Nothing => {}
             naming::Heeded::Named(seq) => tally.feed(&entries[naming::place(entries, seq)]),
-            naming::Heeded::Renamed => tally.rename(entries),
+            naming::Heeded::Renamed(seq, before) => tally.rename(entries, seq, &before),
         }
         tally.feed(&entry);
         // What all calls of a kind have in common is told by each of them.
