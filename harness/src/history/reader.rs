@@ -1,7 +1,7 @@
 //! Reads a history back, as it was written and whole.
 
 use std::fs;
-use std::io::Read as _;
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
@@ -102,39 +102,54 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, UnreadableHistory> {
 pub fn read_as_far(
     path: &Path,
 ) -> Result<(Vec<Entry>, Option<UnreadableHistory>), UnreadableHistory> {
-    let text = text_of(path).map_err(|source| UnreadableHistory::File {
+    let unreadable = |source| UnreadableHistory::File {
         path: path.to_owned(),
         source,
-    })?;
+    };
+    let mut trouble = None;
+    let mut lines = open(path)
+        .map_err(unreadable)?
+        .lines()
+        .map_while(|line| line.map_err(|error| trouble = Some(error)).ok())
+        .fuse();
     let mut entries: Vec<Entry> = Vec::new();
-    let ended = append(path, &text, &mut entries).err();
+    let ended = append(path, &mut lines, &mut entries).err();
+    // A damaged archive may say so only at its end, and that explains a wrong line.
+    lines.for_each(drop);
+    if let Some(source) = trouble {
+        return Err(unreadable(source));
+    }
     match ended {
         Some(error) if entries.is_empty() => Err(error),
         ended => Ok((entries, ended)),
     }
 }
 
-/// The text of a history, which may have been compressed since its name was told.
-fn text_of(path: &Path) -> std::io::Result<String> {
+/// The file of a history, which may have been compressed since its name was told.
+fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     let compressed = path.with_added_extension("gz");
     let path = if !path.exists() && compressed.is_file() {
         &compressed
     } else {
         path
     };
+    let file = fs::File::open(path)?;
     if path.extension().is_none_or(|extension| extension != "gz") {
-        return fs::read_to_string(path);
+        return Ok(Box::new(BufReader::new(file)));
     }
-    let mut text = String::new();
-    flate2::read::GzDecoder::new(fs::File::open(path)?).read_to_string(&mut text)?;
-    Ok(text)
+    Ok(Box::new(BufReader::new(flate2::read::GzDecoder::new(file))))
 }
 
-fn append(path: &Path, text: &str, entries: &mut Vec<Entry>) -> Result<(), UnreadableHistory> {
+fn append(
+    path: &Path,
+    lines: impl Iterator<Item = String>,
+    entries: &mut Vec<Entry>,
+) -> Result<(), UnreadableHistory> {
     let mut told = Told::default();
     let mut kills = naming::Kills::default();
     let mut digest = Sha256::new();
-    for (line, content) in (1..).zip(text.lines()) {
+    for (line, content) in (1..).zip(lines) {
+        let content = content.as_str();
         let mut entry: Entry =
             serde_json::from_str(content).map_err(|source| match schema_of(content) {
                 Some(found) if line == 1 && found != SCHEMA => UnreadableHistory::Schema {
