@@ -1,6 +1,7 @@
 //! What was done at queues: sends, receives, and what became of their receipts.
 
 use nix::sys::signal::Signal;
+use rustc_hash::FxHashSet;
 
 use super::figure::Figure;
 use super::{Messages, ScenarioWorld, Step};
@@ -50,28 +51,29 @@ pub(super) fn pack() -> Vec<Step> {
                 world.check_countable(&messages, expected).await?;
                 world.snapshot().await?;
                 world.check_queues_are_seen()?;
-                for message in &messages {
-                    let sent = world.running().await?.ledger(|ledger| {
-                        ledger.accounts.get(message).map_or(0, |account| account.sent.len())
-                    });
-                    expected.judge(format!("copies of {message}"), sent)?;
-                }
-                Ok(())
+                world.running().await?.ledger(|ledger| {
+                    messages.iter().try_for_each(|message| {
+                        let sent = ledger.accounts.get(message).map_or(0, |account| account.sent.len());
+                        expected.judge(format!("copies of {message}"), sent)
+                    })
+                })
             }),
     ]
 }
 
 /// How many incarnations got the signal, and the first receive that began after it.
 fn received_after(entries: &[Entry], role: &RoleName, wanted: &str) -> (usize, Option<u64>) {
-    let mut signalled: Vec<&Incarnation> = Vec::new();
+    let mut signalled: FxHashSet<&Incarnation> = FxHashSet::default();
     for entry in entries {
         match &entry.event {
             Event::Signalled {
                 incarnation,
                 signal,
                 ..
-            } if incarnation.role == *role && signal == wanted => signalled.push(incarnation),
-            Event::Receiving { incarnation, .. } if signalled.contains(&incarnation) => {
+            } if incarnation.role == *role && signal == wanted => {
+                signalled.insert(incarnation);
+            }
+            Event::Receiving { incarnation, .. } if signalled.contains(incarnation) => {
                 return (signalled.len(), Some(entry.seq));
             }
             _ => {}
