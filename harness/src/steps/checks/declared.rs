@@ -1,14 +1,14 @@
 //! Every message that a step names was declared before it, or put on a queue. Found before
 //! anything is started.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::gherkin::{Arguments, Complaint, Scenario, Table, Value};
 use crate::ids::MessageName;
 use crate::steps::{DECLARES, PUTS};
 
 pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
-    let mut known: BTreeSet<&MessageName> = BTreeSet::new();
+    let mut known = Known::default();
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
         if *phrase == DECLARES {
@@ -36,6 +36,29 @@ pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)])
     complaints
 }
 
+/// The messages that were declared, by their numbers.
+#[derive(Default)]
+struct Known<'a>(BTreeMap<Option<u32>, &'a MessageName>);
+
+impl<'a> Known<'a> {
+    fn extend(&mut self, messages: impl Iterator<Item = &'a MessageName>) {
+        self.0
+            .extend(messages.map(|message| (number(message), message)));
+    }
+
+    fn contains(&self, message: &MessageName) -> bool {
+        self.0.get(&number(message)) == Some(&message)
+    }
+
+    fn nearest(&self, wanted: u32) -> Option<&'a MessageName> {
+        let below = self.0.range(..Some(wanted)).next_back();
+        let around = below.into_iter().chain(self.0.range(Some(wanted)..).next());
+        let distances =
+            around.filter_map(|(known, name)| Some(((*known)?.abs_diff(wanted), *name)));
+        distances.min().map(|(_, name)| name)
+    }
+}
+
 fn named(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
     arguments.values().iter().flat_map(|value| match value {
         Value::Messages(messages) => messages.as_slice(),
@@ -60,12 +83,9 @@ fn complaint(
     step: usize,
     row: Option<usize>,
     message: &MessageName,
-    known: &BTreeSet<&MessageName>,
+    known: &Known<'_>,
 ) -> Complaint {
-    let nearest = number(message).and_then(|wanted| {
-        let distance = |known: &&&MessageName| number(known).map(|known| known.abs_diff(wanted));
-        known.iter().min_by_key(distance)
-    });
+    let nearest = number(message).and_then(|wanted| known.nearest(wanted));
     let help = match nearest {
         Some(nearest) => format!(
             "did you mean `{nearest}`? Else declare it in a step before this one: `Given the message {message}`"
