@@ -79,9 +79,11 @@ impl Plan {
         if let Some(calls) = fault.outage().filter(|_| fault.effect.is_real()) {
             self.own(calls.dependency.clone());
         }
-        self.faults.push(fault);
         // Outages come last: one that begins takes a while.
-        self.faults.sort_by_key(Fault::lasts);
+        let place = self
+            .faults
+            .partition_point(|other| fault.lasts() || !other.lasts());
+        self.faults.insert(place, fault);
         Ok(())
     }
 
