@@ -1,5 +1,7 @@
 //! Who is in hand together, what consumers may do over time, and what no longer happens.
 
+use std::sync::Arc;
+
 use super::figure::Figure;
 use super::parameters::HowOften;
 use super::{Messages, ScenarioWorld, Step, StepResult, demand};
@@ -8,9 +10,13 @@ use crate::gherkin::{Phrase, StepError, StepKind};
 use crate::history::{Entry, Event};
 use crate::ids::{MessageName, RoleName, StageName};
 use crate::judge::{Evidence, Hands};
+use crate::manifest::Manifest;
+
+/// So many messages can wait for each other: it takes a fault for each pair.
+const TOGETHER: usize = 100;
 
 /// Modes of consumption, and barriers that bring messages into one hand.
-pub(super) fn modes() -> Vec<Step> {
+pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         Phrase::given("consumption is expected to stop")
             .doc("Without this a stop of consumption ends the rehearsal at once as failed.")
@@ -30,7 +36,7 @@ pub(super) fn modes() -> Vec<Step> {
         Phrase::given("{messages} wait for each other at {stage}")
             .a_fault()
             .also(StepKind::When)
-            .doc("A barrier: each waits at the stage until all of them got there, and so they are in hand together.")
+            .doc("A barrier: each waits at the stage until all of them got there, and so they are in hand together. Of a hundred messages at most.")
             .example("Given M1 to M5 wait for each other at processing")
             .run(async |world: &mut ScenarioWorld, messages: Messages, at: StageName| {
                 for message in &messages {
@@ -39,7 +45,8 @@ pub(super) fn modes() -> Vec<Step> {
                     }
                 }
                 Ok(())
-            }),
+            })
+            .checked(manifest, |_: &Manifest, messages: Messages, _: StageName| check_together(messages.len())),
         Phrase::when("consumption has become {string}")
             .doc("Waits until the system says that consumption is in this mode.")
             .example("When consumption has become \"paused\"")
@@ -159,6 +166,15 @@ pub(super) fn in_hand() -> Vec<Step> {
     ]
 }
 
+fn check_together(messages: usize) -> StepResult {
+    if messages <= TOGETHER {
+        return Ok(());
+    }
+    let refusal = format!("{messages} messages cannot wait for each other; at most {TOGETHER} can");
+    Err(StepError::invalid(refusal)
+        .with_help("name fewer: each of them is held for each of the others"))
+}
+
 /// The process that passes a stage with a message waits there until another message has
 /// passed one, the first time.
 fn wait(
@@ -216,4 +232,16 @@ async fn most_in_hand(
     let most = |entries: &[Entry]| Hands::of(Evidence { manifest, entries }).most(role, from, to);
     let name = format!("most in hand of the {role}{when}");
     Figure::exactly(expected).judge(name, rehearsal.history().read(most))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_cannot_wait_for_each_other() {
+        assert!(check_together(100).is_ok());
+        let refusal = check_together(101).unwrap_err().to_string();
+        assert!(refusal.contains("at most 100 can"), "{refusal}");
+    }
 }

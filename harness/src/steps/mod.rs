@@ -71,7 +71,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("faults", faults(call::of_a_child(manifest))),
         ("outages", faults(outage::at_the_tap(manifest))),
         ("outages", faults(outage::of_the_server(manifest))),
-        ("consumption", consumption::modes()),
+        ("consumption", consumption::modes(manifest)),
         ("consumption", consumption::counts()),
         ("consumption", consumption::in_hand()),
         ("client", client::faults(manifest)),
