@@ -121,6 +121,7 @@ impl Command {
         self.arguments.iter().position(is)
     }
 
+    /// In ascending order.
     fn key_places(&self) -> Vec<usize> {
         let count = self.arguments.len();
         let counted = |at: usize| {
@@ -157,7 +158,7 @@ impl Command {
         let keys = self.key_places();
         let arguments = self.arguments.iter().enumerate();
         arguments
-            .filter(|(at, _)| !keys.contains(at))
+            .filter(|(at, _)| keys.binary_search(at).is_err())
             .map(|(_, argument)| argument)
             .collect()
     }

@@ -1,6 +1,7 @@
 //! Whom calls concern: which stages they pass, with which ids.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -223,35 +224,30 @@ fn passed(
     if matching.is_empty() {
         return None;
     }
-    let of_each = |(command, parts)| {
-        let command: &Command = command;
-        let parts: Vec<Part> = parts;
-        parts.into_iter().map(move |part| (command, part))
-    };
-    let parts: Vec<(&Command, Part)> = matching.into_iter().flat_map(of_each).collect();
     let (manifest, dependency) = (wire.manifest, wire.dependency);
     // A transaction is about the messages of all its commands where the matching name none.
-    let inherited = if request.transaction {
-        ids(manifest, dependency, request)
+    let inherited: Arc<[String]> = if request.transaction {
+        ids(manifest, dependency, request).into()
     } else {
-        Vec::new()
+        Arc::default()
     };
-    let subject = |(command, part): &(&Command, Part)| Subject {
-        ids: part_ids(manifest, dependency, part),
-        inherited: inherited.clone().into(),
-        captured: captured(stage, part),
-        settles: command.settles(),
-        ..Subject::default()
-    };
-    let mut subjects: Vec<Subject> = parts.iter().map(subject).collect();
-    // Of a key pattern that names the id only the keys that match are meant.
-    if let Some(pattern) = key.filter(|pattern| pattern.has_id()) {
-        for (subject, (_, part)) in subjects.iter_mut().zip(&parts) {
-            subject.ids.extend(
-                part.keys
-                    .iter()
-                    .filter_map(|key| pattern.matches(&String::from_utf8_lossy(key)).flatten()),
-            );
+    let mut subjects = Vec::new();
+    for (command, parts) in matching {
+        let settles = command.settles();
+        for part in parts {
+            let mut ids = part_ids(manifest, dependency, &part);
+            // Of a key pattern that names the id only the keys that match are meant.
+            if let Some(pattern) = key.filter(|pattern| pattern.has_id()) {
+                let keys = part.keys.iter().map(|key| String::from_utf8_lossy(key));
+                ids.extend(keys.filter_map(|key| pattern.matches(&key).flatten()));
+            }
+            subjects.push(Subject {
+                ids,
+                inherited: Arc::clone(&inherited),
+                captured: captured(stage, &part),
+                settles: settles.clone(),
+                ..Subject::default()
+            });
         }
     }
     if subjects.is_empty() && reply.is_none() {
@@ -341,13 +337,14 @@ pub(crate) fn asks_of(name: &str, request: &RedisRequest) -> bool {
         let keys = command.keys().into_iter();
         let mut keys = keys.map(|key| String::from_utf8_lossy(key));
         let takes = command.is_receive() || command.name.starts_with("ZRANGE");
+        let names_group = |key: &str| {
+            let group = name
+                .strip_prefix(key)
+                .and_then(|rest| rest.strip_prefix('/'));
+            group.is_some_and(|group| command.option(group).is_some())
+        };
         (takes || command.is_script())
-            && keys.any(|key| {
-                let group = name
-                    .strip_prefix(&*key)
-                    .and_then(|rest| rest.strip_prefix('/'));
-                command.reaches(name) || group.is_some_and(|group| command.option(group).is_some())
-            })
+            && (command.reaches(name) || keys.any(|key| names_group(&key)))
     })
 }
 
