@@ -9,10 +9,11 @@ use super::super::command::Command;
 use super::super::elements::Element;
 use super::super::queue::KeyKind;
 use super::super::value::RespValue;
+use super::copies::Mark;
 use super::copy::{ElementAt, ElementCopy};
 use super::places::at_key;
 use super::{QueueEffect, View, ViewState, moves, removals};
-use crate::ids::{Author, CallId};
+use crate::ids::{Author, CallId, ConnectionId};
 
 /// Commands that change no element of a queue, though they write.
 const HARMLESS: &[&str] = &[
@@ -54,7 +55,7 @@ const FOLLOWED: &[&str] = &[
     "ZREMRANGEBYSCORE",
 ];
 
-pub(super) type By<'b> = (&'b Author, CallId);
+pub(super) type By<'b> = (&'b Author, CallId, ConnectionId);
 
 impl View {
     /// What was added comes before what was taken away: within a transaction nobody sees
@@ -110,12 +111,12 @@ impl View {
         }
         let keys = command.keys();
         let touched = self.queues.iter().find(|(_, queue)| {
-            keys.iter().any(|key| {
-                let text = String::from_utf8_lossy(key);
-                let mut processing = queue.processing.iter();
-                command.reaches(queue.key())
-                    || processing.any(|pattern| pattern.matches(&text).is_some())
-            })
+            command.reaches(queue.key())
+                || keys.iter().any(|key| {
+                    let text = String::from_utf8_lossy(key);
+                    let mut processing = queue.processing.iter();
+                    processing.any(|pattern| pattern.matches(&text).is_some())
+                })
         });
         let everything = matches!(name, "FLUSHALL" | "FLUSHDB" | "SWAPDB");
         let queue = touched.map(|(queue, _)| queue);
@@ -165,24 +166,24 @@ impl View {
                 continue;
             }
             let known = state.processing(&key, &text);
-            let Some(place) = known.or_else(|| self.handed_over(state, &key, &text)) else {
+            let Some(number) = known.or_else(|| self.handed_over(state, &key, &text)) else {
                 continue;
             };
-            let copy = &mut state.copies[place];
             match (onward, &to) {
                 // From where it was worked on, back to a queue.
-                (Some(queue), _) => {
+                (Some(queue), _) => state.copies.change(number, |copy| {
                     copy.at = ElementAt::Waiting;
                     copy.queue = queue.name();
                     copy.owner = None;
                     if known.is_some() {
                         effects.push(QueueEffect::Released(copy.receipt()));
                     }
-                }
+                }),
                 (None, Some(to)) if !self.processed_at(to).is_empty() => {
-                    effects.push(copy.deliver(by.0, at_key(to, &text)));
+                    let at = at_key(to, &text);
+                    effects.push(state.copies.change(number, |copy| copy.deliver(by.0, at)));
                 }
-                (None, _) => state.leaves(place, (&key, &text), effects),
+                (None, _) => state.leaves(number, (&key, Some(&text)), effects),
             }
         }
     }
@@ -191,7 +192,7 @@ impl View {
     fn claimed(
         &self,
         state: &mut ViewState,
-        (author, _): By<'_>,
+        (author, ..): By<'_>,
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
@@ -202,28 +203,22 @@ impl View {
             let Some((queue, id)) = self.claimed_by(key) else {
                 continue;
             };
-            let name = queue.name();
-            let meant =
-                |copy: &&mut ElementCopy| copy.queue == name && copy.is_meant_by(id.as_bytes());
-            let known = state
-                .copies
-                .iter()
-                .any(|copy| copy.queue == name && copy.is_meant_by(id.as_bytes()));
-            if !known {
-                let copy = state.new_copy(queue, Bytes::from(id.clone()));
-                state.copies.push(copy);
-            }
-            if let Some(copy) = state.copies.iter_mut().find(meant) {
+            let known = state.copies.meant(Mark::Of(queue.name()), id.as_bytes());
+            let number = known.unwrap_or_else(|| {
+                let copy = state.new_copy(queue, Bytes::from(id));
+                state.copies.add(copy)
+            });
+            state.copies.change(number, |copy| {
                 let held = ElementAt::Claimed(key.clone());
                 if copy.at != held || copy.owner.as_ref() != Some(author) {
                     effects.push(copy.deliver(author, held));
                 }
-            }
+            });
         }
     }
 
     /// What is put where elements are worked on.
-    fn placed(&self, state: &mut ViewState, (author, _): By<'_>, command: &Command) {
+    fn placed(&self, state: &mut ViewState, (author, ..): By<'_>, command: &Command) {
         let Some(key) = command.keys().first().map(|key| (*key).clone()) else {
             return;
         };
@@ -265,20 +260,24 @@ impl View {
             _ => return,
         };
         for (handle, content) in put {
-            let meant = |copy: &&mut ElementCopy| {
-                queues.contains(&copy.queue)
-                    && copy.owner.as_ref() == Some(author)
-                    && matches!(copy.at, ElementAt::Hand(_) | ElementAt::Processing(_))
-                    && (copy.is_meant_by(&handle) || copy.is_meant_by(&content))
+            let sought = queues
+                .iter()
+                .flat_map(|queue| [(queue, &handle), (queue, &content)]);
+            let meant = sought.filter_map(|(queue, other)| {
+                let held = Mark::Held(author.clone(), queue.clone());
+                state.copies.meant(held, other)
+            });
+            let Some(number) = meant.min() else {
+                continue;
             };
-            if let Some(copy) = state.copies.iter_mut().find(meant) {
+            state.copies.change(number, |copy| {
                 let mut places = match std::mem::replace(&mut copy.at, ElementAt::Waiting) {
                     ElementAt::Processing(places) => places,
                     _ => BTreeSet::new(),
                 };
                 places.insert((key.clone(), handle));
                 copy.at = ElementAt::Processing(places);
-            }
+            });
         }
     }
 
@@ -286,7 +285,7 @@ impl View {
     fn gone(
         &self,
         state: &mut ViewState,
-        (author, call): By<'_>,
+        by: By<'_>,
         (key, handle): (&Bytes, &Bytes),
         answer: &RespValue,
         effects: &mut Vec<QueueEffect>,
@@ -296,66 +295,44 @@ impl View {
             _ => 1,
         };
         for _ in 0..times {
-            let Some(place) = state.processing(key, handle) else {
+            let Some(number) = state.processing(key, handle) else {
                 break;
             };
-            state.leaves(place, (key, handle), effects);
+            state.leaves(number, (key, Some(handle)), effects);
         }
         let Some(queue) = self.queue_at(key) else {
             return;
         };
         let name = queue.name();
-        let is = |copy: &ElementCopy| {
-            copy.queue == name
-                && copy.text == *handle
-                && matches!(copy.at, ElementAt::Waiting | ElementAt::Claimed(_))
-        };
-        let Some(place) = state.copies.iter().position(is) else {
+        let is_ours = |copy: &ElementCopy| copy.queue == name;
+        let claimed = state.copies.find(&Mark::ClaimedAs(handle.clone()), is_ours);
+        let waiting = state.copies.first([Mark::Waiting(name, handle.clone())]);
+        let Some(number) = waiting.into_iter().chain(claimed).min() else {
             return;
         };
         // Who takes a member out of a set that knows no claims takes it to work on it.
         if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
-            effects.extend(state.popped(queue, handle, (author, call), None));
+            effects.extend(state.popped(queue, handle, by, None));
             return;
         }
-        let id = state.copies[place].id.clone();
-        state.done(&id, effects);
+        state.done(number, effects);
     }
 
     /// A whole key was taken away.
     fn key_gone(&self, state: &mut ViewState, key: &Bytes, effects: &mut Vec<QueueEffect>) {
-        for copy in &mut state.copies {
-            if copy.at == ElementAt::Claimed(key.clone()) {
+        for number in state.copies.with(&Mark::ClaimedAt(key.clone())).clone() {
+            state.copies.change(number, |copy| {
                 copy.at = ElementAt::Waiting;
                 copy.owner = None;
                 effects.push(QueueEffect::Released(copy.receipt()));
-            }
+            });
         }
         if let Some(queue) = self.queue_at(key) {
-            let name = queue.name();
-            let there = state.copies.iter().filter(|copy| {
-                copy.queue == name
-                    && !matches!(copy.at, ElementAt::Processing(_) | ElementAt::Hand(_))
-            });
-            let ids: Vec<String> = there.map(|copy| copy.id.clone()).collect();
-            for id in ids {
-                state.done(&id, effects);
-            }
+            let there = state.copies.with(&Mark::Within(queue.name())).clone();
+            state.all_done(there, effects);
         }
-        loop {
-            let at = state.copies.iter().position(|copy| match &copy.at {
-                ElementAt::Processing(places) => places.iter().any(|(at, _)| at == key),
-                _ => false,
-            });
-            let Some(place) = at else { break };
-            let ElementAt::Processing(places) = &mut state.copies[place].at else {
-                break;
-            };
-            places.retain(|(at, _)| at != key);
-            if places.is_empty() {
-                let id = state.copies[place].id.clone();
-                state.done(&id, effects);
-            }
+        while let Some(number) = state.copies.first([Mark::At(key.clone())]) {
+            state.leaves(number, (key, None), effects);
         }
     }
 }

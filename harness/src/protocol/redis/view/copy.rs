@@ -6,11 +6,10 @@ use bytes::Bytes;
 
 use super::super::queue::{KeyKind, RedisQueue};
 use super::super::subject::entry_id;
+use super::copies::Mark;
+use super::removed::Removed;
 use super::{Item, QueueEffect, ViewState};
-use crate::ids::{Author, CallId};
-
-/// Shorter texts stand in others by chance.
-const SHORTEST_WITHIN: usize = 4;
+use crate::ids::{Author, CallId, ConnectionId};
 
 /// One element that is not done.
 #[derive(Clone, Debug)]
@@ -35,8 +34,8 @@ pub(super) struct ElementCopy {
 pub(super) enum ElementAt {
     /// In its queue, or on its way there.
     Waiting,
-    /// Popped by this call, and in no key.
-    Hand(CallId),
+    /// Popped by this call on this connection, and in no key.
+    Hand(CallId, ConnectionId),
     /// At these keys, by these names.
     Processing(BTreeSet<(Bytes, Bytes)>),
     /// In its sorted set, with a claim at this key.
@@ -82,29 +81,6 @@ impl ElementCopy {
         self.at = at;
         QueueEffect::Delivered(self.item(), self.receipt())
     }
-
-    /// Whether a name or a content that stands somewhere else means this element.
-    pub(super) fn is_meant_by(&self, other: &[u8]) -> bool {
-        is_meant(&self.text, other)
-    }
-}
-
-/// Whether two texts are the same, or one holds the other.
-pub(super) fn is_meant(text: &[u8], other: &[u8]) -> bool {
-    text == other || stands_in(text, other) || stands_in(other, text)
-}
-
-/// Whether a text stands in a longer one, by itself.
-pub(super) fn stands_in(short: &[u8], long: &[u8]) -> bool {
-    if short.len() < SHORTEST_WITHIN || short.len() >= long.len() {
-        return false;
-    }
-    let word = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
-    (0..=long.len() - short.len()).any(|at| {
-        long[at..].starts_with(short)
-            && !word(at.checked_sub(1).and_then(|before| long.get(before)))
-            && !word(long.get(at + short.len()))
-    })
 }
 
 impl ViewState {
@@ -130,70 +106,48 @@ impl ViewState {
         queue: &RedisQueue,
         text: Bytes,
         (author, call): (&Author, CallId),
-        removed: &[(Bytes, Bytes)],
+        removed: &mut Removed,
     ) {
         let name = queue.name();
         let is_set = matches!(queue.kind, KeyKind::Sorted { .. });
-        // It may come back with a mark in it, and still bear the name that it was kept by.
-        let rewritten = |copy: &ElementCopy| match &copy.at {
-            ElementAt::Processing(places) if copy.queue == name => removed
-                .iter()
-                .any(|at| places.contains(at) && at.1 != copy.text && stands_in(&at.1, &text)),
-            _ => false,
-        };
-        let free = |copy: &&mut ElementCopy| {
-            copy.pushing.is_none() && (copy.text == text || rewritten(copy))
-        };
-        let there = |copy: &ElementCopy| copy.queue == name && copy.at == ElementAt::Waiting;
-        let known = |copy: &ElementCopy| there(copy) || matches!(copy.at, ElementAt::Claimed(_));
-        if is_set
-            && self
-                .copies
-                .iter()
-                .any(|copy| copy.text == text && known(copy))
-        {
+        let known = [
+            Mark::Waiting(name.clone(), text.clone()),
+            Mark::ClaimedAs(text.clone()),
+        ];
+        if is_set && self.copies.first(known).is_some() {
             return;
         }
-        let back = self
-            .copies
-            .iter_mut()
-            .filter(free)
-            .find(|copy| match &copy.at {
-                ElementAt::Hand(_) => copy.owner.as_ref().is_none_or(|owner| owner == author),
-                ElementAt::Processing(places) => {
-                    copy.owner.as_ref().is_none_or(|owner| owner == author)
-                        || removed.iter().any(|removed| places.contains(removed))
-                }
-                ElementAt::Waiting => {
-                    copy.queue != name && removed.iter().any(|(_, handle)| *handle == text)
-                }
-                ElementAt::Claimed(_) | ElementAt::Read { .. } => false,
+        let held = [None, Some(author.clone())].map(|owner| Mark::HeldAs(owner, text.clone()));
+        let taken = removed.pushed(&self.copies, &name, &text);
+        if let Some(back) = self.copies.first(held).into_iter().chain(taken).min() {
+            self.copies.change(back, |copy| {
+                copy.pushing = Some((call, Some(copy.at.clone())));
+                copy.at = ElementAt::Waiting;
+                copy.text = text;
             });
-        if let Some(copy) = back {
-            copy.pushing = Some((call, Some(copy.at.clone())));
-            copy.at = ElementAt::Waiting;
-            copy.text = text;
             return;
         }
         let mut copy = self.new_copy(queue, text);
         copy.pushing = Some((call, None));
-        self.copies.push(copy);
+        self.copies.add(copy);
     }
 
     /// Takes back what a call was about to push and did not.
     pub(super) fn undo(&mut self, call: CallId) {
         self.moves_no_more(call);
-        self.copies.retain_mut(|copy| {
-            let Some((_, before)) = copy.pushing.take_if(|(by, _)| *by == call) else {
-                return true;
-            };
-            match before {
-                Some(at) => copy.at = at,
-                // Somebody has it already: it must have been pushed.
-                None => return copy.deliveries > 0,
+        for number in self.copies.with(&Mark::PushedBy(call)).clone() {
+            let stays = self.copies.change(number, |copy| {
+                let Some((_, Some(before))) = copy.pushing.take() else {
+                    // Somebody has it already: it must have been pushed.
+                    return copy.deliveries > 0;
+                };
+                copy.at = before;
+                true
+            });
+            if !stays {
+                self.copies.remove(number);
             }
-            true
-        });
+        }
     }
 
     /// The entry of a stream, made known if it is not.
@@ -202,38 +156,41 @@ impl ViewState {
         queue: &RedisQueue,
         entry: &Bytes,
         fields: Vec<(Bytes, Bytes)>,
-    ) -> &mut ElementCopy {
-        let name = queue.name();
-        let is = |copy: &ElementCopy| copy.queue == name && copy.entry.as_ref() == Some(entry);
-        let place = self.copies.iter().position(is).unwrap_or_else(|| {
+    ) -> u64 {
+        let Some(number) = self
+            .copies
+            .first([Mark::Entry(queue.name(), entry.clone())])
+        else {
             let mut copy = self.new_copy(queue, Bytes::new());
             copy.id = entry_id(queue.key().as_bytes(), entry);
             copy.entry = Some(entry.clone());
-            self.copies.push(copy);
-            self.copies.len() - 1
-        });
-        let copy = &mut self.copies[place];
-        if copy.fields.is_empty() {
             copy.fields = fields;
+            return self.copies.add(copy);
+        };
+        if self.copies[number].fields.is_empty() {
+            self.copies.change(number, |copy| copy.fields = fields);
         }
-        copy
+        number
     }
 
     pub(super) fn orphan(&mut self, receipt: &str) -> Orphan {
         let is = |copy: &ElementCopy| copy.deliveries > 0 && copy.receipt() == receipt;
-        let Some(place) = self.copies.iter().position(is) else {
+        let id = receipt
+            .rsplit_once('~')
+            .map(|(id, _)| Mark::Id(id.to_owned()));
+        let Some(number) = id.and_then(|id| self.copies.find(&id, is)) else {
             return Orphan::Stays;
         };
-        let copy = &mut self.copies[place];
-        copy.owner = None;
-        match copy.at.clone() {
+        self.copies.change(number, |copy| copy.owner = None);
+        match self.copies[number].at.clone() {
             ElementAt::Waiting | ElementAt::Processing(_) => Orphan::Stays,
-            ElementAt::Hand(call) => {
-                self.copies.remove(place);
+            ElementAt::Hand(call, _) => {
+                self.copies.remove(number);
                 Orphan::Lost(call)
             }
             ElementAt::Claimed(key) => {
-                copy.at = ElementAt::Waiting;
+                self.copies
+                    .change(number, |copy| copy.at = ElementAt::Waiting);
                 Orphan::Ask(vec![Bytes::from_static(b"DEL"), key])
             }
             ElementAt::Read {
@@ -241,7 +198,7 @@ impl ViewState {
                 group,
                 consumer,
             } => {
-                let entry = copy.entry.clone().unwrap_or_default();
+                let entry = self.copies[number].entry.clone().unwrap_or_default();
                 let words: [&'static [u8]; 5] = [b"XCLAIM", b"0", b"IDLE", LONG_IDLE, b"JUSTID"];
                 let [claim, none, idle, long, ids] = words.map(Bytes::from_static);
                 Orphan::Ask(vec![

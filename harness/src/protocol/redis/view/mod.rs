@@ -13,24 +13,30 @@
 //! into a queue before their own answers are seen.
 
 mod apply;
+mod copies;
 mod copy;
+mod index;
 mod moves;
 mod places;
+mod removed;
 mod scores;
 mod scripts;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod texts;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
 
+use self::copies::{Copies, Mark};
 pub(crate) use self::copy::Orphan;
-use self::copy::{ElementAt, ElementCopy};
 use self::moves::{Moving, Outrun};
+use self::removed::Removed;
+use self::scores::Scores;
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::queue::{KeyKind, RedisQueue};
@@ -48,19 +54,17 @@ pub(crate) struct View {
 
 #[derive(Debug, Default)]
 struct ViewState {
-    /// All that are not done, in the order in which they became known.
-    copies: Vec<ElementCopy>,
+    /// All that are not done.
+    copies: Copies,
     named: u64,
     /// Entries of streams that are done: their adding may be answered later.
     done: HashSet<String>,
-    /// On which connections pops were made whose elements are in no key.
-    popped_on: HashMap<CallId, ConnectionId>,
     /// Moves that are not answered yet.
     moving: Vec<Moving>,
     /// What some of them did, as was seen before their answers.
     outrun: Vec<Outrun>,
-    /// The scores of members of sorted sets.
-    scores: HashMap<(Bytes, Bytes), f64>,
+    /// The scores of members of sorted sets, by key.
+    scores: HashMap<Bytes, Scores>,
 }
 
 impl View {
@@ -81,11 +85,14 @@ impl View {
         if self.queues.is_empty() {
             return;
         }
-        let removed = Self::removed(request);
+        let mut removed = None;
         let mut state = self.state();
         for command in &request.commands {
             for (queue, text) in self.pushed(command) {
-                state.push(queue, text, (author, call), &removed);
+                let removed = removed.get_or_insert_with(|| {
+                    Removed::by(request, self.queues.values(), &state.copies)
+                });
+                state.push(queue, text, (author, call), removed);
             }
             state.moves(call, command);
         }
@@ -109,11 +116,7 @@ impl View {
         }
         let mut state = self.state();
         let mut effects = self.let_go(&mut state, (author, connection), request);
-        effects.extend(self.apply(&mut state, (author, call), request, reply));
-        let popped = |copy: &&ElementCopy| copy.at == ElementAt::Hand(call);
-        if state.copies.iter().any(|copy| popped(&copy)) {
-            state.popped_on.insert(call, connection);
-        }
+        effects.extend(self.apply(&mut state, (author, call, connection), request, reply));
         state.undo(call);
         effects
     }
@@ -123,27 +126,21 @@ impl View {
         let mut state = self.state();
         let copy = state.new_copy(queue, text.clone());
         let id = copy.id.clone();
-        state.copies.push(ElementCopy {
-            at: ElementAt::Waiting,
-            ..copy
-        });
+        state.copies.add(copy);
         id
     }
 
     /// The harness itself added an entry to a stream.
     pub(crate) fn put_entry(&self, queue: &RedisQueue, entry: &Bytes) -> String {
-        self.state().entry(queue, entry, Vec::new()).id.clone()
+        let mut state = self.state();
+        let number = state.entry(queue, entry, Vec::new());
+        state.copies[number].id.clone()
     }
 
     /// How many elements wait in a queue, as far as was seen: what was popped waits until the
     /// answer is seen.
     pub(crate) fn waiting(&self, queue: &RedisQueue) -> i64 {
-        let name = queue.name();
-        let state = self.state();
-        let waits = |copy: &&ElementCopy| {
-            copy.queue == name && copy.at == ElementAt::Waiting && copy.pushing.is_none()
-        };
-        let count = state.copies.iter().filter(waits).count();
+        let count = self.state().copies.with(&Mark::Ready(queue.name())).len();
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
@@ -160,7 +157,7 @@ impl View {
         request: &RedisRequest,
     ) -> Vec<QueueEffect> {
         let mut effects = Vec::new();
-        let asked: Vec<String> = request
+        let asked: BTreeSet<String> = request
             .commands
             .iter()
             .filter(|command| command.is_receive())
@@ -168,21 +165,13 @@ impl View {
             .filter_map(|key| self.queue_at(key))
             .map(RedisQueue::name)
             .collect();
-        if asked.is_empty() {
-            return effects;
-        }
-        let left = state.copies.iter().filter(|copy| match copy.at {
-            ElementAt::Hand(popped) => {
-                copy.owner.as_ref() == Some(author)
-                    && asked.contains(&copy.queue)
-                    && state.popped_on.get(&popped) == Some(&connection)
-            }
-            _ => false,
-        });
-        let left: Vec<String> = left.map(|copy| copy.id.clone()).collect();
-        for id in left {
-            state.done(&id, &mut effects);
-        }
+        let popped = |queue| {
+            state
+                .copies
+                .with(&Mark::Popped(author.clone(), connection, queue))
+        };
+        let left: BTreeSet<u64> = asked.into_iter().flat_map(popped).copied().collect();
+        state.all_done(left, &mut effects);
         effects
     }
 
@@ -238,12 +227,6 @@ impl View {
             .into_iter()
             .map(|element| (queue, element))
             .collect()
-    }
-
-    /// What a request takes away by name, with the key that it stood at.
-    fn removed(request: &RedisRequest) -> Vec<(Bytes, Bytes)> {
-        let commands = request.commands.iter();
-        commands.flat_map(removals).collect()
     }
 }
 

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::super::command::Command;
 use super::super::queue::RedisQueue;
-use super::copy::{ElementAt, ElementCopy};
+use super::copies::Mark;
+use super::copy::ElementAt;
 use super::{Item, QueueEffect, View, ViewState};
 use crate::ids::CallId;
 
@@ -74,20 +75,18 @@ impl View {
         state: &mut ViewState,
         key: &Bytes,
         text: &Bytes,
-    ) -> Option<usize> {
+    ) -> Option<u64> {
         let (at, copy, queue) = state.moving.iter().enumerate().find_map(|(at, moving)| {
             let queue = self.queue_at(&moving.from).filter(|_| moving.to == *key)?;
-            let name = queue.name();
-            let waits = |copy: &ElementCopy| {
-                copy.queue == name && copy.at == ElementAt::Waiting && copy.text == *text
-            };
-            Some((at, state.copies.iter().position(waits)?, queue))
+            let waits = Mark::Waiting(queue.name(), text.clone());
+            Some((at, state.copies.first([waits])?, queue))
         })?;
         let moving = state.moving.remove(at);
-        let copied = &mut state.copies[copy];
-        copied.queue = queue.name();
-        copied.deliveries += 1;
-        let did = Did::HandedOver(copied.item(), copied.receipt());
+        let did = state.copies.change(copy, |copied| {
+            copied.queue = queue.name();
+            copied.deliveries += 1;
+            Did::HandedOver(copied.item(), copied.receipt())
+        });
         state.outrun(moving.call, text, did);
         Some(copy)
     }
@@ -109,29 +108,28 @@ impl ViewState {
 
     /// The element that a move under way must have put into this queue: somebody has taken
     /// it from there.
-    pub(super) fn put_there(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<usize> {
+    pub(super) fn put_there(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
         let (at, copy) = self.moving.iter().enumerate().find_map(|(at, moving)| {
             if moving.to != queue.key().as_bytes() {
                 return None;
             }
-            let handle = (moving.from.clone(), text.clone());
-            let there = |copy: &ElementCopy| match &copy.at {
-                ElementAt::Processing(places) => places.contains(&handle),
-                ElementAt::Waiting => copy.text == *text && copy.queue.as_bytes() == moving.from,
-                _ => false,
-            };
-            Some((at, self.copies.iter().position(there)?))
+            let kept = Mark::AtAs(moving.from.clone(), text.clone());
+            let from = str::from_utf8(&moving.from).ok();
+            let waits = from.map(|from| Mark::Waiting(from.to_owned(), text.clone()));
+            Some((at, self.copies.first(waits.into_iter().chain([kept]))?))
         })?;
         let moving = self.moving.remove(at);
-        let moved = &mut self.copies[copy];
-        moved.queue = queue.name();
-        let did = if moved.at == ElementAt::Waiting {
-            Did::PassedOn(moved.item())
-        } else {
-            Did::Returned
-        };
-        moved.at = ElementAt::Waiting;
-        moved.owner = None;
+        let did = self.copies.change(copy, |moved| {
+            moved.queue = queue.name();
+            let did = if moved.at == ElementAt::Waiting {
+                Did::PassedOn(moved.item())
+            } else {
+                Did::Returned
+            };
+            moved.at = ElementAt::Waiting;
+            moved.owner = None;
+            did
+        });
         self.outrun(moving.call, text, did);
         Some(copy)
     }

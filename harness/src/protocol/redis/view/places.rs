@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::super::queue::RedisQueue;
 use super::apply::By;
-use super::copy::{ElementAt, ElementCopy};
+use super::copies::Mark;
+use super::copy::ElementAt;
 use super::{QueueEffect, ViewState};
 
 impl ViewState {
@@ -15,55 +16,42 @@ impl ViewState {
         &mut self,
         queue: &RedisQueue,
         text: &Bytes,
-        (_, call): By<'_>,
+        (_, call, _): By<'_>,
     ) -> Option<QueueEffect> {
-        let of_call = |copy: &&mut ElementCopy| {
-            copy.text == *text && copy.pushing.as_ref().is_some_and(|(by, _)| *by == call)
-        };
-        let copy = self.copies.iter_mut().find(of_call)?;
-        let (_, before) = copy.pushing.take()?;
-        match before {
-            // From one queue to another.
-            Some(ElementAt::Waiting) => {
-                copy.queue = queue.name();
-                Some(QueueEffect::Sent(copy.item()))
-            }
-            Some(_) => {
-                let receipt = copy.receipt();
-                if copy.at == ElementAt::Waiting {
-                    copy.owner = None;
+        let number = self.copies.first([Mark::PushedAs(call, text.clone())])?;
+        self.copies
+            .change(number, |copy| match copy.pushing.take()?.1 {
+                // From one queue to another.
+                Some(ElementAt::Waiting) => {
                     copy.queue = queue.name();
-                    return Some(QueueEffect::Released(receipt));
+                    Some(QueueEffect::Sent(copy.item()))
                 }
-                // Somebody has it again, which ended the delivery before.
-                None
-            }
-            None => Some(QueueEffect::Sent(copy.item())),
-        }
+                Some(_) => {
+                    let receipt = copy.receipt();
+                    if copy.at == ElementAt::Waiting {
+                        copy.owner = None;
+                        copy.queue = queue.name();
+                        return Some(QueueEffect::Released(receipt));
+                    }
+                    // Somebody has it again, which ended the delivery before.
+                    None
+                }
+                None => Some(QueueEffect::Sent(copy.item())),
+            })
     }
 
     /// The element of a queue that is taken first, made known if it is not.
-    pub(super) fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> usize {
-        let name = queue.name();
-        let is = |copy: &ElementCopy| {
-            copy.at == ElementAt::Waiting && copy.text == *text && copy.queue == name
-        };
-        let settled = |copy: &ElementCopy| is(copy) && copy.pushing.is_none();
-        let found = self.copies.iter().position(settled);
+    pub(super) fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> u64 {
+        let found = self
+            .copies
+            .first([Mark::ReadyAs(queue.name(), text.clone())]);
         // One that is being pushed to this queue may stand under the queue it comes from.
-        let pushed = |copy: &ElementCopy| {
-            let comes = copy
-                .pushing
-                .as_ref()
-                .is_some_and(|(_, before)| before.is_some() || copy.queue == name);
-            copy.at == ElementAt::Waiting && copy.text == *text && comes
-        };
-        let found = found.or_else(|| self.copies.iter().position(pushed));
+        let pushed = || [None, Some(queue.name())].map(|to| Mark::Coming(to, text.clone()));
+        let found = found.or_else(|| self.copies.first(pushed()));
         let found = found.or_else(|| self.put_there(queue, text));
         found.unwrap_or_else(|| {
             let copy = self.new_copy(queue, text.clone());
-            self.copies.push(copy);
-            self.copies.len() - 1
+            self.copies.add(copy)
         })
     }
 
@@ -71,21 +59,21 @@ impl ViewState {
         &mut self,
         queue: &RedisQueue,
         text: &Bytes,
-        (author, call): By<'_>,
+        (author, call, connection): By<'_>,
         kept: Option<Bytes>,
     ) -> Vec<QueueEffect> {
-        let place = self.waiting(queue, text);
-        let copy = &mut self.copies[place];
-        copy.queue = queue.name();
+        let number = self.waiting(queue, text);
         let at = match kept {
             Some(key) => at_key(&key, text),
-            None => ElementAt::Hand(call),
+            None => ElementAt::Hand(call, connection),
         };
-        let done = matches!(at, ElementAt::Hand(_)) && queue.processing.is_empty();
-        let mut effects = vec![copy.deliver(author, at)];
+        let done = matches!(at, ElementAt::Hand(..)) && queue.processing.is_empty();
+        let mut effects = vec![self.copies.change(number, |copy| {
+            copy.queue = queue.name();
+            copy.deliver(author, at)
+        })];
         if done {
-            let id = copy.id.clone();
-            self.done(&id, &mut effects);
+            self.done(number, &mut effects);
         }
         effects
     }
@@ -96,43 +84,53 @@ impl ViewState {
         to: &RedisQueue,
         text: &Bytes,
     ) -> Vec<QueueEffect> {
-        let place = self.waiting(from, text);
-        let copy = &mut self.copies[place];
-        copy.queue = to.name();
-        vec![QueueEffect::Sent(copy.item())]
+        let number = self.waiting(from, text);
+        self.copies.change(number, |copy| copy.queue = to.name());
+        vec![QueueEffect::Sent(self.copies[number].item())]
     }
 
     /// The element that is worked on at this key, by this name.
-    pub(super) fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<usize> {
-        let at = (key.clone(), handle.clone());
-        self.copies.iter().position(|copy| match &copy.at {
-            ElementAt::Processing(places) => places.contains(&at),
-            _ => false,
-        })
+    pub(super) fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<u64> {
+        self.copies.first([Mark::AtAs(key.clone(), handle.clone())])
     }
 
-    /// An element leaves one of the places where it is worked on.
+    /// An element leaves a key where it is worked on: by one name, or by all that it has there.
     pub(super) fn leaves(
         &mut self,
-        place: usize,
-        (key, handle): (&Bytes, &Bytes),
+        number: u64,
+        (key, handle): (&Bytes, Option<&Bytes>),
         effects: &mut Vec<QueueEffect>,
     ) {
-        let copy = &mut self.copies[place];
-        let ElementAt::Processing(places) = &mut copy.at else {
-            return;
-        };
-        places.remove(&(key.clone(), handle.clone()));
-        if places.is_empty() {
-            let id = copy.id.clone();
-            self.done(&id, effects);
+        let is_nowhere = self.copies.change(number, |copy| {
+            let ElementAt::Processing(places) = &mut copy.at else {
+                return false;
+            };
+            places.retain(|(at, name)| at != key || handle.is_some_and(|handle| handle != name));
+            places.is_empty()
+        });
+        if is_nowhere {
+            self.done(number, effects);
         }
     }
 
     /// An element is nowhere any more.
-    pub(super) fn done(&mut self, id: &str, effects: &mut Vec<QueueEffect>) {
-        if let Some(place) = self.copies.iter().position(|copy| copy.id == id) {
-            let copy = self.copies.remove(place);
+    pub(super) fn done(&mut self, number: u64, effects: &mut Vec<QueueEffect>) {
+        self.all_done([number], effects);
+    }
+
+    /// Of copies with the same id the first goes.
+    pub(super) fn all_done(
+        &mut self,
+        numbers: impl IntoIterator<Item = u64>,
+        effects: &mut Vec<QueueEffect>,
+    ) {
+        let id = |number| Mark::Id(self.copies[number].id.clone());
+        let ids: Vec<Mark> = numbers.into_iter().map(id).collect();
+        for id in ids {
+            let Some(number) = self.copies.first([id]) else {
+                continue;
+            };
+            let copy = self.copies.remove(number);
             if copy.entry.is_some() {
                 self.done.insert(copy.id.clone());
             }

@@ -1,7 +1,8 @@
 //! What a script did to queues. The difference between two readings is written as the
 //! transaction of plain commands that makes it, and followed like any other.
 
-use std::collections::HashMap;
+use std::cell::LazyCell;
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use super::super::key::KeyPattern;
 use super::super::queue::{KeyKind, RedisQueue};
 use super::super::script::{Member, Readings};
 use super::super::value::RespValue;
-use super::copy::{is_meant, stands_in};
+use super::copies::Mark;
+use super::texts::{Texts, stands_in};
 use super::{QueueEffect, View};
 use crate::ids::{Author, CallId, ConnectionId};
 
@@ -80,13 +82,18 @@ impl View {
     /// An element may be only a reference to a body that is kept elsewhere: the argument of the
     /// script that mentions it.
     fn note_bodies(&self, call: CallId, script: &Command) {
-        for copy in &mut self.state().copies {
+        let values = LazyCell::new(|| Texts::of(script.values()));
+        let copies = &mut self.state().copies;
+        for number in copies.with(&Mark::PushedBy(call)).clone() {
+            let copy = &copies[number];
             if copy.pushing == Some((call, None)) {
-                let values = script.values().into_iter();
-                let bodies = values.filter(|value| stands_in(&copy.text, value));
-                copy.fields = bodies
-                    .map(|body| (Bytes::from_static(b"body"), body.clone()))
+                let bodies = values
+                    .all(&copy.text)
+                    .filter(|(_, value)| stands_in(&copy.text, value));
+                let fields = bodies
+                    .map(|(_, body)| (Bytes::from_static(b"body"), body.clone()))
                     .collect();
+                copies.change(number, |copy| copy.fields = fields);
             }
         }
     }
@@ -94,8 +101,8 @@ impl View {
     /// Whether what stands in a processing key is in this author's hand.
     fn is_of(&self, author: &Author, member: &Member) -> bool {
         let state = self.state();
-        let place = state.processing(&member.key, &member.name);
-        place.is_some_and(|place| state.copies[place].owner.as_ref() == Some(author))
+        let number = state.processing(&member.key, &member.name);
+        number.is_some_and(|number| state.copies[number].owner.as_ref() == Some(author))
     }
 
     /// None where an element was taken and something that does not name it was kept instead.
@@ -112,23 +119,25 @@ impl View {
         let is_kept = |member: &&Member| !self.processed_at(&member.key).is_empty();
         let kept: Vec<&Member> = new.iter().copied().filter(is_kept).collect();
         let gone = lacking(before, after, place);
-        let names = |kept: &Member, gone: &Member| {
-            is_meant(&gone.name, &kept.name) || is_meant(&gone.name, &kept.value)
-        };
+        let gone_names = Texts::of(gone.iter().map(|gone| &gone.name));
+        let names_none = |text: &Bytes| gone_names.first(text).is_none();
         let stray = kept
             .iter()
-            .any(|kept| !gone.iter().any(|gone| names(kept, gone)));
+            .any(|kept| names_none(&kept.name) && names_none(&kept.value));
+        let kept_texts = Texts::of(kept.iter().flat_map(|kept| [&kept.name, &kept.value]));
+        let kept_as = |name: &Bytes| kept.get(usize::try_from(kept_texts.first(name)? / 2).ok()?);
+        let answered = LazyCell::new(|| Texts::of(answer.texts()));
+        let queued = new.iter().filter(|to| self.queue_at(&to.key).is_some());
+        let queued: HashSet<&[u8]> = queued.map(|to| &to.name[..]).collect();
         let mut steps = Steps::new();
         for member in gone {
             let Member { key, name, .. } = member;
             let taking = |words: &[&[u8]]| (Command::new(words), RespValue::Text(name.clone()));
             let removing = |member: &Member| (removal(member), RespValue::Integer(1));
-            let is_answered = answer.texts().iter().any(|text| is_meant(name, text));
-            let moves = new
-                .iter()
-                .any(|to| to.name == *name && self.queue_at(&to.key).is_some());
+            let is_answered = answered.first(name).is_some();
+            let moves = queued.contains(&name[..]);
             let from = self.queue_at(key).filter(|queue| is_popped(queue));
-            match (from, kept.iter().find(|kept| names(kept, member))) {
+            match (from, kept_as(name)) {
                 // With its push, a removal is a move to a queue.
                 _ if moves => steps.push(removing(member)),
                 (Some(from), Some(to)) => {

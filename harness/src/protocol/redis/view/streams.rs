@@ -6,14 +6,15 @@ use super::super::command::Command;
 use super::super::queue::{KeyKind, RedisQueue};
 use super::super::value::RespValue;
 use super::apply::By;
-use super::copy::ElementAt;
+use super::copies::Mark;
+use super::copy::{ElementAt, ElementCopy};
 use super::{QueueEffect, View, ViewState};
 
 impl View {
     pub(super) fn of_streams(
         &self,
         state: &mut ViewState,
-        (author, _): By<'_>,
+        (author, ..): By<'_>,
         command: &Command,
         answer: &RespValue,
         effects: &mut Vec<QueueEffect>,
@@ -44,11 +45,14 @@ impl View {
                     return;
                 };
                 for queue in of(&key, None) {
-                    let copy = state.entry(queue, entry, fields.clone());
+                    let number = state.entry(queue, entry, fields.clone());
+                    let copy = &state.copies[number];
                     let (item, id) = (copy.item(), copy.id.clone());
                     effects.push(QueueEffect::Sent(item));
                     if state.done.contains(&id) {
-                        state.copies.retain(|copy| copy.id != id);
+                        for number in state.copies.with(&Mark::Id(id)).clone() {
+                            state.copies.remove(number);
+                        }
                     }
                 }
             }
@@ -61,16 +65,15 @@ impl View {
                         continue;
                     };
                     for queue in of(&element.key, named.as_ref()) {
-                        let copy = state.entry(queue, entry, element.fields.clone());
+                        let number = state.entry(queue, entry, element.fields.clone());
                         let at = ElementAt::Read {
                             stream: element.key.clone(),
                             group: named.clone().unwrap_or_default(),
                             consumer: consumer.clone(),
                         };
-                        effects.push(copy.deliver(author, at));
+                        effects.push(state.copies.change(number, |copy| copy.deliver(author, at)));
                         if !unacknowledged {
-                            let id = copy.id.clone();
-                            state.done(&id, effects);
+                            state.done(number, effects);
                         }
                     }
                 }
@@ -92,16 +95,14 @@ impl ViewState {
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
-        for part in command.parts() {
+        let settles = |copy: &ElementCopy| {
+            command.name == "XDEL" || matches!(copy.at, ElementAt::Read { .. })
+        };
+        for entry in command.parts().into_iter().filter_map(|part| part.entry) {
             for queue in queues {
-                let name = queue.name();
-                let known = self.copies.iter().find(|copy| {
-                    copy.queue == name
-                        && copy.entry == part.entry
-                        && (command.name == "XDEL" || matches!(copy.at, ElementAt::Read { .. }))
-                });
-                if let Some(id) = known.map(|copy| copy.id.clone()) {
-                    self.done(&id, effects);
+                let mark = Mark::Entry(queue.name(), entry.clone());
+                if let Some(number) = self.copies.find(&mark, settles) {
+                    self.done(number, effects);
                 }
             }
         }
