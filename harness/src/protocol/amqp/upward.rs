@@ -174,10 +174,11 @@ impl AmqpConnection {
                 return self.send(current).await;
             }
         };
-        if let Some(place) = self
-            .down
-            .iter_mut()
-            .find(|down| matches!(down, Down::Reply))
+        // Only an answer has a place, and behind it is only what came while it was held.
+        let mut from_last = self.down.iter_mut().rev();
+        if current.heard
+            && !current.answer.is_empty()
+            && let Some(place) = from_last.find(|down| matches!(down, Down::Reply))
         {
             *place = Down::Bytes(answer);
         }
