@@ -1,6 +1,6 @@
 //! The state of one channel, and what its methods do to queues.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::call::Operation;
 use super::frame::AmqpCommand;
@@ -47,11 +47,12 @@ impl Channel {
     }
 
     /// The deliveries that an acknowledgement means. A broker refuses a tag that it does not know.
-    fn tags(&self, tag: u64, multiple: bool) -> Vec<u64> {
+    /// One of several leaves out the earlier ones below `from`.
+    fn tags(&self, tag: u64, multiple: bool, from: u64) -> Vec<u64> {
         let range = match (tag, multiple) {
-            (0, true) => 0..=u64::MAX,
+            (0, true) => from..=u64::MAX,
             _ if !self.unacknowledged.contains_key(&tag) => return Vec::new(),
-            (_, true) => 0..=tag,
+            (_, true) => from.min(tag)..=tag,
             (_, false) => tag..=tag,
         };
         self.unacknowledged
@@ -78,34 +79,45 @@ impl Channel {
                 }]
             }
             (Method::Settle { tag, multiple, .. }, _) => {
-                let of_tag = |tag| {
-                    let receipt = self.unacknowledged[&tag].clone()?;
-                    let item = queues.held(&receipt)?;
-                    Some(Operation {
-                        method,
-                        queues: vec![item.queue.clone()],
-                        item: Some(item),
-                        receipt: Some(receipt),
-                    })
-                };
-                self.tags(*tag, *multiple)
-                    .into_iter()
-                    .filter_map(of_tag)
+                let tags = self.tags(*tag, *multiple, 0).into_iter();
+                tags.filter_map(|tag| self.settling(command, tag, queues))
                     .collect()
             }
-            _ if command.id == id::TX_COMMIT => {
-                let mut all: Vec<Operation> = Vec::new();
-                let waiting = self.transaction.iter().flatten();
-                for one in waiting.flat_map(|command| self.operations(command, queues)) {
-                    // An acknowledgement of several covers those that an earlier one has ended.
-                    if one.receipt.is_none() || all.iter().all(|it| it.receipt != one.receipt) {
-                        all.push(one);
-                    }
-                }
-                all
-            }
+            _ if command.id == id::TX_COMMIT => self.committing(queues),
             _ => Vec::new(),
         }
+    }
+
+    fn settling(&self, command: &AmqpCommand, tag: u64, queues: &Queues) -> Option<Operation> {
+        let receipt = self.unacknowledged[&tag].clone()?;
+        let item = queues.held(&receipt)?;
+        Some(Operation {
+            method: method::name(command.id).unwrap_or_default(),
+            queues: vec![item.queue.clone()],
+            item: Some(item),
+            receipt: Some(receipt),
+        })
+    }
+
+    fn committing(&self, queues: &Queues) -> Vec<Operation> {
+        let mut all = Vec::new();
+        // An acknowledgement of several covers those that an earlier one has ended.
+        let (mut ended, mut all_up_to) = (HashSet::new(), 0);
+        for command in self.transaction.iter().flatten() {
+            let Method::Settle { tag, multiple, .. } = command.method else {
+                all.extend(self.operations(command, queues));
+                continue;
+            };
+            for tag in self.tags(tag, multiple, all_up_to) {
+                if multiple {
+                    all_up_to = all_up_to.max(tag);
+                }
+                if ended.insert(tag) {
+                    all.extend(self.settling(command, tag, queues));
+                }
+            }
+        }
+        all
     }
 
     /// A command has gone to the broker.
@@ -121,7 +133,10 @@ impl Channel {
                 moved.doubts.extend(queues.doubt(&route));
                 let copies = queues.publish(&route, message).into_iter();
                 if self.published.is_some() {
-                    moved.unconfirmed.extend(copies);
+                    for copy in copies {
+                        queues.awaits_confirm(copy, true);
+                        moved.unconfirmed.push(copy);
+                    }
                 } else {
                     moved
                         .effects
@@ -136,7 +151,7 @@ impl Channel {
                 },
                 _,
             ) => {
-                for tag in self.tags(*tag, *multiple) {
+                for tag in self.tags(*tag, *multiple, 0) {
                     if let Some(receipt) = self.unacknowledged.remove(&tag).flatten() {
                         moved.effects.extend(queues.settle(&receipt, *fate));
                     }

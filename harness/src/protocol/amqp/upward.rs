@@ -318,13 +318,13 @@ impl AmqpConnection {
         let moved = current.awaited.take().unwrap_or_default();
         let (call, asked) = (Arc::clone(&current.call), asked.clone());
         for copy in moved.unconfirmed {
+            let mut queues = self.view.queues();
             if reply.took_place() {
-                reply
-                    .effects
-                    .push(QueueEffect::Sent(self.view.queues().item(copy)));
+                reply.effects.push(QueueEffect::Sent(queues.item(copy)));
             } else {
-                self.view.queues().withdraw(copy);
+                queues.withdraw(copy);
             }
+            queues.awaits_confirm(copy, false);
         }
         if reply.took_place() {
             reply.effects.extend(moved.doubts);

@@ -3,14 +3,17 @@
 //! A copy is known by its queue and its content. Equal copies are taken in the order in which
 //! they were published.
 
+mod copies;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use indexmap::IndexMap;
 use tokio_util::sync::CancellationToken;
 
+use self::copies::{BrokerCopy, Copies, CopyState};
 use super::AmqpQueue;
-use super::field::{get, text};
+use super::field::get;
 use super::message::AmqpMessage;
 use super::method::Fate;
 use super::routing::{BindingTarget, Change, DEAD_LETTER_EXCHANGE, Routing, Topology};
@@ -57,22 +60,6 @@ pub(super) struct Disconnector {
     pub(super) over: CancellationToken,
 }
 
-#[derive(Clone, PartialEq)]
-enum CopyState {
-    Fresh,
-    Requeued,
-    /// By this receipt.
-    Held(String),
-    Gone,
-}
-
-struct BrokerCopy {
-    /// As the manifest names it.
-    queue: String,
-    message: Arc<AmqpMessage>,
-    state: CopyState,
-}
-
 /// A delivery that is not acknowledged.
 struct Unacknowledged {
     copy: usize,
@@ -90,8 +77,7 @@ pub(super) struct Queues {
     dependency: String,
     pub(super) listed: IndexMap<String, AmqpQueue>,
     pub(super) topology: Topology,
-    copies: Vec<BrokerCopy>,
-    by_content: HashMap<u64, Vec<usize>>,
+    copies: Copies,
     holds: HashMap<String, Unacknowledged>,
     /// Lasting queues that the manifest lacks, and whether messages go on from there.
     pub(super) unlisted: BTreeMap<String, bool>,
@@ -134,22 +120,12 @@ impl Queues {
     }
 
     pub(super) fn add(&mut self, queue: String, message: &Arc<AmqpMessage>) -> usize {
-        let copy = self.copies.len();
-        self.by_content
-            .entry(message.fingerprint())
-            .or_default()
-            .push(copy);
-        self.copies.push(BrokerCopy {
-            queue,
-            message: Arc::clone(message),
-            state: CopyState::Fresh,
-        });
         self.version += 1;
-        copy
+        self.copies.add(queue, message)
     }
 
     fn set(&mut self, copy: usize, state: CopyState) {
-        self.copies[copy].state = state;
+        self.copies.change(copy, |copy| copy.state = state);
         self.version += 1;
     }
 
@@ -162,6 +138,11 @@ impl Queues {
     pub(super) fn publish(&mut self, route: &Routing, message: &Arc<AmqpMessage>) -> Vec<usize> {
         let queues = self.reached(route).into_iter();
         queues.map(|queue| self.add(queue, message)).collect()
+    }
+
+    /// A copy's confirm tells what it holds, and may come when the copy is gone.
+    pub(super) fn awaits_confirm(&mut self, copy: usize, awaits: bool) {
+        self.copies.change(copy, |copy| copy.unconfirmed = awaits);
     }
 
     /// The broker did not take this copy after all.
@@ -191,7 +172,7 @@ impl Queues {
             _ => None,
         };
         self.topology.apply(change);
-        let queue = emptied.filter(|queue| self.waiting().any(|copy| copy.queue == *queue))?;
+        let queue = emptied.filter(|queue| self.copies.tally(queue).waiting > 0)?;
         Some(QueueEffect::Unseen {
             queue,
             command: method.to_owned(),
@@ -218,9 +199,11 @@ impl Queues {
         };
         let displaced = displaced.and_then(|(receipt, hold)| hold.call.and(Some(receipt)));
         let receipt = format!("{}@{}", self.dependency, self.version);
-        self.copies[copy].queue = queue;
-        self.copies[copy].message = Arc::clone(message);
         self.set(copy, CopyState::Held(receipt.clone()));
+        self.copies.change(copy, |copy| {
+            copy.queue = queue;
+            copy.message = Arc::clone(message);
+        });
         let hold = Unacknowledged {
             copy,
             key: key.to_owned(),
@@ -250,8 +233,8 @@ impl Queues {
             (CopyState::Gone, true) if redelivered => Some(4),
             _ => None,
         };
-        let equal = self.by_content.get(&message.fingerprint())?.iter();
-        let ranked = equal.filter_map(|copy| Some((rank(&self.copies[*copy])?, *copy)));
+        let equal = self.copies.firsts(message.fingerprint());
+        let ranked = equal.filter_map(|copy| Some((rank(&self.copies[copy])?, copy)));
         ranked.min().map(|(_, copy)| copy)
     }
 
@@ -310,10 +293,11 @@ impl Queues {
         }
         let mut queues = self.reached(&route).into_iter();
         let Some(first) = queues.next() else {
+            let item = self.item(copy);
             self.set(copy, CopyState::Gone);
-            return vec![QueueEffect::Deleted(self.item(copy), receipt.to_owned())];
+            return vec![QueueEffect::Deleted(item, receipt.to_owned())];
         };
-        self.copies[copy].queue = first;
+        self.copies.change(copy, |copy| copy.queue = first);
         self.set(copy, CopyState::Fresh);
         let further = queues.map(|queue| {
             let copy = self.add(queue, &message);
@@ -322,22 +306,13 @@ impl Queues {
         further.chain([released]).collect()
     }
 
-    fn waiting(&self) -> impl Iterator<Item = &BrokerCopy> {
-        self.copies
-            .iter()
-            .filter(|copy| matches!(copy.state, CopyState::Fresh | CopyState::Requeued))
-    }
-
     /// How many messages should be ready in all queues together.
     pub(super) fn ready(&self) -> usize {
-        self.waiting().count()
+        self.copies.waiting()
     }
 
     pub(super) fn unacknowledged(&self, queue: &str) -> usize {
-        self.holds
-            .values()
-            .filter(|hold| self.copies[hold.copy].queue == queue)
-            .count()
+        self.copies.tally(queue).held
     }
 
     /// Whether messages wait in this queue for a time, after which the broker sends them on.
@@ -347,17 +322,12 @@ impl Queues {
                 .argument(&self.listed[queue].name, name)
                 .is_some()
         };
-        let expires = |copy: &BrokerCopy| {
-            copy.queue == queue && get(&copy.message.fields, "expiration").is_some()
-        };
-        has(DEAD_LETTER_EXCHANGE) && (has("x-message-ttl") || self.waiting().any(expires))
+        let expires = self.copies.tally(queue).expiring > 0;
+        has(DEAD_LETTER_EXCHANGE) && (has("x-message-ttl") || expires)
     }
 
     /// The first message that had this body, with its headers and properties.
     pub(super) fn with_body(&self, body: &str) -> Option<Arc<AmqpMessage>> {
-        let mut messages = self.copies.iter().map(|copy| &copy.message);
-        messages
-            .find(|message| text(&message.body) == body)
-            .cloned()
+        self.copies.with_body(body)
     }
 }
