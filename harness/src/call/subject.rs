@@ -16,7 +16,7 @@ pub struct Subject {
     pub effect: Effect,
     /// What it made of something, whatever that was before: doing the same again changes
     /// nothing.
-    pub settles: Option<String>,
+    pub settles: Option<Arc<str>>,
 }
 
 /// What a dependency told of the effect of a call.

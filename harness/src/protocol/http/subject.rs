@@ -40,7 +40,7 @@ impl Concerns for HttpRequest {
         vec![Subject {
             ids: self.ids(wire.manifest, wire.dependency),
             captured: captured.collect(),
-            settles: settles(self),
+            settles: settles(self).map(Into::into),
             ..Subject::default()
         }]
     }

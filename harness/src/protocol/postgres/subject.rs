@@ -294,7 +294,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -
         return vec![Subject {
             ids: places.in_rows(&rows),
             captured: captured(&rows),
-            settles: settled::by(statement),
+            settles: settled::by(statement).map(Arc::from),
             ..Subject::default()
         }];
     }

@@ -233,7 +233,7 @@ fn passed(
     };
     let mut subjects = Vec::new();
     for (command, parts) in matching {
-        let settles = command.settles();
+        let settles = command.settles().map(Arc::<str>::from);
         for part in parts {
             let mut ids = part_ids(manifest, dependency, &part);
             // Of a key pattern that names the id only the keys that match are meant.
