@@ -30,14 +30,14 @@ pub fn hits(
     call: &Call,
     reply: Option<&Reply>,
     queues: QueueNames<'_>,
-    wanted: impl Fn(&StageName) -> bool,
+    wanted: impl Fn(&StageName, &Stage) -> bool,
 ) -> Vec<StageHit> {
     if reply.is_some_and(|reply| !reply.took_place()) {
         return Vec::new();
     }
     let (wire, request) = (call.wire(manifest, queues), call.request.asks());
     bound(manifest, call, None)
-        .filter(|(name, ..)| wanted(name))
+        .filter(|(name, stage, _)| wanted(name, stage))
         .filter_map(|(name, stage, pattern)| {
             let subjects = match reply {
                 None => request.passes_before(wire, stage, pattern),

@@ -68,7 +68,8 @@ impl Faults {
     }
 
     pub(crate) fn get(&mut self, id: FaultId) -> &mut Armed {
-        let armed = self.0.iter_mut().find(|armed| armed.id == id);
+        let place = usize::try_from(id.0 - 1).ok();
+        let armed = place.and_then(|place| self.0.get_mut(place));
         armed.expect("an id is given out by arming its fault")
     }
 

@@ -13,7 +13,7 @@ use crate::call::Subject;
 use crate::fault::inject;
 use crate::fault::{Point, Whose};
 use crate::ids::{Author, FaultId, MessageName, RoleName, StageName};
-use crate::manifest::Binding;
+use crate::manifest::{Binding, Stage};
 use crate::rehearsal::client::is_submission;
 use crate::shape::Shape;
 use crate::stage::{self, StageHit};
@@ -70,12 +70,12 @@ impl Coordinator {
         let side = reply.map_or(Side::Before, |_| Side::After);
         let awaited = Awaited::of(&mut self.state(), &call.author, side);
         let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
-        let is_bound_here = |stage: &StageName| matches!(&manifest.stages[stage].binding, Binding::Boundary { side: at, .. } if *at == side);
-        let wanted = |stage: &StageName| is_bound_here(stage) || is_awaited(stage);
+        let is_bound_here = |stage: &Stage| matches!(&stage.binding, Binding::Boundary { side: at, .. } if *at == side);
+        let wanted = |name: &StageName, stage: &Stage| is_bound_here(stage) || is_awaited(name);
         let mut hits = stage::hits(manifest, call, reply, queues, wanted);
         let stages = hits.iter().filter(|hit| is_awaited(&hit.stage));
         let mut targets: Vec<Target> = stages.cloned().map(Target::Stage).collect();
-        hits.retain(|hit| is_bound_here(&hit.stage));
+        hits.retain(|hit| is_bound_here(&manifest.stages[&hit.stage]));
         if awaited.shape && !is_announcement(&call.dependency) {
             targets.extend(self.named_call(call, side, reply));
         }
