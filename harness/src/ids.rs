@@ -108,8 +108,8 @@ number! {
 
 /// One start of one instance of a role: `worker-1#2` is the second start of
 /// the first worker.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(try_from = "String")]
 pub struct Incarnation {
     /// The role it plays.
     pub role: RoleName,
@@ -132,9 +132,9 @@ impl fmt::Display for Incarnation {
     }
 }
 
-impl From<Incarnation> for String {
-    fn from(incarnation: Incarnation) -> Self {
-        incarnation.to_string()
+impl Serialize for Incarnation {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

@@ -22,6 +22,9 @@ const LOOK: usize = 100_000;
 /// After that it looks again once it has grown by so many, or by a thirty-second.
 const LOOK_AGAIN: usize = 10_000;
 
+/// Room for most lines, in bytes.
+const LINE: usize = 512;
+
 /// A history could not be begun.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write the history at {path}: {source}; choose another place with `--reports`")]
@@ -184,7 +187,9 @@ impl History {
             event,
         };
         let taken = hidden.take(&mut entry.event);
-        let line = serde_json::to_string(&entry).expect("an event always serialises");
+        let mut line = Vec::with_capacity(LINE);
+        serde_json::to_writer(&mut line, &entry).expect("an event always serialises");
+        let line = String::from_utf8(line).expect("JSON is text");
         let mut line = self.masking.line(line);
         line.push('\n');
         inner.digest.update(line.as_bytes());
