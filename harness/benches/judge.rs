@@ -18,6 +18,10 @@ use rehearsal::ids::{Author, CallId, ConnectionId, Incarnation, MessageName, Sta
 use rehearsal::judge::{Evidence, judge};
 use rehearsal::manifest::Manifest;
 
+/// That of the command.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() {
     let manifest = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let manifest = Manifest::load(&manifest.join("tests/fixtures/judge/rehearsal.yaml")).unwrap();

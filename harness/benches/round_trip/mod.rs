@@ -15,6 +15,10 @@ use tokio::runtime::Runtime;
 
 use self::proxies::Toxiproxy;
 
+/// That of the command.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The routes take turns, so that whatever else the machine does meets each of them.
 const TURNS: usize = 20;
 

@@ -149,7 +149,13 @@ pub(super) fn delete(shared: &Shared, request: &OneQueue) -> Result<Empty, Refus
     let name = queue_in(shared, request.queue_url.as_ref())?;
     shared.broker.delete_queue(name)?;
     shared.callers.forget(name);
+    give_memory_back();
     Ok(Empty {})
+}
+
+/// The command's allocator would keep what the messages took, for as long as the server is idle.
+fn give_memory_back() {
+    mimalloc::collect(true);
 }
 
 pub(super) fn purge(shared: &Shared, request: &OneQueue) -> Result<Empty, Refusal> {
@@ -157,8 +163,10 @@ pub(super) fn purge(shared: &Shared, request: &OneQueue) -> Result<Empty, Refusa
     shared.broker.change(|state, now| {
         state.purge(name, now)?;
         let queue = name.to_owned();
-        Ok((Empty {}, Some(Record::Purge { queue })))
-    })
+        Ok(((), Some(Record::Purge { queue })))
+    })?;
+    give_memory_back();
+    Ok(Empty {})
 }
 
 #[derive(Debug, Deserialize)]
