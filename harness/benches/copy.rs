@@ -16,7 +16,8 @@ mod needs;
 #[expect(dead_code, reason = "other benches need more")]
 mod round_trip;
 
-use std::time::Instant;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
 use round_trip::Routes;
@@ -31,7 +32,34 @@ fn main() {
     let routes = Routes::to(server.address, rehearsal::protocol::postgres::open);
     println!("COPY of {mib} MiB");
     println!("route      in MiB/s  out MiB/s  the process grew by");
-    for (route, address) in routes.all() {
+    let all = routes.all();
+    let mut figures = vec![Figures::default(); all.len()];
+    // Each route begins one turn: the server is the slowest where its files are new.
+    for first in 0..all.len() {
+        for at in (first..all.len()).chain(0..first) {
+            figures[at].add_turn(all[at].1, mib);
+        }
+    }
+    for ((route, _), mut figures) in all.into_iter().zip(figures) {
+        let [into, out] = [&mut figures.into, &mut figures.out].map(|times| {
+            times.sort_unstable();
+            f64::from(mib) / times[times.len() / 2].as_secs_f64()
+        });
+        let grew = figures.grew / 1024;
+        println!("{route:<9}{into:>10.0}{out:>11.0}{grew:>17} MiB");
+    }
+}
+
+#[derive(Clone, Default)]
+struct Figures {
+    into: Vec<Duration>,
+    out: Vec<Duration>,
+    /// In KiB.
+    grew: usize,
+}
+
+impl Figures {
+    fn add_turn(&mut self, address: SocketAddr, mib: u32) {
         let (runtime, mut connection) = database::connect(&database::url(address));
         runtime.block_on(async {
             run(&mut connection, "CREATE UNLOGGED TABLE loaded (line text)").await;
@@ -40,10 +68,9 @@ fn main() {
             copy_in(&mut connection, mib).await;
             let half = Instant::now();
             copy_out(&mut connection, mib).await;
-            let rates = [half - begun, half.elapsed()];
-            let [into, out] = rates.map(|took| f64::from(mib) / took.as_secs_f64());
-            let grew = resident().saturating_sub(before) / 1024;
-            println!("{route:<9}{into:>10.0}{out:>11.0}{grew:>17} MiB");
+            self.into.push(half - begun);
+            self.out.push(half.elapsed());
+            self.grew += resident().saturating_sub(before);
             run(&mut connection, "DROP TABLE loaded").await;
         });
     }
