@@ -1,7 +1,8 @@
 //! Rehearsals of 100, 1,000 and 10,000 messages of the document service: how long they take,
 //! until all is counted, how much memory and processor time the harness takes, and how large
 //! their compressed histories are.
-//! `MESSAGES=100,1000 cargo bench --bench scale` says which.
+//! Beside them: how long the service takes without the harness, and through Toxiproxy.
+//! `MESSAGES=100,1000 IN_HAND=10 cargo bench --bench scale` says which, and the concurrency.
 //!
 //! The system is built in the release profile, too.
 
@@ -12,24 +13,65 @@
     reason = "a benchmark prints or fails"
 )]
 
-use std::fs;
+#[path = "round_trip/http.rs"]
+#[expect(dead_code, reason = "other benches need more")]
+mod http;
+#[path = "round_trip/proxies.rs"]
+#[expect(dead_code, reason = "other benches need more")]
+mod proxies;
+mod unrehearsed;
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use std::{fmt, fs};
 
 use rehearsal::history::{self, Event};
 
 fn main() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let root = root.canonicalize().unwrap();
-    let wanted = std::env::var("MESSAGES").unwrap_or_else(|_| "100,1000,10000".to_owned());
-    println!("messages      took  harness cpu  resident   history  entries");
-    for count in wanted.split(',').map(|count| count.parse().unwrap()) {
-        run(&root, count);
+    println!("messages  in hand  route          took  harness cpu  resident   history  entries");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let program = root.join("target/release/document-service");
+    let loads = numbers("MESSAGES", "100,1000,10000")
+        .into_iter()
+        .flat_map(|count| {
+            let in_hand = numbers("IN_HAND", "1,10").into_iter();
+            in_hand.map(move |in_hand| Load { count, in_hand })
+        });
+    for load in loads {
+        // The rehearsal builds the program.
+        run(&root, load);
+        for (route, proxied) in [("direct", false), ("toxiproxy", true)] {
+            match runtime.block_on(unrehearsed::took(&program, load, proxied)) {
+                Some(took) => println!("{load}  {route:<9} {:>7.1} s", took.as_secs_f64()),
+                None => println!("SKIPPED Toxiproxy: there is no `toxiproxy-server` in PATH"),
+            }
+        }
     }
 }
 
-fn run(root: &Path, count: usize) {
+/// So many messages, for a worker that has so many in hand at once.
+#[derive(Clone, Copy)]
+struct Load {
+    count: usize,
+    in_hand: usize,
+}
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>8} {:>8}", self.count, self.in_hand)
+    }
+}
+
+fn numbers(variable: &str, otherwise: &str) -> Vec<usize> {
+    let wanted = std::env::var(variable).unwrap_or_else(|_| otherwise.to_owned());
+    wanted.split(',').map(|it| it.parse().unwrap()).collect()
+}
+
+fn run(root: &Path, load: Load) {
+    let Load { count, in_hand } = load;
     let directory = tempfile::tempdir().unwrap();
     let (manifest, feature) = (
         directory.path().join("rehearsal.yaml"),
@@ -37,7 +79,7 @@ fn run(root: &Path, count: usize) {
     );
     fs::write(&manifest, released(root)).unwrap();
     let scenario = format!(
-        "Feature: Scale\n\n  Scenario: messages\n    Given the messages M1 to M{count}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
+        "Feature: Scale\n\n  Scenario: messages\n    Given the messages M1 to M{count}\n    And the concurrency is {in_hand}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
     );
     fs::write(&feature, scenario).unwrap();
     let reports = directory.path().join("reports");
@@ -63,7 +105,7 @@ fn run(root: &Path, count: usize) {
         .rfind(|it| matches!(it.event, Event::Counted { .. }));
     let took = Duration::from_micros(counted.unwrap().at_us);
     println!(
-        "{count:>8} {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}",
+        "{load}  rehearsal {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}",
         took.as_secs_f64(),
         cpu.as_secs_f64(),
         resident / 1024,
