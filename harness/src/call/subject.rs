@@ -17,6 +17,9 @@ pub struct Subject {
     /// What it made of something, whatever that was before: doing the same again changes
     /// nothing.
     pub settles: Option<Arc<str>>,
+    /// Whether it is a row that its statement wrote before, too: a further passage of whom its
+    /// own ids name, and else none.
+    pub repeats_row: bool,
 }
 
 /// What a dependency told of the effect of a call.

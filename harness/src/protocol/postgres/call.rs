@@ -79,7 +79,7 @@ pub struct Copied {
 }
 
 /// One bind value.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Bind {
     /// SQL NULL.
     Null,

@@ -50,6 +50,60 @@ pub(super) fn rows(statement: &Statement) -> Vec<SpelledRow> {
     elements(statement)
 }
 
+/// The rows that an insert wrote once more: it wrote all that it spells out, and these are
+/// in every value as an earlier one. Rows that differ may be parts of one result.
+pub(super) fn written_again(statement: &Statement) -> Vec<SpelledRow> {
+    let inserts = statement.sql.split(' ').next();
+    let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
+    if statement.wrote < Some(2) || !(inserts || statement.copied.is_some()) {
+        return Vec::new();
+    }
+    let given = given(statement);
+    if statement.wrote != u64::try_from(given.len()).ok() {
+        return Vec::new();
+    }
+    let mut seen = FxHashSet::default();
+    let is_again = |row: Option<Vec<Bind>>| row.is_some_and(|row| !seen.insert(row));
+    let rows = rows(statement)
+        .into_iter()
+        .zip(given.into_iter().map(is_again));
+    rows.filter_map(|(row, again)| again.then_some(row))
+        .collect()
+}
+
+/// All values of each row; nothing for a row in which something is computed.
+fn given(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
+    if let Some(copied) = &statement.copied {
+        return copied.rows.iter().cloned().map(Some).collect();
+    }
+    let tuples = statement.sql.values();
+    if tuples.len() > 1 {
+        let value = |cell: &Cell| match cell {
+            Cell::Parameter(number) => bind(statement, *number).cloned(),
+            Cell::Literal(text) => Some(Bind::Text(text.clone())),
+            Cell::Other => None,
+        };
+        return tuples
+            .iter()
+            .map(|it| it.iter().map(value).collect())
+            .collect();
+    }
+    if !statement.sql.takes_lists_apart() {
+        return Vec::new();
+    }
+    let mut lists = Vec::new();
+    for bind in &statement.binds {
+        match bind {
+            Bind::Text(text) if json(text).is_none() => lists.extend(array(text)),
+            Bind::Null => {}
+            Bind::Text(_) | Bind::Opaque { .. } => return Vec::new(),
+        }
+    }
+    let value = |element: &Option<String>| element.clone().map_or(Bind::Null, Bind::Text);
+    let row = |at| lists.iter().map(|list| list.get(at).map(value)).collect();
+    (0..lists.first().map_or(0, Vec::len)).map(row).collect()
+}
+
 /// One row for each tuple. A bind of the first tuple stands for its column.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<SpelledRow> {
     let cell = |cell: &Cell| match cell {

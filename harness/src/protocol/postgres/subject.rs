@@ -204,9 +204,29 @@ fn transaction(
             }
             subject.effect.clone_from(&effect);
         }
+        // Where each row is a subject already, so are those that are alike.
+        if rows == 1 {
+            subjects.extend(again(wire, statement, &subjects[0]));
+        }
         found.extend(subjects);
     }
     Some(found)
+}
+
+/// A further passage for each row that a statement wrote once more.
+fn again(wire: Wire<'_>, statement: &Statement, first: &Subject) -> Vec<Subject> {
+    let rows = spelled::written_again(statement);
+    if rows.is_empty() || !matches!(first.effect, Effect::Rows(_)) {
+        return Vec::new();
+    }
+    let places = IdPlaces::of(wire.manifest, wire.dependency, statement);
+    let subject = |row: &SpelledRow| Subject {
+        ids: places.in_row(row),
+        captured: first.captured.clone(),
+        repeats_row: true,
+        ..Subject::default()
+    };
+    rows.iter().map(subject).collect()
 }
 
 /// What a durable statement that contains `text` did, unless it does not contain it or

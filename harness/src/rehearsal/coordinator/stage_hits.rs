@@ -199,7 +199,9 @@ impl Coordinator {
         let stage = self.0.manifest.stages.get(&passage.stage);
         let of_fleet = stage.is_some_and(Stage::is_nobodys);
         let all = passage.subjects.iter();
-        all.filter(|subject| of_fleet || !self.is_nobodys(subject))
+        let is_named = |subject: &Subject| !self.state().aliases.messages(&subject.ids).is_empty();
+        all.filter(|subject| !subject.repeats_row || (!of_fleet && is_named(subject)))
+            .filter(|subject| of_fleet || !self.is_nobodys(subject))
             .collect()
     }
 

@@ -30,6 +30,30 @@ async fn each_row_of_a_list_ends_its_message() {
 }
 
 #[tokio::test]
+async fn a_row_that_one_statement_writes_twice_is_two_passages() {
+    const TUPLES: &str = "insert into shipments values ($1, $2), ($3, $4)";
+    const MARKED: &str = "insert into shipments values ($1, true), ($2, false)";
+    let cases: [(&str, &[&str], u64, usize); 7] = [
+        (TUPLES, &["job-M1", "a", "job-M1", "a"], 2, 2),
+        (THREE, &["{job-M1,job-M1}"], 2, 2),
+        // Parts of one result, also where what they differ in is not read.
+        (TUPLES, &["job-M1", "a", "job-M1", "b"], 2, 1),
+        (MARKED, &["job-M1", "job-M1"], 2, 1),
+        (THREE, &["{job-M1,job-M1}", "{a,b}"], 2, 1),
+        // The second met a conflict.
+        (THREE, &["{job-M1,job-M1}"], 1, 1),
+        // What is written twice names nobody.
+        (THREE, &["{job-M1,other,other}"], 3, 1),
+    ];
+    for (sql, binds, wrote, passages) in cases {
+        let bench = Bench::new().with(&["M1"]);
+        durable(&bench, sql, binds, Some(wrote)).await;
+        let expected = vec![passed("shipped", Some("M1")); passages];
+        assert_eq!(bench.passages(), expected, "{sql} {binds:?}");
+    }
+}
+
+#[tokio::test]
 async fn rows_that_met_a_conflict_are_those_that_had_ended() {
     let bench = Bench::new().with(&["M1", "M2"]);
     durable(&bench, THREE, &["{job-M1}"], Some(1)).await;
