@@ -98,7 +98,30 @@ fn counted(violations: &[Violation]) -> Vec<(Violation, usize)> {
             })
             .or_insert_with(|| (violation.clone(), 1));
     }
-    counted.into_values().collect()
+    first_of_each_rule(counted.into_values())
+}
+
+/// A rule may be broken for each of ten thousand messages: the last that is told of it says
+/// how many follow.
+fn first_of_each_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Violation, usize)> {
+    const MOST: usize = 20;
+    let mut told = Vec::new();
+    // How many there are, and where the last of them stands that is told.
+    let mut of_rule: IndexMap<&str, (usize, usize)> = IndexMap::new();
+    for one in all {
+        let (count, last) = of_rule.entry(one.0.invariant).or_default();
+        *count += 1;
+        if *count <= MOST {
+            *last = told.len();
+            told.push(one);
+        }
+    }
+    for (count, last) in of_rule.into_values().filter(|(count, _)| *count > MOST) {
+        let more = count - MOST;
+        let text = &mut told[last].0.text;
+        *text = format!("{text}; and {more} more like it, which `rehearse judge` lists");
+    }
+    told
 }
 
 /// The lines of the history that convict: those that the gravest findings cite, and what
@@ -125,6 +148,21 @@ mod tests {
     use super::*;
     use crate::history::Event;
     use crate::judge::story::Story;
+
+    #[test]
+    fn of_a_rule_that_is_broken_for_every_message_the_first_are_told() {
+        let broken = |invariant, number| Violation {
+            invariant,
+            text: format!("M{number}"),
+            evidence: vec![number],
+        };
+        let mut all: Vec<_> = (1..=500).map(|number| broken("one", number)).collect();
+        all.push(broken("other", 7));
+        let told = counted(&all);
+        assert_eq!(told.len(), 21);
+        assert!(told[19].0.text.starts_with("M20; and 480 more like it"));
+        assert_eq!(told[20].0, broken("other", 7));
+    }
 
     #[test]
     fn what_is_found_again_and_again_is_told_once_with_all_its_entries() {
