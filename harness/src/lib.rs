@@ -12,6 +12,7 @@ pub mod fault;
 pub mod gherkin;
 pub mod history;
 pub mod ids;
+mod index;
 pub mod init;
 pub mod judge;
 mod kernel;

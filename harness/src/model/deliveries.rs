@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, ConnectionId, DependencyName, Incarnation, MessageName};
+use crate::index::Index;
 
 /// One receive of one copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,10 +75,10 @@ pub enum DeliveryState {
 pub struct Deliveries {
     /// By receipt.
     open: BTreeMap<String, Delivery>,
-    of_owner: Receipts<Incarnation>,
+    of_owner: Index<Incarnation, String>,
     /// Those of them that are not [`DeliveryState::Touched`].
-    held_by: Receipts<Incarnation>,
-    of_message: Receipts<MessageName>,
+    held_by: Index<Incarnation, String>,
+    of_message: Index<MessageName, String>,
     of_copy: HashMap<String, String>,
     /// What a receiver may still say of a delivery that is over.
     over: HashMap<String, DeliveredCopy>,
@@ -87,36 +88,6 @@ pub struct Deliveries {
     exited: BTreeSet<Incarnation>,
     /// Those that are stopped and never go on.
     left_standing: BTreeSet<Incarnation>,
-}
-
-/// The receipts of deliveries that are not over, by what they have in common.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Receipts<K>(BTreeMap<K, BTreeSet<String>>);
-
-impl<K> Default for Receipts<K> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
-
-impl<K: Clone + Ord> Receipts<K> {
-    fn insert(&mut self, key: &K, receipt: &str) {
-        let receipts = self.0.entry(key.clone()).or_default();
-        receipts.insert(receipt.to_owned());
-    }
-
-    fn remove(&mut self, key: &K, receipt: &str) {
-        if let Some(receipts) = self.0.get_mut(key)
-            && receipts.remove(receipt)
-            && receipts.is_empty()
-        {
-            self.0.remove(key);
-        }
-    }
-
-    fn of(&self, key: &K) -> impl Iterator<Item = &String> + use<'_, K> {
-        self.0.get(key).into_iter().flatten()
-    }
 }
 
 /// What is known of a delivery for good.
@@ -187,10 +158,11 @@ impl Deliveries {
         self.end(&receipt);
         self.of_copy
             .insert(delivery.message_id.clone(), receipt.clone());
-        self.of_owner.insert(&delivery.owner, &receipt);
-        self.held_by.insert(&delivery.owner, &receipt);
+        self.of_owner
+            .insert(delivery.owner.clone(), receipt.clone());
+        self.held_by.insert(delivery.owner.clone(), receipt.clone());
         if let Some(message) = &delivery.message {
-            self.of_message.insert(message, &receipt);
+            self.of_message.insert(message.clone(), receipt.clone());
         }
         self.over.remove(&receipt);
         self.open.insert(receipt, delivery);
@@ -214,7 +186,7 @@ impl Deliveries {
         };
         if let Some(open) = self.open.get_mut(&receipt) {
             let whose = open.message.get_or_insert_with(|| message.clone());
-            self.of_message.insert(whose, &receipt);
+            self.of_message.insert(whose.clone(), receipt);
         } else if let Some(over) = self.over.get_mut(&receipt) {
             over.message.get_or_insert_with(|| message.clone());
         }
@@ -236,7 +208,7 @@ impl Deliveries {
     }
 
     fn end_all_of(&mut self, owner: &Incarnation) {
-        for receipt in self.of_owner.0.remove(owner).unwrap_or_default() {
+        for receipt in self.of_owner.get(owner).clone() {
             self.end(&receipt);
         }
     }
@@ -251,13 +223,19 @@ impl Deliveries {
 
     /// What an incarnation surely has in hand.
     fn held_by(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
-        self.held_by.of(owner).map(|receipt| &self.open[receipt])
+        self.held_by
+            .get(owner)
+            .iter()
+            .map(|receipt| &self.open[receipt])
     }
 
     /// What an incarnation has, or gave back for a while: what would stay invisible
     /// after its death.
     pub fn unsettled_of(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
-        self.of_owner.of(owner).map(|receipt| &self.open[receipt])
+        self.of_owner
+            .get(owner)
+            .iter()
+            .map(|receipt| &self.open[receipt])
     }
 
     /// The one that an incarnation has in hand or, with none in hand, gave back for a while.
@@ -272,7 +250,7 @@ impl Deliveries {
 
     /// The latest delivery of each copy of a message that was not settled.
     pub fn unsettled_for(&self, message: &MessageName) -> Vec<Delivery> {
-        let receipts = self.of_message.of(message);
+        let receipts = self.of_message.get(message).iter();
         receipts.map(|receipt| self.open[receipt].clone()).collect()
     }
 
@@ -362,7 +340,7 @@ mod tests {
         deliveries.touch("r1");
         assert!(deliveries.get("r1").is_none());
         deliveries.end("r999");
-        assert!(deliveries.of_owner.0.is_empty());
+        assert_eq!(deliveries.of_owner, Index::default());
     }
 
     #[test]

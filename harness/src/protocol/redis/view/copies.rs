@@ -6,9 +6,9 @@ use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use super::copy::{ElementAt, ElementCopy};
-use super::index::Index;
 use super::texts::Texts;
 use crate::ids::{Author, CallId, ConnectionId};
+use crate::index::Index;
 
 /// What copies are found by. A `String` is a queue's name, where nothing else is said.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -93,7 +93,7 @@ fn marks(copy: &ElementCopy) -> BTreeSet<Mark> {
 pub(super) struct Copies {
     all: BTreeMap<u64, ElementCopy>,
     added: u64,
-    marked: Index<Mark>,
+    marked: Index<Mark, u64>,
     /// The texts of the copies with a mark, from when one is sought until none is left.
     texts: FxHashMap<Mark, Texts>,
 }
@@ -119,7 +119,7 @@ impl Copies {
     pub(super) fn remove(&mut self, number: u64) -> ElementCopy {
         let copy = self.all.remove(&number).expect("a copy that was found");
         for mark in marks(&copy) {
-            self.unmark(mark, number);
+            self.unmark(&mark, number);
         }
         copy
     }
@@ -132,7 +132,7 @@ impl Copies {
         let same_text = text == text_before;
         for mark in before {
             if !(same_text && after.remove(&mark)) {
-                self.unmark(mark, number);
+                self.unmark(&mark, number);
             }
         }
         for mark in after {
@@ -148,14 +148,14 @@ impl Copies {
         self.marked.insert(mark, number);
     }
 
-    fn unmark(&mut self, mark: Mark, number: u64) {
-        if let Some(texts) = self.texts.get_mut(&mark) {
+    fn unmark(&mut self, mark: &Mark, number: u64) {
+        if let Some(texts) = self.texts.get_mut(mark) {
             texts.remove(number);
             if texts.is_empty() {
-                self.texts.remove(&mark);
+                self.texts.remove(mark);
             }
         }
-        self.marked.remove(mark, number);
+        self.marked.remove(mark, &number);
     }
 
     pub(super) fn with(&self, mark: &Mark) -> &BTreeSet<u64> {

@@ -15,7 +15,6 @@
 mod apply;
 mod copies;
 mod copy;
-mod index;
 mod moves;
 mod places;
 mod removed;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use indexmap::IndexSet;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use super::index::Index;
+use crate::index::Index;
 
 /// Shorter texts stand in others by chance.
 const SHORTEST_WITHIN: usize = 4;
@@ -49,9 +49,9 @@ pub(super) struct Texts {
     by_number: FxHashMap<u64, Bytes>,
     /// Those that are not filed under words.
     few: BTreeSet<u64>,
-    by_word: Index<u64>,
+    by_word: Index<u64, u64>,
     /// Each under one word: its rarest when it came.
-    by_rarest: Index<u64>,
+    by_rarest: Index<u64, u64>,
 }
 
 impl Texts {
@@ -84,8 +84,8 @@ impl Texts {
             && !self.few.remove(&number)
         {
             for word in words(&text) {
-                self.by_word.remove(word, number);
-                self.by_rarest.remove(word, number);
+                self.by_word.remove(&word, &number);
+                self.by_rarest.remove(&word, &number);
             }
         }
     }
