@@ -3,11 +3,12 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, PipeWriter, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 
-use super::process::spawn::{Launch, Ties};
+use nix::unistd::Pid;
+
+use super::process::spawn::{Launch, Ties, reap};
 use super::registry::HARNESS;
 use super::sweep::{self, SweptRun};
 use super::variables::Variables;
@@ -40,20 +41,24 @@ pub fn guard(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<
 
 /// The harness's handle of its watchdog.
 #[derive(Debug)]
-pub(crate) struct Watchdog(Child);
+pub(crate) struct Watchdog {
+    pid: Pid,
+    pipe: PipeWriter,
+}
 
 impl Watchdog {
     pub(crate) fn start(reexecute: &Reexecute, run_directory: &Path) -> io::Result<Self> {
         let nothing = || fs::OpenOptions::new().write(true).open("/dev/null");
         let mut arguments = reexecute.arguments.clone();
         arguments.push(run_directory.into());
+        let (stdin, pipe) = io::pipe()?;
         // No run id in its environment: it must not find itself.
         let launch = Launch {
             program: reexecute.program.clone(),
             arguments,
             variables: Variables::new(),
             directory: PathBuf::from("/"),
-            stdin: Stdio::piped(),
+            stdin: stdin.into(),
             stdout: nothing()?,
             stderr: nothing()?,
             account: None,
@@ -61,12 +66,13 @@ impl Watchdog {
             mark: None,
             ties: Ties::None,
         };
-        Ok(Self(launch.spawn()?))
+        let pid = launch.spawn()?;
+        Ok(Self { pid, pipe })
     }
 
     /// Lets it go once the run is cleaned up, and waits until it has.
-    pub(crate) fn dismiss(mut self) {
-        drop(self.0.stdin.take());
-        let _ = self.0.wait();
+    pub(crate) fn dismiss(self) {
+        drop(self.pipe);
+        reap(self.pid);
     }
 }

@@ -1,8 +1,8 @@
 //! Starts a process on this machine, and watches it to its end.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use nix::unistd::Pid;
 use tokio::sync::oneshot;
 
 use super::mark::Mark;
-use super::spawn::{Launch, Ties};
+use super::spawn::{Launch, Ties, reap};
 use crate::deployment::child::{Child, Control, ProcessState, Shared, Start, StartError};
 use crate::deployment::procfs::{self, StartTime, Stat};
-use crate::deployment::{ExitOutcome, Leftover, Logs, Registry, deaths, variables};
+use crate::deployment::{Leftover, Logs, Registry, deaths, variables};
 
 /// How long members of a dead process's group may take to die of SIGKILL. Only a
 /// process stuck in the kernel takes longer, and it cannot be helped.
@@ -61,24 +61,24 @@ impl Child {
                 path,
                 source,
             })?;
+        let failed = |source: io::Error| StartError::Launch {
+            name: start.name.clone(),
+            reason: reason(&source, &start.program, &start.directory),
+            source,
+        };
         let mark = Mark::next_of(registry.run());
         let launch = Launch {
             program: start.program.clone(),
             arguments: start.arguments,
             variables,
             directory: start.directory.clone(),
-            stdin: Stdio::null(),
+            stdin: File::open("/dev/null").map_err(failed)?.into(),
             stdout,
             stderr,
             account: start.account,
             memory: start.memory,
             mark: Some(mark),
             ties,
-        };
-        let failed = |source: io::Error| StartError::Launch {
-            name: start.name.clone(),
-            reason: reason(&source, &start.program, &start.directory),
-            source,
         };
         let child = launch_watched(launch, start.name.clone(), start.logs)
             .await
@@ -102,7 +102,7 @@ impl Child {
 
 impl Shared {
     /// Publishes every change of the process's state until its end.
-    fn watch(&self, mut process: std::process::Child, mark: Option<Mark>) {
+    fn watch(&self, mark: Option<Mark>) {
         let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
         let look = WaitPidFlag::WEXITED
             | WaitPidFlag::WSTOPPED
@@ -131,9 +131,7 @@ impl Shared {
         }
         self.end_offspring(mark);
         let mut reaped = self.reaped.lock().unwrap_or_else(PoisonError::into_inner);
-        let outcome = process
-            .wait()
-            .map_or(ExitOutcome::Unknown, ExitOutcome::from);
+        let outcome = reap(self.pid);
         *reaped = true;
         self.state.send_replace(ProcessState::Exited(outcome));
     }
@@ -162,20 +160,19 @@ async fn launch_watched(launch: Launch, name: String, logs: Logs) -> io::Result<
         .name(format!("watch {name}"))
         .stack_size(256 * 1024)
         .spawn(move || {
-            let process = match launch.spawn() {
-                Ok(process) => process,
+            let pid = match launch.spawn() {
+                Ok(pid) => pid,
                 Err(error) => {
                     let _ = tell.send(Err(error));
                     return;
                 }
             };
-            let pid = Pid::from_raw(process.id().cast_signed());
             // Our own child and not reaped: it has an entry, dead or alive.
             let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
             let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
             // A caller that gave up drops the handle, which kills the process.
             let _ = tell.send(Ok(Child::of(&shared)));
-            shared.watch(process, mark);
+            shared.watch(mark);
         })?;
     told.await
         .unwrap_or_else(|_| Err(io::Error::other("the thread that starts it ended")))
@@ -214,7 +211,7 @@ fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
 /// What the first line of a script says shall run it, where it is one.
 fn interpreter(script: &Path) -> Option<String> {
     let mut line = Vec::new();
-    let script = std::fs::File::open(script).ok()?;
+    let script = File::open(script).ok()?;
     let mut script = io::BufReader::new(io::Read::take(script, 512));
     io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
     let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?)
