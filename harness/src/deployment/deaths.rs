@@ -8,7 +8,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::procfs::{self, Stat};
+use super::procfs;
 use crate::kernel;
 
 /// How long one wait takes at most: somebody may have been born meanwhile.
@@ -18,20 +18,15 @@ const TICK: Duration = Duration::from_millis(1);
 
 /// Kills all that this is true of, and waits until none of them is alive, or for so long;
 /// `strike` comes before each look. Blocks.
-pub(super) fn end_all(
-    within: Duration,
-    is_meant: impl Fn(Pid, &Stat) -> bool,
-    mut strike: impl FnMut(),
-) {
+pub(super) fn end_all(within: Duration, is_meant: impl Fn(Pid) -> bool, mut strike: impl FnMut()) {
     let begun = Instant::now();
     loop {
         strike();
-        let mut alive = procfs::processes();
-        alive.retain(|(pid, stat)| !stat.is_dead() && is_meant(*pid, stat));
+        let mut alive = procfs::pids();
+        alive.retain(|pid| is_meant(*pid) && procfs::stat(*pid).is_some_and(|it| !it.is_dead()));
         if alive.is_empty() || begun.elapsed() > within {
             return;
         }
-        let alive: Vec<Pid> = alive.into_iter().map(|(pid, _)| pid).collect();
         for pid in &alive {
             let _ = kill(*pid, Signal::SIGKILL);
         }

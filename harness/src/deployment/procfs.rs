@@ -92,17 +92,22 @@ pub fn is_running(pid: Pid, started: StartTime) -> bool {
     stat(pid).is_some_and(|stat| stat.started == started && !stat.is_dead())
 }
 
+/// Whether there is such a process, and it started then or later.
+pub(super) fn is_since(pid: Pid, then: StartTime) -> bool {
+    stat(pid).is_some_and(|stat| stat.started >= then)
+}
+
 /// Every process that can be seen now.
 pub fn processes() -> Vec<(Pid, Stat)> {
-    let Ok(entries) = fs::read_dir("/proc") else {
-        return Vec::new();
-    };
-    entries
-        .filter_map(|entry| {
-            let pid = Pid::from_raw(entry.ok()?.file_name().to_str()?.parse().ok()?);
-            Some((pid, stat(pid)?))
-        })
-        .collect()
+    let told = |pid| Some((pid, stat(pid)?));
+    pids().into_iter().filter_map(told).collect()
+}
+
+/// The same, and no file of theirs is read.
+pub(super) fn pids() -> Vec<Pid> {
+    let entries = fs::read_dir("/proc").into_iter().flatten();
+    let numbers = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    numbers.map(Pid::from_raw).collect()
 }
 
 /// Whether a process was started with this variable in its environment. What may not

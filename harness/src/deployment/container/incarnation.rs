@@ -347,7 +347,7 @@ impl Watching {
     async fn end_offspring(&self) {
         let (container, started) = (self.container.clone(), self.shared.started);
         let ending = move || {
-            let is_meant = |pid, stat: &Stat| stat.started >= started && is_in(pid, &container);
+            let is_meant = |pid| procfs::is_since(pid, started) && is_in(pid, &container);
             deaths::end_all(OFFSPRING_DEATH, is_meant, || {});
         };
         let _ = tokio::task::spawn_blocking(ending).await;

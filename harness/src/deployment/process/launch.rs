@@ -10,13 +10,13 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getpgid};
 use tokio::sync::oneshot;
 
 use super::mark::Mark;
 use super::spawn::{Launch, Ties, reap};
 use crate::deployment::child::{Child, Control, ProcessState, Shared, Start, StartError};
-use crate::deployment::procfs::{self, StartTime, Stat};
+use crate::deployment::procfs::{self, StartTime};
 use crate::deployment::{Leftover, Logs, Registry, deaths, variables};
 
 /// How long members of a dead process's group may take to die of SIGKILL. Only a
@@ -140,11 +140,10 @@ impl Shared {
     /// the work of a process that counts as dead. The group's leader is dead and not
     /// reaped yet, so its number cannot have become somebody else's.
     fn end_offspring(&self, mark: Option<Mark>) {
-        let is_meant = |pid, stat: &Stat| {
+        let is_meant = |pid| {
             // Only what is younger can have come of it.
-            let escaped =
-                || stat.started >= self.started && mark.is_some_and(|mark| mark.is_on(pid));
-            stat.group == self.pid || escaped()
+            let escaped = |mark: Mark| mark.is_on(pid) && procfs::is_since(pid, self.started);
+            getpgid(Some(pid)) == Ok(self.pid) || mark.is_some_and(escaped)
         };
         deaths::end_all(GROUP_DEATH, is_meant, || {
             let _ = killpg(self.pid, Signal::SIGKILL);

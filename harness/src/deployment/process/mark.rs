@@ -62,6 +62,10 @@ impl Mark {
 }
 
 fn read(pid: Pid) -> Option<Mark> {
+    if let Ok(hard) = crate::kernel::resident_limit(pid) {
+        return Some(Mark(hard));
+    }
+    // Slower, and open to every account.
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
     written(&limits)
 }
