@@ -284,11 +284,7 @@ fn rerun(
         directory: directory.join("runs"),
         ..info.clone()
     });
-    let options = RunOptions {
-        jobs: RunOptions::default_jobs(),
-        fail_fast: None,
-        limits: suite.limits(),
-    };
+    let options = RunOptions::new(None, suite.limits());
     let mut nobody = |_: &RunEvent| {};
     Ok(gherkin::rehearse(
         suite,

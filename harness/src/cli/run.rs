@@ -35,7 +35,7 @@ pub(super) struct RunArguments {
         hide_env_values = true
     )]
     pub(super) profile: Option<String>,
-    /// How many scenarios run side by side [default: two for each core]
+    /// How many scenarios run side by side [default: two for each core, up to four more while one is idle]
     #[arg(
         long,
         short,
@@ -240,9 +240,8 @@ pub(super) fn run<A: Application>(
     // Its expressions take megabytes, and every step has been read.
     drop(vocabulary);
     let options = RunOptions {
-        jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
         fail_fast: arguments.fail_fast,
-        limits: project.limits(),
+        ..RunOptions::new(arguments.jobs, project.limits())
     };
     writable(&reports_directory)?;
     let mut reports = reports(arguments, &run, (requests, whole), surroundings);

@@ -162,6 +162,7 @@ impl Runner<'_> {
         let options = RunOptions {
             fail_fast: None,
             jobs: self.jobs,
+            spare: 0,
             // Steps give up by the limits above; this one cuts them off, a promised wait too.
             limits: Limits {
                 step: self.suite.limits().step,

@@ -199,11 +199,7 @@ fn attempt<P: Project>(
         project.system(),
         others.is_empty() && ignored.is_empty(),
     );
-    let options = RunOptions {
-        jobs: arguments.threads.unwrap_or_else(RunOptions::default_jobs),
-        fail_fast: None,
-        limits: project.limits(),
-    };
+    let options = RunOptions::new(arguments.threads, project.limits());
     let mut reports = wanted(target, repeat).of(&run);
     let result = gherkin::rehearse(
         &project,

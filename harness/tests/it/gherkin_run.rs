@@ -40,11 +40,7 @@ fn run_with(
         real_time: false,
         driver: None,
     });
-    let options = RunOptions {
-        jobs: NonZeroUsize::new(4).unwrap(),
-        fail_fast: None,
-        limits: project.limits(),
-    };
+    let options = RunOptions::new(NonZeroUsize::new(4), project.limits());
     rehearse(
         project,
         &plan(project, feature),

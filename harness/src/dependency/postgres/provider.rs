@@ -26,7 +26,7 @@ use crate::protocol::table::TableQueue;
 const IN_CONTAINER: [&str; 14] = [
     "fsync=off",
     "synchronous_commit=on",
-    "max_connections=200",
+    "max_connections=300",
     "max_prepared_transactions=50",
     "autovacuum=off",
     "jit=off",

@@ -10,6 +10,7 @@
 mod active;
 pub(super) mod event;
 mod guard;
+mod idle;
 pub(super) mod interrupt;
 pub(super) mod outcome;
 pub(super) mod plan;
@@ -26,6 +27,7 @@ use std::time::{Duration, Instant};
 
 use self::active::Active;
 use self::event::{Message, RunEvent, RunResult, ScenarioId};
+use self::idle::Idleness;
 use self::interrupt::Interrupt;
 use self::outcome::{Evidence, ScenarioOutcome};
 use self::plan::Plan;
@@ -55,6 +57,8 @@ impl<F: FnMut(&RunEvent)> Listener for F {
 pub struct RunOptions {
     /// How many scenarios run side by side.
     pub jobs: NonZeroUsize,
+    /// How many more may begin while a core is idle.
+    pub spare: usize,
     /// After how many that did not pass no further one is started.
     pub fail_fast: Option<NonZeroUsize>,
     /// How long things may take.
@@ -62,6 +66,17 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
+    /// Exactly so many at a time; if nobody says, [the default](Self::default_jobs) and up to
+    /// four to spare. All scenarios run.
+    pub fn new(jobs: Option<NonZeroUsize>, limits: Limits) -> Self {
+        Self {
+            jobs: jobs.unwrap_or_else(Self::default_jobs),
+            spare: if jobs.is_some() { 0 } else { 4 },
+            fail_fast: None,
+            limits,
+        }
+    }
+
     /// Two scenarios for each core: they wait for round trips and timers more than
     /// they compute.
     pub fn default_jobs() -> NonZeroUsize {
@@ -108,7 +123,7 @@ pub fn rehearse<P: Project>(
         Ok(runtime) => {
             if let Some(shared) = course.prepare(&runtime, project, run, &to) {
                 let shared = Arc::new(shared);
-                course.perform(plan, run, &shared, options.jobs, &to);
+                course.perform(plan, run, &shared, options, &to);
                 if !interrupt.is_raised() {
                     course.remarks = project.remarks(run, &shared);
                 }
@@ -289,13 +304,19 @@ impl Dispatcher<'_> {
         plan: &Plan<W>,
         run: &Arc<RunInfo>,
         shared: &Arc<W::Shared>,
-        jobs: NonZeroUsize,
+        options: RunOptions,
         to: &Sender<Message>,
     ) {
         let mut waiting = plan.scenarios.iter();
         let mut active = Active::new(self.limits);
+        let mut idleness = Idleness::new();
+        let mut has_room = |active: &Active| {
+            let is_idle = idleness.has_room();
+            let jobs = options.jobs.get();
+            active.has_room(jobs, 0) || is_idle && active.has_room(jobs, options.spare)
+        };
         loop {
-            while active.has_room(jobs.get()) && !self.interrupt.is_raised() && !self.is_enough() {
+            while has_room(&active) && !self.interrupt.is_raised() && !self.is_enough() {
                 let Some(scenario) = waiting.next() else {
                     break;
                 };

@@ -1,0 +1,64 @@
+//! Whether the machine has a core to spare: many scenarios mostly wait for timers.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+/// How long the machine is watched for one answer.
+const WINDOW: Duration = Duration::from_millis(100);
+/// The unit of `/proc/stat`, on every Linux that is in use.
+const TICK_MS: u64 = 10;
+
+/// How long the cores had been idle at the last look.
+pub(super) struct Idleness {
+    cores: usize,
+    at: Instant,
+    idle: Option<Duration>,
+}
+
+impl Idleness {
+    pub(super) fn new() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            cores,
+            at: Instant::now(),
+            idle: read(cores),
+        }
+    }
+
+    /// Whether a third of a core was idle since the last look. True once in a window at most,
+    /// so that what was begun shows before the next is.
+    pub(super) fn has_room(&mut self) -> bool {
+        let watched = self.at.elapsed();
+        if watched < WINDOW {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.idle, read(self.cores));
+        self.at = Instant::now();
+        let both = self.idle.zip(before);
+        both.is_some_and(|(now, before)| now.saturating_sub(before) * 3 >= watched)
+    }
+}
+
+fn read(cores: usize) -> Option<Duration> {
+    idle(&fs::read_to_string("/proc/stat").ok()?, cores)
+}
+
+/// None where the machine has more cores than this process may use: theirs is not its time.
+fn idle(stat: &str, cores: usize) -> Option<Duration> {
+    let mut lines = stat.lines().take_while(|line| line.starts_with("cpu"));
+    let ticks: u64 = lines.next()?.split_whitespace().nth(4)?.parse().ok()?;
+    (lines.count() <= cores).then(|| Duration::from_millis(ticks.saturating_mul(TICK_MS)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_time_counts_only_where_all_cores_are_ours() {
+        let stat = "cpu  10 0 20 300 4 0 1\ncpu0 5 0 10 100 2 0 1\ncpu1 5 0 10 200 2 0 0\nintr 7\n";
+        assert_eq!(idle(stat, 2), Some(Duration::from_secs(3)));
+        assert_eq!(idle(stat, 1), None);
+        assert_eq!(idle("", 2), None);
+    }
+}
