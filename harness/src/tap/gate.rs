@@ -28,7 +28,8 @@ pub enum Extent {
 #[derive(Debug)]
 pub struct Gate {
     closed: watch::Sender<bool>,
-    /// Forwarding writes under way.
+    /// Forwarding writes that wait. Those that pass at once are not counted: all connections
+    /// share this lock.
     active: watch::Sender<usize>,
     /// The gates of single connections, which close with this one.
     parts: Mutex<Vec<Weak<Gate>>>,
@@ -101,27 +102,27 @@ impl Gate {
     where
         F: Future<Output = io::Result<()>>,
     {
-        let _active = Active::new(&self.active);
+        let mut active = None;
         let mut write = pin!(write);
         let mut closed = pin!(self.closed());
-        let mut begun = false;
         poll_fn(|cx| {
             {
                 // Whoever shuts the gate waits for this look to end, and for the bytes that
                 // pass while it lasts: so none passes after.
                 let shut = self.closed.borrow();
                 if *shut {
-                    let extent = if begun {
+                    let extent = if active.is_some() {
                         Extent::Partly
                     } else {
                         Extent::Nothing
                     };
                     return Poll::Ready(Ok(extent));
                 }
-                begun = true;
                 if let Poll::Ready(written) = write.as_mut().poll(cx) {
                     return Poll::Ready(written.map(|()| Extent::Whole));
                 }
+                // Within the look, so that whoever closes the gate finds it counted.
+                active.get_or_insert_with(|| Active::new(&self.active));
             }
             closed.as_mut().poll(cx).map(|()| Ok(Extent::Partly))
         })
