@@ -1,14 +1,18 @@
 //! Queue URLs, names and ARNs in bodies, as the other side knows them. Everything else in
 //! a body stays byte for byte.
 
+mod usual;
+
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 use indexmap::IndexMap;
 use rustc_hash::FxBuildHasher;
+use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
+use self::usual::Usual;
 use super::names::QueueNames;
 
 /// Who is to read a body.
@@ -42,15 +46,85 @@ impl Origin {
 /// What every member that has to be looked at contains.
 const TRACES: [&str; 3] = ["ueueUrl", "QueueName", "arn:"];
 
+/// The attribute that tells where a dead letter came from.
+const SOURCE: &str = "DeadLetterQueueSourceArn";
+
+/// How a member of a body names queues.
+#[derive(Clone, Copy)]
+enum Naming {
+    Url,
+    Name,
+    Prefix,
+    Urls,
+    Arns,
+    Messages,
+}
+
+impl Naming {
+    fn of(member: &str) -> Option<Self> {
+        match member {
+            "QueueUrl" => Some(Self::Url),
+            "QueueName" => Some(Self::Name),
+            "QueueNamePrefix" => Some(Self::Prefix),
+            "QueueUrls" | "queueUrls" => Some(Self::Urls),
+            "Attributes" | "SourceArn" | "DestinationArn" | "Results" => Some(Self::Arns),
+            "Messages" => Some(Self::Messages),
+            _ => None,
+        }
+    }
+}
+
+/// Whether the body that this was read from may have to be rewritten for the system.
+pub(super) fn may_name_queues(body: &Value) -> bool {
+    let Value::Object(members) = body else {
+        return true;
+    };
+    let is_dead_letter = |message: &Value| message["Attributes"].get(SOURCE).is_some();
+    members.iter().any(|(name, value)| match Naming::of(name) {
+        Some(Naming::Messages) => value
+            .as_array()
+            .is_some_and(|messages| messages.iter().any(is_dead_letter)),
+        naming => naming.is_some(),
+    })
+}
+
 type Names<'b, V> = IndexMap<Cow<'b, str>, V, FxBuildHasher>;
 type Members<'b> = Names<'b, Cow<'b, RawValue>>;
 
 impl Rewriting<'_> {
+    /// Makes a request's body what its reader must see, and tells what it says then.
+    pub(super) fn request(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
+        if !self.lists(action)
+            && let Some(usual) = Usual::read(body)
+        {
+            let (value, new) = usual.with_url(|url| self.url(url))?;
+            if let Some(new) = new {
+                *body = new;
+            }
+            return Ok(value);
+        }
+        self.any_request(action, body)
+    }
+
+    /// The same, whatever the body is like: it is read twice.
+    fn any_request(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
+        if let Some(new) = self.of(action, body) {
+            *body = new;
+        }
+        if body.is_empty() {
+            return Ok(Value::Object(serde_json::Map::new()));
+        }
+        serde_json::from_slice(body)
+    }
+
+    fn lists(&self, action: &str) -> bool {
+        action == "ListQueues" && self.reader == Audience::Server
+    }
+
     /// The body as its reader must see it; nothing if that is as it is.
     pub(super) fn of(&self, action: &str, body: &Bytes) -> Option<Bytes> {
-        let lists = action == "ListQueues" && self.reader == Audience::Server;
+        let lists = self.lists(action);
         let body = std::str::from_utf8(body).ok()?;
-        // Most replies name no queue, and need not be parsed for it.
         if !lists && !TRACES.iter().any(|trace| body.contains(trace)) {
             return None;
         }
@@ -78,14 +152,14 @@ impl Rewriting<'_> {
     }
 
     fn member(&self, name: &str, value: &RawValue) -> Option<Box<RawValue>> {
-        match name {
-            "QueueUrl" => text(value, |url| self.url(url)),
-            "QueueName" => text(value, |name| self.name(name)),
-            "QueueNamePrefix" => text(value, |start| {
+        match Naming::of(name)? {
+            Naming::Url => text(value, |url| self.url(url)),
+            Naming::Name => text(value, |name| self.name(name)),
+            Naming::Prefix => text(value, |start| {
                 let prefix = self.names.prefix();
                 (!start.starts_with(prefix)).then(|| format!("{prefix}{start}"))
             }),
-            "QueueUrls" | "queueUrls" => {
+            Naming::Urls => {
                 let urls: Vec<String> = serde_json::from_str(value.get()).ok()?;
                 let new: Vec<String> = urls
                     .iter()
@@ -93,9 +167,8 @@ impl Rewriting<'_> {
                     .collect();
                 (new != urls).then(|| to_raw_value(&new).ok()).flatten()
             }
-            "Attributes" | "SourceArn" | "DestinationArn" | "Results" => self.arns(value),
-            "Messages" => self.messages(value),
-            _ => None,
+            Naming::Arns => self.arns(value),
+            Naming::Messages => self.messages(value),
         }
     }
 
@@ -109,17 +182,17 @@ impl Rewriting<'_> {
 
     /// The URL as its reader knows it; nothing if that is as it is.
     fn url(&self, url: &str) -> Option<String> {
-        let (scheme, rest) = url.split_once("://")?;
-        if !matches!(scheme, "http" | "https") {
-            return None;
-        }
+        let rest = url
+            .strip_prefix("http://")
+            .or_else(|| url.strip_prefix("https://"))?;
+        let origin = self.origin.0.as_str();
         let path = rest.find('/').map_or("", |at| &rest[at..]);
         let new = match path.trim_end_matches('/').rsplit_once('/') {
             Some((account, name)) if !name.is_empty() => {
-                let name = self.name(name).unwrap_or_else(|| name.to_owned());
-                format!("{}{account}/{name}", self.origin.0)
+                let new = self.name(name);
+                [origin, account, "/", new.as_deref().unwrap_or(name)].concat()
             }
-            _ => format!("{}{path}", self.origin.0),
+            _ => [origin, path].concat(),
         };
         (new != url).then_some(new)
     }
@@ -151,7 +224,7 @@ impl Rewriting<'_> {
 
     /// Received messages: only where they came from as dead letters.
     fn messages(&self, value: &RawValue) -> Option<Box<RawValue>> {
-        if !value.get().contains("DeadLetterQueueSourceArn") {
+        if !value.get().contains(SOURCE) {
             return None;
         }
         let raw: Vec<&RawValue> = serde_json::from_str(value.get()).ok()?;
@@ -172,7 +245,7 @@ impl Rewriting<'_> {
 
     fn source(&self, attributes: &RawValue) -> Option<Box<RawValue>> {
         let mut members = read(attributes.get())?;
-        let source = members.get_mut("DeadLetterQueueSourceArn")?;
+        let source = members.get_mut(SOURCE)?;
         *source = Cow::Owned(self.arns(source)?);
         to_raw_value(&members).ok()
     }
@@ -204,6 +277,9 @@ mod tests {
             names,
         };
         let bytes = rewriting.of(action, &Bytes::copy_from_slice(body.as_bytes()))?;
+        if reader == Audience::System {
+            assert!(may_name_queues(&serde_json::from_str(body).unwrap()));
+        }
         Some(String::from_utf8(bytes.to_vec()).unwrap())
     }
 

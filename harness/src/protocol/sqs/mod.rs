@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 
-use self::bodies::{Audience, Origin, Rewriting};
+use self::bodies::{Audience, Origin, Rewriting, may_name_queues};
 pub(crate) use self::call::is_the_queues_fault;
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub(crate) use self::config::QUEUE_ATTRIBUTES;
@@ -96,13 +96,13 @@ struct SqsDialect {
 }
 
 impl SqsDialect {
-    fn to_server(&self, action: &str, body: &Bytes) -> Option<Bytes> {
+    fn to_server(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
         let rewriting = Rewriting {
             reader: Audience::Server,
             origin: &self.dependency,
             names: &self.names,
         };
-        rewriting.of(action, body)
+        rewriting.request(action, body)
     }
 
     fn to_system(&self, action: &str, body: &Bytes) -> Option<Bytes> {
@@ -138,15 +138,9 @@ impl Dialect for SqsDialect {
         let Some(action) = target.strip_prefix(TARGET).map(str::to_owned) else {
             return Err(error::unknown_target(target));
         };
-        if let Some(body) = self.to_server(&action, &message.body) {
-            message.body = body;
-        }
-        let body: Value = if message.body.is_empty() {
-            Value::Object(serde_json::Map::new())
-        } else {
-            serde_json::from_slice(&message.body)
-                .map_err(|fault| error::no_json(&action, &fault))?
-        };
+        let body = self
+            .to_server(&action, &mut message.body)
+            .map_err(|fault| error::no_json(&action, &fault))?;
         let header = |name| message.headers.get(name).map(str::to_owned);
         Ok(Request::new(SqsRequest {
             queue: queue_name(&body),
@@ -175,18 +169,18 @@ impl Dialect for SqsDialect {
         let Some(request) = call.request.get::<SqsRequest>() else {
             return Plain.reply(call, message);
         };
-        let body = if message.body.is_empty() {
-            Value::Null
-        } else {
-            serde_json::from_slice(&message.body).unwrap_or_else(|_| {
-                Value::String(String::from_utf8_lossy(&message.body).into_owned())
-            })
+        let body = match std::str::from_utf8(&message.body) {
+            Ok("") => Value::Null,
+            Ok(text) => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+            Err(_) => String::from_utf8_lossy(&message.body).into(),
         };
         let error = error::name(message, &body);
         if message.status < 300 {
             self.note(request, &body);
         }
-        if let Some(body) = self.to_system(&request.action, &message.body) {
+        if may_name_queues(&body)
+            && let Some(body) = self.to_system(&request.action, &message.body)
+        {
             message.body = body;
         }
         let words = message.headers.words(DELETIONS);

@@ -67,7 +67,7 @@ impl QueueNames {
         if name.starts_with(&self.prefix) {
             return name.to_owned();
         }
-        let whole = format!("{}{name}", self.prefix);
+        let whole = [&self.prefix, name].concat();
         let at_server = if whole.len() > LONGEST && name.len() <= LONGEST {
             self.shortened(name)
         } else {
@@ -106,8 +106,11 @@ impl QueueNames {
 
     /// Notes what the system did to a queue, by its name at the server.
     pub(super) fn note(&self, at_server: &str, taken: usize) {
+        if self.prefix.is_empty() {
+            return;
+        }
         let mut seen = self.seen();
-        if self.prefix.is_empty() || seen.declared.contains(at_server) {
+        if seen.declared.contains(at_server) {
             return;
         }
         let name = at_server.to_owned();
