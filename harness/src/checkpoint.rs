@@ -258,7 +258,7 @@ async fn pass(
             }
             let nothing = HttpReply {
                 status: 204,
-                headers: Vec::new(),
+                headers: Vec::new().into(),
                 body: bytes::Bytes::new(),
             };
             ResponseMessage::from_recorded(&nothing)
@@ -288,7 +288,7 @@ mod tests {
             method: "POST".to_owned(),
             path: path.to_owned(),
             query: query.map(str::to_owned),
-            headers: Vec::new(),
+            headers: Vec::new().into(),
             body: Bytes::from_static(body.as_bytes()),
             is_cut: false,
         }

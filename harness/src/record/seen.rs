@@ -131,7 +131,7 @@ impl Seen {
     /// Where known ids stand in a request.
     pub(super) fn finds_in_request(&self, request: &HttpRequest) -> Vec<Find> {
         let mut finds = search::find(&self.known, &Root::Body, &request.body);
-        for (name, value) in &request.headers {
+        for (name, value) in request.headers.iter() {
             let root = Root::Named("header", name.clone());
             finds.extend(search::find(&self.known, &root, value.as_bytes()));
         }

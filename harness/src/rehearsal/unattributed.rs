@@ -180,7 +180,7 @@ impl Content {
             }
             Self::Request(request) => {
                 let mut finds = search::find(known, &Root::Body, &request.body);
-                for (name, value) in &request.headers {
+                for (name, value) in request.headers.iter() {
                     let root = Root::Named("header", name.clone());
                     finds.extend(search::find(known, &root, value.as_bytes()));
                 }

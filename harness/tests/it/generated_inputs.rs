@@ -114,7 +114,7 @@ proptest! {
             method: "POST".to_owned(),
             path,
             query,
-            headers: Vec::new(),
+            headers: Vec::new().into(),
             body: Bytes::from(body),
             is_cut: false,
         };

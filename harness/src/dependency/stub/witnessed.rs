@@ -79,7 +79,7 @@ mod tests {
             method: method.to_owned(),
             path: path.to_owned(),
             query: None,
-            headers: vec![("idempotency-key".to_owned(), key.to_owned())],
+            headers: vec![("idempotency-key".to_owned(), key.to_owned())].into(),
             body: Bytes::new(),
             is_cut: false,
         }

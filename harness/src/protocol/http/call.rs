@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::HeaderList;
 use crate::call::{Answers, Asks};
 use crate::history::Said;
 use crate::protocol::ORDERED;
@@ -18,7 +19,7 @@ pub struct HttpRequest {
     /// The query without its `?`.
     pub query: Option<String>,
     /// Header names in lower case, in the order sent.
-    pub headers: Vec<(String, String)>,
+    pub headers: HeaderList,
     /// The body, or its beginning.
     pub body: Bytes,
     /// Whether there is more of the body than is held: it is passed on as it comes.
@@ -31,7 +32,7 @@ pub struct HttpReply {
     /// The status code.
     pub status: u16,
     /// Header names in lower case, in the order sent.
-    pub headers: Vec<(String, String)>,
+    pub headers: HeaderList,
     pub body: Bytes,
 }
 
@@ -61,7 +62,7 @@ impl Asks for HttpRequest {
             status: code
                 .parse()
                 .map_err(|_| format!("`{code}` is no status code"))?,
-            headers: vec![("content-type".to_owned(), "text/plain".to_owned())],
+            headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
             body: Bytes::from(format!("{ORDERED} {code}\n")),
         }))
     }
@@ -73,7 +74,7 @@ impl Asks for HttpRequest {
     fn pretended(&self) -> Result<Reply, String> {
         Ok(Reply::new(HttpReply {
             status: 200,
-            headers: Vec::new(),
+            headers: Vec::new().into(),
             body: Bytes::new(),
         }))
     }

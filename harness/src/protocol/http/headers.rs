@@ -1,6 +1,8 @@
 //! The headers of a message, with their names as written, in their order.
 
-use std::ops::Range;
+use std::fmt;
+use std::ops::{Deref, Range};
+use std::sync::OnceLock;
 
 /// Headers that never pass from one connection to the other.
 const HOP_BY_HOP: [&str; 10] = [
@@ -115,6 +117,46 @@ impl Headers {
                 write_header(wire, name, value);
             }
         }
+    }
+}
+
+/// The headers of a call or of its reply: names in lower case and values, in the order sent.
+/// Those of most calls nobody reads, so they become texts only when somebody does.
+#[derive(Clone, Default)]
+pub struct HeaderList {
+    sent: Headers,
+    texts: OnceLock<Vec<(String, String)>>,
+}
+
+impl HeaderList {
+    pub(super) fn of(sent: &Headers) -> Self {
+        Self {
+            sent: sent.clone(),
+            texts: OnceLock::new(),
+        }
+    }
+}
+
+impl From<Vec<(String, String)>> for HeaderList {
+    fn from(texts: Vec<(String, String)>) -> Self {
+        Self {
+            sent: Headers::default(),
+            texts: texts.into(),
+        }
+    }
+}
+
+impl Deref for HeaderList {
+    type Target = [(String, String)];
+
+    fn deref(&self) -> &Self::Target {
+        self.texts.get_or_init(|| self.sent.recorded())
+    }
+}
+
+impl fmt::Debug for HeaderList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
     }
 }
 

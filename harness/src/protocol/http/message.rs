@@ -8,7 +8,7 @@ use std::io::{Cursor, Write as _};
 
 use bytes::{Buf, Bytes};
 
-use super::headers::{Headers, write_header};
+use super::headers::{HeaderList, Headers, write_header};
 use super::{HttpReply, HttpRequest};
 
 /// Room for a usual head.
@@ -105,7 +105,7 @@ impl RequestMessage {
             method: self.method.clone(),
             path,
             query,
-            headers: self.headers.recorded(),
+            headers: HeaderList::of(&self.headers),
             body: self.body.clone(),
             is_cut: false,
         }
@@ -177,7 +177,7 @@ impl ResponseMessage {
     pub(crate) fn recorded(&self) -> HttpReply {
         HttpReply {
             status: self.status,
-            headers: self.headers.recorded(),
+            headers: HeaderList::of(&self.headers),
             body: self.body.clone(),
         }
     }

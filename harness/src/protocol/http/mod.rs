@@ -48,6 +48,7 @@ use std::io;
 pub use self::call::{HttpReply, HttpRequest};
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
 pub use self::definition::HTTP;
+pub use self::headers::HeaderList;
 pub use self::place::{lookup, lookup_header};
 use crate::tap::{Tap, TapContext};
 

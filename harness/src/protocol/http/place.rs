@@ -61,7 +61,7 @@ mod tests {
             method: "GET".to_owned(),
             path: path.to_owned(),
             query: None,
-            headers: vec![("x-job".to_owned(), "7".to_owned())],
+            headers: vec![("x-job".to_owned(), "7".to_owned())].into(),
             body: Bytes::from_static(br#"{"job":{"ids":["a",12]}}"#),
             is_cut: false,
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{ClientAnswer, innermost};
 use crate::manifest::{Manifest, Place, Submit};
-use crate::protocol::http::{HttpReply, HttpRequest, lookup};
+use crate::protocol::http::{HeaderList, HttpReply, HttpRequest, lookup};
 use crate::tap::{Call, Reply};
 
 pub(super) async fn understood(
@@ -27,7 +27,7 @@ pub(super) async fn understood(
     let said = String::from_utf8_lossy(&body).into_owned();
     let job = status
         .is_success()
-        .then(|| answered_job(job, path, headers, body))
+        .then(|| answered_job(job, path, headers.into(), body))
         .flatten();
     let said = match &job {
         None if status.is_success() => {
@@ -43,12 +43,7 @@ pub(super) async fn understood(
 }
 
 /// The job in an answer, which has the same places as a request: a body and headers.
-fn answered_job(
-    job: &Place,
-    path: String,
-    headers: Vec<(String, String)>,
-    body: Bytes,
-) -> Option<String> {
+fn answered_job(job: &Place, path: String, headers: HeaderList, body: Bytes) -> Option<String> {
     let as_request = HttpRequest {
         method: String::new(),
         path,

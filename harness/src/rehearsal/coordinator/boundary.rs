@@ -186,7 +186,7 @@ impl Director for Coordinator {
 fn no_such_stage(reason: &str) -> Reply {
     Reply::new(HttpReply {
         status: 404,
-        headers: vec![("content-type".to_owned(), "text/plain".to_owned())],
+        headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
         body: Bytes::from(format!("{reason}\n")),
     })
 }

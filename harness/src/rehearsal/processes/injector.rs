@@ -103,7 +103,7 @@ impl Injector for Processes {
                 return;
             };
             let mut again = client.request(method, url);
-            for (name, value) in &request.headers {
+            for (name, value) in request.headers.iter() {
                 // Those are of the connection, not of the request.
                 if !["host", "content-length", "connection", "transfer-encoding"]
                     .contains(&name.as_str())

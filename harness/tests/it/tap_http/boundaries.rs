@@ -10,7 +10,7 @@ use crate::tap_http::{GET, REPLY, Stand};
 fn teapot() -> Reply {
     Reply::new(HttpReply {
         status: 418,
-        headers: vec![("x-made-by".to_owned(), "director".to_owned())],
+        headers: vec![("x-made-by".to_owned(), "director".to_owned())].into(),
         body: Bytes::from_static(b"short"),
     })
 }

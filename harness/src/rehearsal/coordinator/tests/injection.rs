@@ -393,7 +393,7 @@ async fn a_submission_is_found_by_its_key_or_because_it_is_the_only_one() {
                 method: "POST".to_owned(),
                 path: "/orders".to_owned(),
                 query: None,
-                headers: vec![("idempotency-key".to_owned(), key.to_owned())],
+                headers: vec![("idempotency-key".to_owned(), key.to_owned())].into(),
                 body: Bytes::new(),
                 is_cut: false,
             }),

@@ -213,7 +213,7 @@ impl Bench {
             method: "POST".to_owned(),
             path: "/parcels".to_owned(),
             query: None,
-            headers: Vec::new(),
+            headers: Vec::new().into(),
             body: Bytes::from(body.to_string()),
             is_cut: false,
         };
@@ -225,7 +225,7 @@ impl Bench {
             method: "POST".to_owned(),
             path: format!("/{stage}"),
             query: None,
-            headers: Vec::new(),
+            headers: Vec::new().into(),
             body: Bytes::new(),
             is_cut: false,
         };
@@ -355,7 +355,7 @@ fn success(call: &Call) -> Arc<Reply> {
     } else {
         Reply::new(HttpReply {
             status: 202,
-            headers: Vec::new(),
+            headers: Vec::new().into(),
             body: Bytes::new(),
         })
     })
