@@ -4,7 +4,7 @@
 //! connections (hop-by-hop headers, framing) is left out when the message is written
 //! to the other, and replaced by what holds there.
 
-use std::io::{Cursor, Write as _};
+use std::io::Cursor;
 
 use bytes::{Buf, Bytes};
 
@@ -15,7 +15,16 @@ use super::{HttpReply, HttpRequest};
 const HEAD: usize = 1024;
 
 fn write_length(wire: &mut Vec<u8>, length: usize) {
-    let _ = write!(wire, "content-length: {length}\r\n");
+    wire.extend_from_slice(b"content-length: ");
+    write_number(wire, length);
+    wire.extend_from_slice(b"\r\n");
+}
+
+fn write_number(wire: &mut Vec<u8>, number: usize) {
+    if number >= 10 {
+        write_number(wire, number / 10);
+    }
+    wire.push(b"0123456789"[number % 10]);
 }
 
 /// A head and its body, in one piece where they fit into the head's room.
@@ -114,7 +123,8 @@ impl RequestMessage {
 
 /// The path and the query of a request's target; an absolute target loses its origin.
 fn split_target(target: &str) -> (String, Option<String>) {
-    let local = match target.split_once("://") {
+    let absolute = (!target.starts_with('/')).then(|| target.split_once("://"));
+    let local = match absolute.flatten() {
         Some((scheme, rest)) if !scheme.contains(['/', '?']) => {
             rest.find(['/', '?']).map_or("/", |at| &rest[at..])
         }
@@ -185,7 +195,11 @@ impl ResponseMessage {
     /// The status line, and the headers that pass on.
     fn opening(&self) -> Vec<u8> {
         let mut wire = Vec::with_capacity(HEAD);
-        let _ = write!(wire, "HTTP/1.1 {} {}\r\n", self.status, self.reason);
+        wire.extend_from_slice(b"HTTP/1.1 ");
+        write_number(&mut wire, self.status.into());
+        wire.push(b' ');
+        wire.extend_from_slice(self.reason.as_bytes());
+        wire.extend_from_slice(b"\r\n");
         self.headers.write_end_to_end(&mut wire);
         wire
     }

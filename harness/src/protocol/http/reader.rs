@@ -154,6 +154,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if let Some(end) = &self.end {
             return Err(end.clone());
         }
+        if self.buffer.is_empty() {
+            // Back to its beginning, which is still in the processor's cache.
+            let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
+        }
         // A message that is still in use shares the buffer: asking for all the room would make a new one.
         if self.buffer.capacity() - self.buffer.len() < READ / 4 {
             self.buffer.reserve(READ);
@@ -221,12 +225,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 100..200 => {}
                 _ => {
                     let is_open = matches!(framing, Framing::Chunked | Framing::UntilEnd);
-                    let patience = if is_event_stream(&message.headers) {
-                        Duration::ZERO
-                    } else {
-                        PATIENCE
-                    };
-                    let until = (may_stream && is_open).then(|| Instant::now() + patience);
+                    let until = (may_stream && is_open)
+                        .then(|| Instant::now() + patience(&message.headers));
                     let begun = self.body(framing, held, until).await?;
                     message.body = begun.body;
                     return Ok((message, begun.rest));
@@ -320,6 +320,13 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         held: usize,
         until: Option<Instant>,
     ) -> Result<Begun, NoMessage> {
+        match framing {
+            Framing::None => return Ok(Begun::whole(Bytes::new())),
+            Framing::Length(length) if length <= self.buffer.len() => {
+                return Ok(Begun::whole(self.buffer.split_to(length).freeze()));
+            }
+            _ => {}
+        }
         let mut rest = Rest::new(framing);
         loop {
             let whole = rest.take(&mut self.buffer)?;
@@ -375,11 +382,12 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 }
 
-/// Whether a reply says that it is a stream of events, each of which its client awaits.
-fn is_event_stream(headers: &Headers) -> bool {
-    headers
-        .get("content-type")
-        .is_some_and(|media_type| media_type.starts_with("text/event-stream"))
+/// There is none with a stream of events, each of which its client awaits.
+fn patience(headers: &Headers) -> Duration {
+    match headers.get("content-type") {
+        Some(media_type) if media_type.starts_with("text/event-stream") => Duration::ZERO,
+        _ => PATIENCE,
+    }
 }
 
 /// Refuses what is known to be another protocol as soon as it can be told.

@@ -50,9 +50,10 @@ impl<D: Dialect> Exchanges<D> {
     ) -> ControlFlow<HttpEnding> {
         let (recorded, reply) = self.read_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
+        // What was recorded is kept, so that the client does not wait while it is freed.
         let after = self
             .director()
-            .after(Arc::clone(&call), recorded, deliverable);
+            .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
         match client.hold(after).await {
             None => {
                 self.director().abandoned(&call, Side::After);
@@ -118,12 +119,13 @@ impl<D: Dialect> Exchanges<D> {
             self.director().abandoned(call, Side::After);
             return Break(HttpEnding::gate_closed());
         }
-        let keeps_alive = request.keeps_alive() && response.keeps_alive;
+        let is_wanted = request.keeps_alive();
+        let keeps_alive = is_wanted && response.keeps_alive;
         if !client.send(response, request, keeps_alive).await {
             self.director().abandoned(call, Side::After);
             return Break(HttpEnding::left());
         }
-        match (request.keeps_alive(), response.keeps_alive) {
+        match (is_wanted, response.keeps_alive) {
             (true, true) => Continue(()),
             (false, _) => Break(HttpEnding::close(
                 "the client asked to close after its request",
