@@ -1,9 +1,11 @@
 //! The client's side of a connection: its requests, its absence, and what it gets.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::task::Poll;
 
 use bytes::Bytes;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::body::Rest;
 use super::chunked;
@@ -49,7 +51,8 @@ pub(crate) enum Parting {
 pub(crate) struct Client {
     reader: Reader<ReadHalf>,
     writer: WriteHalf,
-    closing: CancellationToken,
+    /// One wait for all calls. Once it has resolved, it does so whenever it is asked.
+    closing: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Whether it went away while a call of its own goes on.
     left: bool,
 }
@@ -62,7 +65,7 @@ impl Client {
         Self {
             reader: Reader::new(reader),
             writer,
-            closing,
+            closing: Box::pin(closing.cancelled_owned()),
             left: false,
         }
     }
@@ -87,10 +90,11 @@ impl Client {
 
     /// Reads the next request, of its body so much as is to be held.
     pub(crate) async fn next(&mut self, held: usize) -> Incoming {
+        let reading = pin!(Self::read_request(&mut self.reader, &mut self.writer, held));
         tokio::select! {
             biased;
-            () = self.closing.cancelled() => Incoming::Left,
-            incoming = Self::read_request(&mut self.reader, &mut self.writer, held) => match incoming {
+            () = &mut self.closing => Incoming::Left,
+            incoming = reading => match incoming {
                 Ok((request, rest)) => Incoming::Request(request, rest),
                 Err(NoMessage::Ended(_)) => Incoming::Left,
                 Err(NoMessage::Malformed(malformed)) => Incoming::Refused(malformed),
@@ -118,32 +122,28 @@ impl Client {
     pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
         tokio::select! {
             biased;
-            () = self.closing.cancelled() => Err(NoMessage::Ended(End::Closed)),
+            () = &mut self.closing => Err(NoMessage::Ended(End::Closed)),
             piece = self.reader.piece(rest) => piece,
         }
     }
 
     /// Resolves once the client has left. What it sends meanwhile is kept.
-    pub(crate) async fn gone(&mut self) {
-        self.gone_within(AHEAD_LIMIT).await;
+    pub(crate) fn gone(&mut self) -> impl Future<Output = ()> {
+        self.gone_within(AHEAD_LIMIT)
     }
 
     /// The same, and keeps no more than so many bytes of what it sends meanwhile.
-    pub(crate) async fn gone_within(&mut self, ahead: usize) {
-        let left = self.left;
-        let reading = async {
-            while !left && self.reader.buffered() < ahead {
-                if self.reader.fill().await.is_err() {
-                    return;
+    pub(crate) fn gone_within(&mut self, ahead: usize) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            while !self.left && self.reader.buffered() < ahead {
+                match self.reader.poll_fill(cx) {
+                    Poll::Ready(Ok(())) => {}
+                    Poll::Ready(Err(_)) => return Poll::Ready(()),
+                    Poll::Pending => break,
                 }
             }
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            biased;
-            () = reading => {}
-            () = self.closing.cancelled() => {}
-        }
+            self.closing.as_mut().poll(cx)
+        })
     }
 
     /// Awaits what a call is held for; nothing if the client leaves first.
@@ -198,10 +198,11 @@ impl Client {
 
     async fn write(&mut self, head: Vec<u8>, body: Bytes) -> bool {
         let mut wire = joined(head, body);
+        let writing = pin!(self.writer.write_all_buf(&mut wire));
         tokio::select! {
             biased;
-            written = self.writer.write_all_buf(&mut wire) => written.is_ok(),
-            () = self.closing.cancelled() => false,
+            written = writing => written.is_ok(),
+            () = &mut self.closing => false,
         }
     }
 
@@ -224,7 +225,7 @@ impl Client {
                     let more = tokio::select! {
                         biased;
                         more = self.reader.fill() => more.is_ok(),
-                        () = self.closing.cancelled() => false,
+                        () = &mut self.closing => false,
                     };
                     if !more {
                         return;

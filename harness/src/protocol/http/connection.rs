@@ -12,6 +12,7 @@ mod ending;
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow::{self, Break};
+use std::pin::pin;
 use std::sync::Arc;
 
 pub(crate) use self::again::AGAIN;
@@ -109,10 +110,14 @@ impl<D: Dialect> Exchanges<D> {
     async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> HttpEnding {
         let held = self.held();
         loop {
-            let incoming = tokio::select! {
-                biased;
-                incoming = client.next(held) => incoming,
-                reason = upstream.idle_end() => return HttpEnding::close(reason),
+            let incoming = {
+                // `select!` would copy it twice.
+                let next = pin!(client.next(held));
+                tokio::select! {
+                    biased;
+                    incoming = next => incoming,
+                    reason = upstream.idle_end() => return HttpEnding::close(reason),
+                }
             };
             let (mut request, mut rest) = match incoming {
                 Incoming::Request(request, rest) if rest.is_none() || self.dialect.may_stream() => {

@@ -1,6 +1,9 @@
 //! Reads whole HTTP/1.1 messages from a stream of bytes, however they are cut.
 
+use std::future::poll_fn;
 use std::mem::MaybeUninit;
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -150,9 +153,13 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Reads some more. May be dropped at any time without loss.
-    pub(crate) async fn fill(&mut self) -> Result<(), End> {
+    pub(crate) fn fill(&mut self) -> impl Future<Output = Result<(), End>> {
+        poll_fn(|cx| self.poll_fill(cx))
+    }
+
+    pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
         if let Some(end) = &self.end {
-            return Err(end.clone());
+            return Poll::Ready(Err(end.clone()));
         }
         if self.buffer.is_empty() {
             // Back to its beginning, which is still in the processor's cache.
@@ -162,13 +169,13 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if self.buffer.capacity() - self.buffer.len() < READ / 4 {
             self.buffer.reserve(READ);
         }
-        let end = match self.half.read_buf(&mut self.buffer).await {
+        let end = match ready!(pin!(self.half.read_buf(&mut self.buffer)).poll(cx)) {
             Ok(0) => End::Closed,
-            Ok(_) => return Ok(()),
+            Ok(_) => return Poll::Ready(Ok(())),
             Err(error) => End::Lost(error.to_string()),
         };
         self.end = Some(end.clone());
-        Err(end)
+        Poll::Ready(Err(end))
     }
 
     /// Reads a request's head.

@@ -1,5 +1,7 @@
 //! The dependency's side of a connection: one for each client connection.
 
+use std::pin::pin;
+
 use bytes::{Buf, Bytes};
 
 use super::body::Rest;
@@ -128,8 +130,9 @@ impl Upstream {
         if self.link.as_ref().is_some_and(Link::has_ended) {
             self.link = None;
         }
+        // Boxed, or every call would move room for it about.
         if self.link.is_none()
-            && let Err(nothing) = self.connect(gate, client).await
+            && let Err(nothing) = Box::pin(self.connect(gate, client)).await
         {
             return nothing;
         }
@@ -180,8 +183,7 @@ impl Upstream {
         let Some(Link { reader, writer }) = &mut self.link else {
             return Err(Broken::unreachable("there is no connection".to_owned()));
         };
-        let reading = reader.response(to_head, hold.most, hold.may_stream);
-        tokio::pin!(reading);
+        let mut reading = pin!(reader.response(to_head, hold.most, hold.may_stream));
         if let Some(client) = client {
             tokio::select! {
                 biased;
@@ -285,7 +287,7 @@ impl Link {
         let whole = wire.remaining();
         let mut left = false;
         let outcome = {
-            let writing = gate.forward(writer.write_all_buf(&mut wire));
+            let writing = pin!(gate.forward(writer.write_all_buf(&mut wire)));
             // A dependency may answer before it has read all, and stop reading then.
             let reading = async {
                 while reader.buffered() < ahead && reader.fill().await.is_ok() {}
