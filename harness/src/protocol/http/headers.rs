@@ -4,6 +4,9 @@ use std::fmt;
 use std::ops::{Deref, Range};
 use std::sync::OnceLock;
 
+const COLON: &[u8] = b": ";
+const LINE_END: &[u8] = b"\r\n";
+
 /// Headers that never pass from one connection to the other.
 const HOP_BY_HOP: [&str; 10] = [
     "connection",
@@ -18,11 +21,20 @@ const HOP_BY_HOP: [&str; 10] = [
     "content-length",
 ];
 
-/// All names and values stand in one buffer: a message costs two allocations, not two a header.
+/// All stand in one buffer, as they are written to a wire: a message costs two allocations, not
+/// two a header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Headers {
     text: Vec<u8>,
     places: Vec<(Range<usize>, Range<usize>)>,
+    /// The marks of all names that were added: most that are asked for are not there.
+    marks: u64,
+}
+
+/// One bit, the same for a name in any case.
+fn mark(name: &str) -> u64 {
+    let first = name.bytes().next().unwrap_or_default().to_ascii_lowercase();
+    1 << ((name.len() + 5 * usize::from(first)) % 64)
 }
 
 impl Headers {
@@ -31,6 +43,7 @@ impl Headers {
         let mut headers = Self {
             text: Vec::with_capacity(length),
             places: Vec::with_capacity(parsed.len()),
+            marks: 0,
         };
         for header in parsed {
             headers.push(header.name, header.value);
@@ -51,11 +64,23 @@ impl Headers {
         places.map(|(name, value)| (&self.text[name], &self.text[value]))
     }
 
+    fn may_have(&self, name: &str) -> bool {
+        self.marks & mark(name) != 0
+    }
+
     /// The values under a name, of any case.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
-        self.iter()
-            .filter(move |(known, _)| known.eq_ignore_ascii_case(name.as_bytes()))
-            .map(|(_, value)| value)
+        let places: &[_] = if self.may_have(name) {
+            &self.places
+        } else {
+            &[]
+        };
+        places
+            .iter()
+            .filter(move |(known, _)| {
+                self.text[known.clone()].eq_ignore_ascii_case(name.as_bytes())
+            })
+            .map(|(_, value)| &self.text[value.clone()])
     }
 
     /// The first value under a name, if it is text.
@@ -75,23 +100,24 @@ impl Headers {
 
     /// Whether a word stands under a name, both of any case.
     pub(super) fn says(&self, name: &str, word: impl AsRef<[u8]>) -> bool {
-        self.words(name)
-            .any(|said| said.eq_ignore_ascii_case(word.as_ref()))
+        let is_it = |said: &[u8]| said.eq_ignore_ascii_case(word.as_ref());
+        self.may_have(name) && self.words(name).any(is_it)
     }
 
     /// Takes all under a name out.
     pub(crate) fn remove(&mut self, name: &str) {
-        let Self { text, places } = self;
+        let Self { text, places, .. } = self;
         places.retain(|(known, _)| !text[known.clone()].eq_ignore_ascii_case(name.as_bytes()));
     }
 
     /// Adds one.
     pub(crate) fn push(&mut self, name: &str, value: impl AsRef<[u8]>) {
         let start = self.text.len();
-        self.text.extend_from_slice(name.as_bytes());
-        let middle = self.text.len();
-        self.text.extend_from_slice(value.as_ref());
-        self.places.push((start..middle, middle..self.text.len()));
+        let colon = start + name.len();
+        write_header(&mut self.text, name, value.as_ref());
+        let value = colon + COLON.len()..self.text.len() - LINE_END.len();
+        self.places.push((start..colon, value));
+        self.marks |= mark(name);
     }
 
     /// As calls record them.
@@ -111,12 +137,20 @@ impl Headers {
     /// Writes all that may pass on to the other connection.
     pub(super) fn write_end_to_end(&self, wire: &mut Vec<u8>) {
         let named: Vec<&[u8]> = self.words("connection").collect();
-        for (name, value) in self.iter() {
-            let is = |other: &[u8]| other.eq_ignore_ascii_case(name);
-            if !HOP_BY_HOP.iter().any(|it| is(it.as_bytes())) && !named.iter().any(|it| is(it)) {
-                write_header(wire, name, value);
+        // Lines that follow each other are copied at once.
+        let mut lines = 0..0;
+        for (name, value) in &self.places {
+            let is = |other: &[u8]| other.eq_ignore_ascii_case(&self.text[name.clone()]);
+            if HOP_BY_HOP.iter().any(|it| is(it.as_bytes())) || named.iter().any(|it| is(it)) {
+                continue;
             }
+            if name.start != lines.end {
+                wire.extend_from_slice(&self.text[lines.clone()]);
+                lines.start = name.start;
+            }
+            lines.end = value.end + LINE_END.len();
         }
+        wire.extend_from_slice(&self.text[lines]);
     }
 }
 
@@ -162,7 +196,33 @@ impl fmt::Debug for HeaderList {
 
 pub(super) fn write_header(wire: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
     wire.extend_from_slice(name.as_ref());
-    wire.extend_from_slice(b": ");
+    wire.extend_from_slice(COLON);
     wire.extend_from_slice(value);
-    wire.extend_from_slice(b"\r\n");
+    wire.extend_from_slice(LINE_END);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_taken_out_is_neither_found_nor_written_nor_recorded() {
+        let mut headers = Headers::default();
+        for (name, value) in [("Host", "a"), ("X-A", ""), ("x-b", "1, 2"), ("X-Gone", "3")] {
+            headers.push(name, value);
+        }
+        headers.remove("host");
+        headers.remove("x-gone");
+        headers.push("HOST", "b");
+        assert_eq!(headers.get("host"), Some("b"));
+        assert_eq!(headers.get("x-a"), Some(""));
+        assert_eq!(headers.get("x-gone"), None);
+        assert!(headers.says("X-B", "2"));
+        let mut wire = Vec::new();
+        headers.write_end_to_end(&mut wire);
+        assert_eq!(wire, b"X-A: \r\nx-b: 1, 2\r\nHOST: b\r\n");
+        let recorded = [("x-a", ""), ("x-b", "1, 2"), ("host", "b")];
+        let recorded = recorded.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(*HeaderList::of(&headers), recorded);
+    }
 }
