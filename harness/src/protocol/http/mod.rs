@@ -41,6 +41,8 @@ mod place;
 pub(crate) mod reader;
 mod streaming;
 mod subject;
+#[cfg(test)]
+mod tests;
 mod upstream;
 
 use std::io;
