@@ -26,6 +26,6 @@ pub use small_map::SmallMap;
 pub use tally::{Made, Tally};
 pub use text::{List, Shared, Text, Words};
 #[cfg(test)]
-pub(crate) use thin::thin;
+pub(crate) use thin::Thinning;
 pub use values::{Attribution, Captured, Content, DeathCause, Handling, Other, Transaction};
 pub use writer::{History, HistoryError, Said};

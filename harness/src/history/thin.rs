@@ -1,88 +1,122 @@
 //! What memory keeps of a long history: a call that is over and that nothing else tells of
 //! is in the file, and needed no more.
 //!
-//! Only ordinary calls go: made by a process of the system, answered well, with nobody who
-//! missed the answer. What judges and steps ask of them is kept elsewhere or by others of
-//! their kind: the calls by their shape are counted in the [`Tally`](super::Tally), the
-//! first call of each incarnation stays, and so does the first that named a message.
+//! Only ordinary calls go: answered well, with nobody who missed the answer, or announcing a
+//! stage that was passed. What judges and steps ask of them is kept elsewhere or by others of
+//! their kind: the calls by their shape are counted in the [`Tally`](super::Tally), each
+//! author's first call of a shape stays, and so does one that alone names a message.
 //! A connection goes once it has ended, unless it was the first of its author to its dependency.
 
-use std::collections::{HashMap, HashSet};
+use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Attribution, Entry, Event};
-use crate::ids::{CallId, ConnectionId, Incarnation, MessageName};
+use super::naming::place;
+use super::{Attribution, Entry, Event, List, Shared};
+use crate::checkpoint;
+use crate::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
+use crate::shape::Shape;
 
-/// Drops what is over.
-pub(crate) fn thin(entries: &mut Vec<Entry>) {
-    let (over, ended) = (over(entries), ended(entries));
-    entries.retain(|entry| match &entry.event {
-        Event::Called { call, .. } | Event::Replied { call, .. } => !over.contains(call),
-        Event::Connected { connection, .. } | Event::Disconnected { connection, .. } => {
-            !ended.contains(connection)
-        }
-        _ => true,
-    });
+/// Finds what is over. It reads each entry once, however long the history grows.
+#[derive(Default)]
+pub(crate) struct Thinning {
+    /// The last entry that was read.
+    read: u64,
+    /// A reading of what is on record at the attempt limit asks which calls were open then.
+    record_read: u64,
+    calls: FxHashMap<CallId, Ordinary>,
+    shapes: FxHashSet<(Author, Option<Shared<Shape>>)>,
+    /// The messages whose ids the system used, as entries that stay show.
+    named: FxHashSet<MessageName>,
+    /// Where the open connections that may go began.
+    connections: FxHashMap<ConnectionId, u64>,
+    lines: FxHashSet<(Author, DependencyName)>,
 }
 
-/// The connections that are over.
-fn ended(entries: &[Entry]) -> HashSet<ConnectionId> {
-    let (mut lines, mut further, mut ended) = (HashSet::new(), HashSet::new(), HashSet::new());
-    for entry in entries {
+/// A call that is ordinary so far.
+struct Ordinary {
+    at: u64,
+    /// Where it was answered.
+    answered: Option<u64>,
+    /// Where it passed a stage.
+    passed: Option<u64>,
+    is_announcement: bool,
+    wrote: bool,
+    /// Those that a process made it about, and how they were found.
+    messages: List<MessageName>,
+    attribution: Attribution,
+}
+
+impl Ordinary {
+    /// Where its last entry stands, if it is over.
+    fn ended(&self) -> Option<u64> {
+        let announced = self.passed.filter(|_| self.is_announcement);
+        self.answered.or(announced)
+    }
+
+    /// Whether it wrote for a message and no stage names that.
+    fn is_nameless(&self) -> bool {
+        self.wrote && !self.messages.is_empty() && self.passed.is_none()
+    }
+}
+
+impl Thinning {
+    /// Drops what is over. A call that ended after the entry `until` is left for the next
+    /// time: what tells of it follows its reply.
+    pub(crate) fn thin(&mut self, entries: &mut Vec<Entry>, until: u64) {
+        let mut first = u64::MAX;
+        let mut ended = FxHashSet::default();
+        for entry in &entries[place(entries, self.read + 1)..] {
+            self.read = entry.seq;
+            self.feed(entry);
+            if let Some((connection, at)) = self.ends_connection(entry) {
+                ended.insert(connection);
+                first = first.min(at);
+            }
+        }
+        let mut over = FxHashSet::default();
+        let is_over = |_: &CallId, call: &mut Ordinary| call.ended().is_some_and(|at| at <= until);
+        let mut calls: Vec<_> = self.calls.extract_if(is_over).collect();
+        calls.sort_unstable_by_key(|(_, call)| call.at);
+        for (id, call) in calls {
+            let by_id = call.attribution == Attribution::Id;
+            let mut names = call.messages.iter();
+            if by_id && names.any(|message| !self.named.contains(message)) {
+                self.named.extend(call.messages.iter().cloned());
+            } else if !call.is_nameless() {
+                over.insert(id);
+                first = first.min(call.at);
+            }
+        }
+        self.calls.shrink_to_fit();
+        let goes = |entry: &mut Entry| match &entry.event {
+            Event::Called { call, .. } | Event::Replied { call, .. } => over.contains(call),
+            Event::Connected { connection, .. } | Event::Disconnected { connection, .. } => {
+                ended.contains(connection)
+            }
+            _ => false,
+        };
+        let first = place(entries, first);
+        entries.extract_if(first.., goes).for_each(drop);
+    }
+
+    /// The connection that may go with this entry, and where it began.
+    fn ends_connection(&mut self, entry: &Entry) -> Option<(ConnectionId, u64)> {
         match &entry.event {
             Event::Connected {
                 connection,
                 author,
                 dependency,
-            } if !lines.insert((author, dependency)) => {
-                further.insert(*connection);
+            } if !self.lines.insert((author.clone(), dependency.clone())) => {
+                self.connections.insert(*connection, entry.seq);
+                None
             }
-            Event::Disconnected { connection, .. } => ended.extend(further.take(connection)),
-            _ => {}
+            Event::Disconnected { connection, .. } => self.connections.remove_entry(connection),
+            _ => None,
         }
     }
-    ended
-}
 
-/// A call that may be over.
-struct Open {
-    at: u64,
-    /// Whether it is about a message.
-    named: bool,
-    answered: bool,
-}
-
-/// The calls that are over.
-fn over(entries: &[Entry]) -> HashSet<CallId> {
-    let (passed, told_of) = told_of(entries);
-    let mut callers: HashSet<&Incarnation> = HashSet::new();
-    let mut named: HashSet<&MessageName> = HashSet::new();
-    let mut calls: HashMap<CallId, Open> = HashMap::new();
-    // A reading of what is on record at the attempt limit asks which calls were open then.
-    let mut read_at = 0;
-    for entry in entries {
+    fn feed(&mut self, entry: &Entry) {
         match &entry.event {
-            Event::Called {
-                call,
-                author,
-                messages,
-                attribution,
-                receipts,
-                ..
-            } => {
-                let is_first = author.incarnation().is_none_or(|by| callers.insert(by));
-                let is_new = *attribution == Attribution::Id
-                    && messages
-                        .iter()
-                        .fold(false, |any, one| named.insert(one) | any);
-                if !is_first && !is_new && receipts.is_empty() && !told_of.contains(call) {
-                    let open = Open {
-                        at: entry.seq,
-                        named: !messages.is_empty(),
-                        answered: false,
-                    };
-                    calls.insert(*call, open);
-                }
-            }
+            Event::Called { .. } => self.called(entry),
             Event::Replied {
                 call,
                 wrote,
@@ -90,38 +124,24 @@ fn over(entries: &[Entry]) -> HashSet<CallId> {
                 ok,
                 ..
             } => {
-                let Some(open) = calls.get_mut(call) else {
-                    continue;
+                let Some(open) = self.calls.get_mut(call) else {
+                    return;
                 };
-                let is_plain = *ok && *deliverable && open.at > read_at;
-                let is_nameless = *wrote && open.named && !passed.contains(call);
-                open.answered = is_plain && !is_nameless && !open.answered;
-                if !open.answered {
-                    calls.remove(call);
+                if *ok && *deliverable && open.at > self.record_read && open.answered.is_none() {
+                    (open.answered, open.wrote) = (Some(entry.seq), *wrote);
+                } else {
+                    self.calls.remove(call);
                 }
             }
-            Event::Exhausted { .. } => read_at = entry.seq,
-            Event::Stage {
-                message: Some(message),
-                ..
+            Event::Exhausted { .. } => self.record_read = entry.seq,
+            Event::Stage { call, message, .. } => {
+                self.named.extend(message.clone());
+                if let Some(open) = self.calls.get_mut(call) {
+                    open.passed = Some(entry.seq);
+                }
             }
-            | Event::Alias { message, .. } => {
-                named.insert(message);
-            }
-            _ => {}
-        }
-    }
-    calls.retain(|_, open| open.answered);
-    calls.into_keys().collect()
-}
-
-/// The calls at which a stage was passed, and those that something else tells of.
-fn told_of(entries: &[Entry]) -> (HashSet<CallId>, HashSet<CallId>) {
-    let (mut passed, mut told_of) = (HashSet::new(), HashSet::new());
-    for entry in entries {
-        match &entry.event {
-            Event::Stage { call, .. } => {
-                passed.insert(*call);
+            Event::Alias { message, .. } => {
+                self.named.insert(message.clone());
             }
             Event::NotForwarded { call, .. }
             | Event::Injected { call, .. }
@@ -137,12 +157,41 @@ fn told_of(entries: &[Entry]) -> (HashSet<CallId>, HashSet<CallId>) {
             | Event::Triggered {
                 call: Some(call), ..
             } => {
-                told_of.insert(*call);
+                self.calls.remove(call);
             }
             _ => {}
         }
     }
-    (passed, told_of)
+
+    fn called(&mut self, entry: &Entry) {
+        let Event::Called {
+            call,
+            author,
+            dependency,
+            shape,
+            messages,
+            attribution,
+            receipts,
+            ..
+        } = &entry.event
+        else {
+            return;
+        };
+        if self.shapes.insert((author.clone(), shape.clone())) || !receipts.is_empty() {
+            return;
+        }
+        let of_process = author.incarnation().map(|_| messages.clone());
+        let ordinary = Ordinary {
+            at: entry.seq,
+            answered: None,
+            passed: None,
+            is_announcement: dependency.as_str() == checkpoint::DEPENDENCY,
+            wrote: false,
+            messages: of_process.unwrap_or_default(),
+            attribution: *attribution,
+        };
+        self.calls.insert(*call, ordinary);
+    }
 }
 
 #[cfg(test)]
@@ -165,10 +214,46 @@ mod tests {
         })
     }
 
-    fn kept(story: &Story) -> Vec<u64> {
-        let mut entries = story.entries();
-        thin(&mut entries);
+    fn places(entries: &[Entry]) -> Vec<u64> {
         entries.iter().map(|entry| entry.seq).collect()
+    }
+
+    /// The same, whether memory looks once or after each entry.
+    fn kept(story: &Story) -> Vec<u64> {
+        let mut once = story.entries();
+        Thinning::default().thin(&mut once, u64::MAX);
+        let (mut thinning, mut grown) = (Thinning::default(), Vec::new());
+        for entry in story.entries() {
+            let until = entry.seq - 1;
+            grown.push(entry);
+            thinning.thin(&mut grown, until);
+        }
+        thinning.thin(&mut grown, u64::MAX);
+        assert_eq!(places(&grown), places(&once));
+        places(&once)
+    }
+
+    /// With its last call made by this author to this dependency, about M1.
+    fn about(story: &Story, by: &Author, to: &str) -> Story {
+        let mut events = story.events().to_vec();
+        if let Some(Event::Called {
+            author,
+            dependency,
+            messages,
+            attribution,
+            ..
+        }) = events.last_mut()
+        {
+            (*author, *dependency) = (by.clone(), to.into());
+            (*messages, *attribution) = (vec!["M1".into()].into(), Attribution::Id);
+        }
+        Story::of(events).calling_from(story.last_call().0)
+    }
+
+    /// Its last call passes a stage with M1.
+    fn passes(story: Story) -> Story {
+        let call = story.last_call();
+        story.calling_from(call.0 - 1).passed("tried", "M1")
     }
 
     fn called(story: Story) -> Story {
@@ -214,7 +299,7 @@ mod tests {
     fn of_connections_the_first_and_the_open_ones_stay() {
         let connected = |number| Event::Connected {
             connection: ConnectionId(number),
-            author: crate::ids::Author::Process(packer(1)),
+            author: Author::Process(packer(1)),
             dependency: "queue".into(),
         };
         let disconnected = |number| Event::Disconnected {
@@ -227,19 +312,37 @@ mod tests {
     }
 
     #[test]
-    fn thinning_twice_is_thinning_once() {
-        let mut story = called(Story::new()).accepted("M1").sent("M1", "copy");
-        for _ in 0..5 {
-            story = answered(story.called(&packer(1), "Look"), true, true).passed("tried", "M1");
-        }
-        let mut once = story
-            .delivered("M1", "copy")
-            .passed("shipped", "M1")
-            .entries();
-        thin(&mut once);
-        let places = |entries: &[Entry]| entries.iter().map(|one| one.seq).collect::<Vec<_>>();
-        let kept = places(&once);
-        thin(&mut once);
-        assert_eq!(places(&once), kept);
+    fn the_first_call_of_each_shape_stays() {
+        let other = called(Story::new()).called(&packer(1), "Other");
+        assert_eq!(kept(&answered(other, false, true)).len(), 4);
+    }
+
+    #[test]
+    fn what_alone_names_a_message_or_writes_for_it_without_a_stage_stays() {
+        let by = Author::Process(packer(1));
+        let asks = |story| about(&called(story), &by, "database");
+        let first = answered(asks(called(Story::new())), false, true);
+        assert_eq!(kept(&first).len(), 4);
+        let again = |wrote| answered(asks(first.clone()), wrote, true);
+        assert_eq!(kept(&again(false)).len(), 4);
+        assert_eq!(kept(&again(true)).len(), 6);
+        let passed = passes(answered(asks(called(Story::new())), true, true));
+        assert_eq!(kept(&passed), [1, 2, 5]);
+    }
+
+    #[test]
+    fn an_announcement_is_over_once_its_stage_is_passed() {
+        let by = Author::Process(packer(1));
+        let asks = |to| about(&called(called(Story::new())), &by, to);
+        assert_eq!(kept(&asks(checkpoint::DEPENDENCY)), [1, 2, 3]);
+        assert_eq!(kept(&passes(asks(checkpoint::DEPENDENCY))), [1, 2, 4]);
+        assert_eq!(kept(&passes(asks("database"))), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn of_the_client_the_first_call_and_those_that_failed_stay() {
+        let asks = |story, ok| answered(about(&called(story), &Author::Client, "shop"), true, ok);
+        let story = asks(asks(asks(Story::new(), true), true), false);
+        assert_eq!(kept(&story), [1, 2, 3, 6, 7]);
     }
 }

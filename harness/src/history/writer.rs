@@ -14,13 +14,15 @@ use super::blob::hex;
 use super::kinds::Kinds;
 use super::masking::Masking;
 use super::shelf::Shelf;
-use super::thin::thin;
+use super::thin::Thinning;
 use super::{Blob, Content, Entry, Event, Tally, Text, Words, naming};
 
 /// So many entries may come before memory looks for those that are over.
 const LOOK: usize = 100_000;
-/// After that it looks again once it has grown by so many, or by a thirty-second.
+/// After that it looks again once it has grown by so many.
 const LOOK_AGAIN: usize = 10_000;
+/// Of a call that ended within the last so many entries something may still be told.
+const RECENT: u64 = 5_000;
 
 /// Room for most lines, in bytes.
 const LINE: usize = 512;
@@ -53,12 +55,28 @@ struct Inner {
     entries: Vec<Entry>,
     /// At how many entries memory looks for those that are over.
     look: usize,
+    thinning: Thinning,
     kinds: Kinds,
     tally: Tally,
     observers: Vec<Observer>,
     /// The names of the contents that are on the shelf.
     shelved: HashSet<String>,
     trouble: Option<io::Error>,
+}
+
+impl Inner {
+    /// Drops what is over, and makes room for what comes until the next look.
+    fn thin(&mut self) {
+        let until = self.count.saturating_sub(RECENT);
+        self.thinning.thin(&mut self.entries, until);
+        let kept = self.entries.len();
+        self.look = LOOK.max(kept + LOOK_AGAIN);
+        // To grow is to hold all twice for a moment, while room that is never written takes no
+        // memory: so it grows seldom. Where that much is refused, it doubles as ever.
+        if self.entries.capacity() < self.look {
+            let _ = self.entries.try_reserve(7 * kept);
+        }
+    }
 }
 
 /// What a call says.
@@ -110,6 +128,7 @@ impl History {
                 digest: Sha256::new(),
                 entries: Vec::new(),
                 look: LOOK,
+                thinning: Thinning::default(),
                 kinds: Kinds::default(),
                 tally: Tally::default(),
                 observers: Vec::new(),
@@ -213,9 +232,7 @@ impl History {
             entries.push(entry);
         }
         if inner.entries.len() >= inner.look {
-            thin(&mut inner.entries);
-            let kept = inner.entries.len();
-            inner.look = LOOK.max(kept + LOOK_AGAIN.max(kept / 32));
+            inner.thin();
         }
         inner.count
     }

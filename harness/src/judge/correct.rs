@@ -274,7 +274,7 @@ proptest! {
         for story in [story.without(*which.get(&ends)), story] {
             let whole = with_calls(&story, &calls);
             let mut kept = whole.clone();
-            crate::history::thin(&mut kept);
+            crate::history::Thinning::default().thin(&mut kept, u64::MAX);
             let manifest = &*MANIFEST;
             let judged = |entries: &[Entry]| judge(Evidence { manifest, entries });
             let (all, few) = (judged(&whole), judged(&kept));
