@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use rehearsal::history::{Attribution, Blob, Entry, Event, SCHEMA};
+use rehearsal::history::{Attribution, Blob, Entry, Event, SCHEMA, Text};
 use rehearsal::ids::{Author, CallId, ConnectionId, Incarnation, MessageName, StageName};
 use rehearsal::judge::{Evidence, judge};
 use rehearsal::manifest::Manifest;
@@ -64,7 +64,7 @@ struct Told {
     entries: Vec<Entry>,
     calls: u64,
     /// Of the latest delivery.
-    receipt: String,
+    receipt: Text,
 }
 
 fn history(wanted: usize, kind: Kind) -> Vec<Entry> {
@@ -72,7 +72,7 @@ fn history(wanted: usize, kind: Kind) -> Vec<Entry> {
     let mut told = Told {
         entries: Vec::with_capacity(wanted + 64),
         calls: 0,
-        receipt: String::new(),
+        receipt: Text::default(),
     };
     told.append(Event::Began {
         schema: SCHEMA,
@@ -128,13 +128,13 @@ impl Told {
         });
         self.append(Event::Accepted {
             message: of(),
-            job: job.clone(),
+            job: job.as_str().into(),
         });
         let call = self.call("queue");
         self.append(Event::Sent {
             call,
-            queue: "orders".to_owned(),
-            message_id: copy.clone(),
+            queue: "orders".into(),
+            message_id: copy.as_str().into(),
             message: Some(of()),
             ids: Vec::new(),
         });
@@ -157,7 +157,7 @@ impl Told {
                 write: true,
                 repeated: false,
                 message: Some(of()),
-                job: Some(job),
+                job: Some(job.into()),
                 others: Vec::new().into(),
                 group: None,
                 bare: false,
@@ -175,7 +175,7 @@ impl Told {
             call,
             author: packer(),
             receipt,
-            message_id: Some(copy),
+            message_id: Some(copy.into()),
             message: Some(of()),
             kept: None,
         });
@@ -183,7 +183,7 @@ impl Told {
 
     fn delivered(&mut self, message: &MessageName, copy: &str) {
         let call = self.call("queue");
-        self.receipt = format!("{copy}-{}", self.calls);
+        self.receipt = format!("{copy}-{}", self.calls).into();
         self.append(Event::Delivered {
             via: None,
             call,

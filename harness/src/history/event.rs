@@ -176,8 +176,8 @@ pub enum Event {
     /// A queue took a message.
     Sent {
         call: CallId,
-        queue: String,
-        message_id: String,
+        queue: Text,
+        message_id: Text,
         message: Option<MessageName>,
         /// The ids in its content, where the message was not known yet or there are several.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -212,8 +212,8 @@ pub enum Event {
     Deleted {
         call: CallId,
         author: Author,
-        receipt: String,
-        message_id: Option<String>,
+        receipt: Text,
+        message_id: Option<Text>,
         message: Option<MessageName>,
         /// Whether the queue kept the copy all the same, where it tells: SQS answers with
         /// success either way.
@@ -223,7 +223,7 @@ pub enum Event {
     /// A receiver changed how long a message stays invisible.
     VisibilityChanged {
         call: CallId,
-        receipt: String,
+        receipt: Text,
         message: Option<MessageName>,
         /// Seconds from now.
         seconds: i64,
@@ -236,8 +236,8 @@ pub enum Event {
     Revoked { receipts: Vec<String> },
     /// The harness made an orphaned delivery visible at once.
     Expired {
-        receipt: String,
-        message_id: String,
+        receipt: Text,
+        message_id: Text,
         message: Option<MessageName>,
         owner: Incarnation,
         /// For how many seconds a message of its queue may stay hidden, if that is known.
@@ -257,7 +257,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeated: bool,
         message: Option<MessageName>,
-        job: Option<String>,
+        job: Option<Text>,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
         others: List<Other>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -308,7 +308,7 @@ pub enum Event {
     Made {
         message: MessageName,
         parent: Option<MessageName>,
-        job: String,
+        job: Text,
         stage: StageName,
         call: CallId,
     },
@@ -320,14 +320,14 @@ pub enum Event {
         probe: bool,
     },
     /// The client knows the job's id.
-    Accepted { message: MessageName, job: String },
+    Accepted { message: MessageName, job: Text },
     /// The client gave up, or was refused.
     Refused {
         message: MessageName,
         reason: String,
     },
     /// An id was found to mean a message.
-    Alias { id: String, message: MessageName },
+    Alias { id: Text, message: MessageName },
 
     /// A fault was armed.
     Armed {

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::Text;
+
 /// Values by texts, in the order of those. Inserting takes linear time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SmallMap<V>(Vec<(String, V)>);
+pub struct SmallMap<V>(Vec<(Text, V)>);
 
 impl<V> Default for SmallMap<V> {
     fn default() -> Self {
@@ -25,12 +27,12 @@ impl<V> SmallMap<V> {
         self.place(key.borrow()).ok().map(|place| &self.0[place].1)
     }
 
-    pub fn insert(&mut self, key: &str, value: V) {
+    pub fn insert(&mut self, key: &Text, value: V) {
         match self.place(key) {
             Ok(place) => self.0[place].1 = value,
             Err(place) => {
                 self.0.reserve_exact(1);
-                self.0.insert(place, (key.to_owned(), value));
+                self.0.insert(place, (key.clone(), value));
             }
         }
     }
@@ -49,11 +51,11 @@ impl<V> SmallMap<V> {
         self.0.is_empty()
     }
 
-    pub fn pairs(&self) -> impl Iterator<Item = (&String, &V)> {
+    pub fn pairs(&self) -> impl Iterator<Item = (&Text, &V)> {
         self.0.iter().map(|(key, value)| (key, value))
     }
 
-    pub fn keys(&self) -> impl Iterator<Item = &String> {
+    pub fn keys(&self) -> impl Iterator<Item = &Text> {
         self.0.iter().map(|(key, _)| key)
     }
 
@@ -65,7 +67,7 @@ impl<V> SmallMap<V> {
 impl<V> From<BTreeMap<String, V>> for SmallMap<V> {
     fn from(map: BTreeMap<String, V>) -> Self {
         let mut pairs = Vec::with_capacity(map.len());
-        pairs.extend(map);
+        pairs.extend(map.into_iter().map(|(key, value)| (Text::from(key), value)));
         Self(pairs)
     }
 }
@@ -78,7 +80,7 @@ impl<V: Serialize> Serialize for SmallMap<V> {
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for SmallMap<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        BTreeMap::deserialize(deserializer).map(Self::from)
+        BTreeMap::<String, V>::deserialize(deserializer).map(Self::from)
     }
 }
 
@@ -97,7 +99,7 @@ mod tests {
             for (key, value) in steps {
                 prop_assert_eq!(small.get(&key), model.get(&key));
                 if let Some(value) = value {
-                    small.insert(&key, value);
+                    small.insert(&key.as_str().into(), value);
                     model.insert(key, value);
                 } else {
                     small.remove(&key);

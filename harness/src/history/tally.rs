@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use indexmap::IndexMap;
 
 use super::naming::{Kills, place};
-use super::{Entry, Event, Shared};
+use super::{Entry, Event, Shared, Text};
 use crate::ids::{Incarnation, MessageName, RoleName, StageName};
 use crate::shape::Shape;
 
@@ -21,8 +21,8 @@ pub struct Tally {
     calls: HashMap<RoleName, usize>,
     /// The calls of each process by their kind.
     made: IndexMap<Incarnation, IndexMap<NonZeroU32, OfKind>>,
-    jobs: HashMap<MessageName, String>,
-    aliases: HashMap<MessageName, String>,
+    jobs: HashMap<MessageName, Text>,
+    aliases: HashMap<MessageName, Text>,
     /// Kept for the naming of deaths.
     pub(super) kills: Kills,
 }
@@ -208,7 +208,7 @@ impl Tally {
     }
 
     /// The job id of a message: as its client was told, else as it first was seen to mean it.
-    pub fn job(&self, message: &MessageName) -> Option<&String> {
+    pub fn job(&self, message: &MessageName) -> Option<&Text> {
         self.jobs.get(message).or_else(|| self.aliases.get(message))
     }
 }
@@ -246,7 +246,7 @@ mod tests {
     #[test]
     fn what_the_client_was_told_goes_before_what_was_seen() {
         let alias = |id: &str| Event::Alias {
-            id: id.to_owned(),
+            id: id.into(),
             message: "M1".into(),
         };
         let seen = Story::new().then(alias("first")).then(alias("second"));

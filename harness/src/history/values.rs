@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, SmallMap};
+use super::{Blob, SmallMap, Text};
 use crate::ids::MessageName;
 
 /// A further job of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Other {
     /// The job id or name as it stood in the request.
-    pub job: String,
+    pub job: Text,
     /// The message, if known.
     pub message: Option<MessageName>,
 }

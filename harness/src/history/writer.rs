@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use rustc_hash::FxHashSet;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
@@ -57,6 +58,7 @@ struct Inner {
     look: usize,
     thinning: Thinning,
     kinds: Kinds,
+    texts: FxHashSet<Text>,
     tally: Tally,
     observers: Vec<Observer>,
     /// The names of the contents that are on the shelf.
@@ -130,6 +132,7 @@ impl History {
                 look: LOOK,
                 thinning: Thinning::default(),
                 kinds: Kinds::default(),
+                texts: FxHashSet::default(),
                 tally: Tally::default(),
                 observers: Vec::new(),
                 shelved: HashSet::new(),
@@ -217,6 +220,7 @@ impl History {
         }
         taken.give_back(&mut entry.event);
         entry.event.forget_content();
+        entry.event.share_texts(&mut inner.texts);
         for observer in &inner.observers {
             observer(&entry);
         }

@@ -1,13 +1,13 @@
 //! An account: everything that the history proves about one message.
 
-use crate::history::SmallMap;
+use crate::history::{SmallMap, Text};
 use crate::ids::{CallId, Incarnation};
 
 /// What the history proves about one message.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
     /// Its job id, once the client knew it.
-    pub job: Option<String>,
+    pub job: Option<Text>,
     /// Where its client learned that it was accepted.
     pub accepted: Option<u64>,
     /// Where each series begins: at its submission, and at every replay.
@@ -41,7 +41,7 @@ pub struct Deletion {
     pub began: u64,
     pub call: CallId,
     /// The copy, if its delivery was witnessed.
-    pub copy: Option<String>,
+    pub copy: Option<Text>,
     /// Who asked for it; none: no process of the system.
     pub by: Option<Incarnation>,
 }
@@ -89,7 +89,7 @@ impl Account {
     }
 
     /// Copies that a queue took and that nobody deleted.
-    pub fn left(&self) -> Vec<&String> {
+    pub fn left(&self) -> Vec<&Text> {
         self.sent
             .keys()
             .filter(|copy| self.deleted.get(*copy).is_none())

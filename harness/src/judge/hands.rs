@@ -205,7 +205,7 @@ mod tests {
             .delivered("M1", "one")
             .then(Event::VisibilityChanged {
                 call: CallId(9),
-                receipt: "one-1".to_owned(),
+                receipt: "one-1".into(),
                 message: None,
                 seconds: 0,
             })

@@ -11,7 +11,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use self::entering::{Happened, Write};
 use super::names::IdMeanings;
 use super::{Account, Deletion, Evidence, work};
-use crate::history::{Entry, Event};
+use crate::history::{Entry, Event, Text};
 use crate::ids::{CallId, MessageName, StageName};
 use crate::manifest::{Manifest, Recognise};
 
@@ -23,18 +23,18 @@ pub struct Ledger {
     /// Writes that an outside service performed for no message: where, and the job's id
     /// as it stood in the request. What is for a group, or for nobody by a stage of the fleet,
     /// is none of them.
-    pub strange_writes: BTreeSet<(u64, Option<String>)>,
+    pub strange_writes: BTreeSet<(u64, Option<Text>)>,
     /// The last entry that was read.
     read: u64,
     names: IdMeanings,
     /// All copies that a queue took or handed over, foreign ones too.
-    copies: FxHashMap<String, Copy>,
+    copies: FxHashMap<Text, Copy>,
     /// Copies by the ids in them that no client knows yet.
-    awaited: FxHashMap<String, Vec<String>>,
+    awaited: FxHashMap<Text, Vec<Text>>,
     /// Writes and repetitions by the job that no client knows yet.
-    unclaimed: FxHashMap<String, Vec<(u64, Write)>>,
+    unclaimed: FxHashMap<Text, Vec<(u64, Write)>>,
     /// Receipts that are no longer in force: outdated, expired or given back.
-    over: FxHashSet<String>,
+    over: FxHashSet<Text>,
     redelivered: bool,
     /// Where calls to queues began.
     began: FxHashMap<CallId, u64>,
@@ -48,7 +48,7 @@ struct Copy {
     /// Whether it was deleted.
     deleted: bool,
     /// Where its latest delivery stands, and by which receipt.
-    latest: Option<(u64, String)>,
+    latest: Option<(u64, Text)>,
     /// Whether it may be another way: its deletion was asked for by a receipt that was no
     /// longer in force. A queue answers that with success, whatever it does.
     undecided: bool,
@@ -261,20 +261,20 @@ impl Ledger {
     }
 
     /// Finds out whose a copy is that was sent, now or once a client knows one of its ids.
-    fn name_one(&mut self, copy: &str, message: Option<&MessageName>, ids: &[String]) {
+    fn name_one(&mut self, copy: &Text, message: Option<&MessageName>, ids: &[String]) {
         if let Some(named) = message.or_else(|| self.names.of_jobs(ids)).cloned() {
             self.name(copy, &named);
             return;
         }
         for id in ids {
-            let copies = self.awaited.entry(id.clone()).or_default();
-            copies.push(copy.to_owned());
+            let copies = self.awaited.entry(id.as_str().into()).or_default();
+            copies.push(copy.clone());
         }
     }
 
     /// A copy with the ids of several jobs is a copy of each of them.
-    fn name_each(&mut self, id: &str, message: Option<&MessageName>, ids: &[String]) {
-        let copy = self.copies.entry(id.to_owned()).or_default();
+    fn name_each(&mut self, id: &Text, message: Option<&MessageName>, ids: &[String]) {
+        let copy = self.copies.entry(id.clone()).or_default();
         let carried = copy.carries.get_or_insert_default();
         // A receiver may have had it before its sender had the answer.
         if let Some(first) = self.names.of_copy(id)
@@ -283,7 +283,7 @@ impl Ledger {
         {
             let account = self.accounts.get(first).into_iter();
             let deletions = account.flat_map(|account| &account.deletions);
-            let of_copy = deletions.filter(|one| one.copy.as_deref() == Some(id));
+            let of_copy = deletions.filter(|one| one.copy.as_ref() == Some(id));
             copy.unnamed.push(Happened::Delivered(at));
             copy.unnamed.extend(of_copy.cloned().map(Happened::Deleted));
         }
@@ -295,11 +295,11 @@ impl Ledger {
 
     /// A copy that is handed over again is in its queue again, whatever was answered to a
     /// deletion before.
-    fn received(&mut self, id: &str, seq: u64, receipt: &str) {
-        let copy = self.copies.entry(id.to_owned()).or_default();
+    fn received(&mut self, id: &Text, seq: u64, receipt: &Text) {
+        let copy = self.copies.entry(id.clone()).or_default();
         copy.deleted = false;
         copy.undecided = false;
-        if let Some((_, earlier)) = copy.latest.replace((seq, receipt.to_owned())) {
+        if let Some((_, earlier)) = copy.latest.replace((seq, receipt.clone())) {
             self.over.insert(earlier);
             self.redelivered = true;
         }
@@ -336,13 +336,7 @@ impl Ledger {
         }
     }
 
-    fn wrote(
-        &mut self,
-        seq: u64,
-        what: Write,
-        message: Option<&MessageName>,
-        job: Option<&String>,
-    ) {
+    fn wrote(&mut self, seq: u64, what: Write, message: Option<&MessageName>, job: Option<&Text>) {
         let message = message.or_else(|| self.names.of_job(job?));
         if let Some(message) = message.cloned() {
             self.of_mut(&message).enter_write(seq, what);
@@ -358,18 +352,18 @@ impl Ledger {
     }
 
     /// A client knows its job: what was done for it before is its message's.
-    fn know_job(&mut self, job: &str, message: &MessageName) {
+    fn know_job(&mut self, job: &Text, message: &MessageName) {
         self.names.learn_job(job, message);
         for copy in self.awaited.remove(job).unwrap_or_default() {
             self.name(&copy, message);
         }
         for (seq, what) in self.unclaimed.remove(job).unwrap_or_default() {
-            self.strange_writes.remove(&(seq, Some(job.to_owned())));
+            self.strange_writes.remove(&(seq, Some(job.clone())));
             self.of_mut(message).enter_write(seq, what);
         }
     }
 
-    fn name(&mut self, id: &str, message: &MessageName) {
+    fn name(&mut self, id: &Text, message: &MessageName) {
         let untold = match self.copies.get_mut(id) {
             Some(Copy {
                 carries: Some(carried),
@@ -389,8 +383,8 @@ impl Ledger {
         }
     }
 
-    fn happened(&mut self, id: &str, happened: Happened) {
-        let copy = self.copies.entry(id.to_owned()).or_default();
+    fn happened(&mut self, id: &Text, happened: Happened) {
+        let copy = self.copies.entry(id.clone()).or_default();
         if let Some(carried) = &copy.carries {
             for message in carried {
                 let account = self.accounts.entry(message.clone()).or_default();

@@ -3,15 +3,15 @@
 use rustc_hash::FxHashMap;
 
 use super::Evidence;
-use crate::history::Event;
+use crate::history::{Event, Text};
 use crate::ids::MessageName;
 
 /// What ids mean. A system may send, receive or write before its client knows what for,
 /// so a name may come after what it names.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdMeanings {
-    jobs: FxHashMap<String, MessageName>,
-    copies: FxHashMap<String, MessageName>,
+    jobs: FxHashMap<Text, MessageName>,
+    copies: FxHashMap<Text, MessageName>,
     /// Whether one id was said to mean two messages.
     contradicted: bool,
     /// Whether they come from the whole history: nothing is learnt any more.
@@ -35,19 +35,19 @@ impl IdMeanings {
                     ids,
                     ..
                 } => (
-                    message_id.as_str(),
+                    message_id,
                     message.as_ref().or_else(|| names.of_jobs(ids)).cloned(),
                 ),
                 Event::Delivered {
                     message_id,
                     message,
                     ..
-                } => (message_id.as_str(), message.clone()),
-                Event::Alias { id, message } => (id.as_str(), Some(message.clone())),
+                } => (message_id, message.clone()),
+                Event::Alias { id, message } => (id, Some(message.clone())),
                 _ => continue,
             };
             if let Some(message) = message {
-                names.copies.insert(copy.to_owned(), message);
+                names.copies.insert(copy.clone(), message);
             }
         }
         names.settled = true;
@@ -67,20 +67,20 @@ impl IdMeanings {
     }
 
     pub(super) fn of_jobs(&self, ids: &[String]) -> Option<&MessageName> {
-        ids.iter().find_map(|id| self.jobs.get(id))
+        ids.iter().find_map(|id| self.jobs.get(id.as_str()))
     }
 
     pub(super) fn of_copy(&self, copy: &str) -> Option<&MessageName> {
         self.copies.get(copy)
     }
 
-    pub(super) fn learn_job(&mut self, job: &str, message: &MessageName) {
+    pub(super) fn learn_job(&mut self, job: &Text, message: &MessageName) {
         if !self.settled {
             self.contradicted |= learn(&mut self.jobs, job, message);
         }
     }
 
-    pub(super) fn learn_copy(&mut self, copy: &str, message: &MessageName) {
+    pub(super) fn learn_copy(&mut self, copy: &Text, message: &MessageName) {
         if !self.settled {
             self.contradicted |= learn(&mut self.copies, copy, message);
         }
@@ -88,10 +88,10 @@ impl IdMeanings {
 }
 
 /// True: it meant another message.
-fn learn(names: &mut FxHashMap<String, MessageName>, id: &str, message: &MessageName) -> bool {
+fn learn(names: &mut FxHashMap<Text, MessageName>, id: &Text, message: &MessageName) -> bool {
     if let Some(known) = names.get(id) {
         return known != message;
     }
-    names.insert(id.to_owned(), message.clone());
+    names.insert(id.clone(), message.clone());
     false
 }

@@ -130,7 +130,7 @@ impl Story {
             })
             .then(Event::Accepted {
                 message: message.into(),
-                job: job(message),
+                job: job(message).into(),
             })
     }
 
@@ -168,8 +168,8 @@ impl Story {
         let call = self.next_call();
         self.then(Event::Sent {
             call,
-            queue: "orders".to_owned(),
-            message_id: copy.to_owned(),
+            queue: "orders".into(),
+            message_id: copy.into(),
             message: Some(message.into()),
             ids: Vec::new(),
         })
@@ -181,8 +181,8 @@ impl Story {
         let call = CallId(told.calls);
         told.then(Event::Sent {
             call,
-            queue: queue.to_owned(),
-            message_id: copy.to_owned(),
+            queue: queue.into(),
+            message_id: copy.into(),
             message: Some(message.into()),
             ids: Vec::new(),
         })
@@ -252,8 +252,8 @@ impl Story {
         self.then(Event::Deleted {
             call,
             author: Author::Process(packer(1)),
-            receipt: format!("{copy}-receipt"),
-            message_id: Some(copy.to_owned()),
+            receipt: format!("{copy}-receipt").into(),
+            message_id: Some(copy.into()),
             message: Some(message.into()),
             kept: None,
         })
@@ -268,7 +268,7 @@ impl Story {
             write: true,
             repeated: false,
             message: Some(message.into()),
-            job: Some(job(message)),
+            job: Some(job(message).into()),
             others: Vec::new().into(),
             group: None,
             bare: false,

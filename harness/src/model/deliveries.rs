@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::history::{Entry, Event};
+use crate::history::{Entry, Event, Text};
 use crate::ids::{CallId, ConnectionId, DependencyName, Incarnation, MessageName};
 use crate::index::Index;
 
@@ -80,8 +80,8 @@ pub struct Deliveries {
     held_by: Index<Incarnation, String>,
     of_message: Index<MessageName, String>,
     of_copy: HashMap<String, String>,
-    /// What a receiver may still say of a delivery that is over.
-    over: HashMap<String, DeliveredCopy>,
+    /// By receipt, for good: a receiver may still speak of a delivery that is over.
+    known: HashMap<Text, DeliveredCopy>,
     /// Receipts by the entry of their delivery, while nobody knows whose it is.
     unnamed: HashMap<u64, String>,
     /// Those that were reaped: what they had is settled when they are drained.
@@ -93,7 +93,7 @@ pub struct Deliveries {
 /// What is known of a delivery for good.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeliveredCopy {
-    pub message_id: String,
+    pub message_id: Text,
     pub message: Option<MessageName>,
 }
 
@@ -128,6 +128,19 @@ impl Deliveries {
         let Some((delivery, deliverable)) = Delivery::of(&entry.event) else {
             return;
         };
+        if let Event::Delivered {
+            receipt,
+            message_id,
+            message,
+            ..
+        } = &entry.event
+        {
+            let copy = DeliveredCopy {
+                message_id: message_id.clone(),
+                message: message.clone(),
+            };
+            self.known.insert(receipt.clone(), copy);
+        }
         let receipt = delivery.receipt.clone();
         if delivery.message.is_none() {
             self.unnamed.insert(entry.seq, receipt.clone());
@@ -164,7 +177,6 @@ impl Deliveries {
         if let Some(message) = &delivery.message {
             self.of_message.insert(message.clone(), receipt.clone());
         }
-        self.over.remove(&receipt);
         self.open.insert(receipt, delivery);
     }
 
@@ -175,8 +187,7 @@ impl Deliveries {
 
     /// What is known of a delivery, also if it is over.
     pub fn known(&self, receipt: &str) -> Option<DeliveredCopy> {
-        let open = self.open.get(receipt).map(DeliveredCopy::of);
-        open.or_else(|| self.over.get(receipt).cloned())
+        self.known.get(receipt).cloned()
     }
 
     /// It became known whose delivery an entry told of.
@@ -184,11 +195,12 @@ impl Deliveries {
         let Some(receipt) = self.unnamed.remove(&entry) else {
             return;
         };
+        if let Some(known) = self.known.get_mut(receipt.as_str()) {
+            known.message.get_or_insert_with(|| message.clone());
+        }
         if let Some(open) = self.open.get_mut(&receipt) {
             let whose = open.message.get_or_insert_with(|| message.clone());
             self.of_message.insert(whose.clone(), receipt);
-        } else if let Some(over) = self.over.get_mut(&receipt) {
-            over.message.get_or_insert_with(|| message.clone());
         }
     }
 
@@ -203,8 +215,6 @@ impl Deliveries {
             self.of_message.remove(message, receipt);
         }
         self.of_copy.remove(&delivery.message_id);
-        self.over
-            .insert(receipt.to_owned(), DeliveredCopy::of(&delivery));
     }
 
     fn end_all_of(&mut self, owner: &Incarnation) {
@@ -267,15 +277,6 @@ impl Deliveries {
     }
 }
 
-impl DeliveredCopy {
-    fn of(delivery: &Delivery) -> Self {
-        Self {
-            message_id: delivery.message_id.clone(),
-            message: delivery.message.clone(),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -327,7 +328,19 @@ mod tests {
         let owner = delivery("", "", 1).owner;
         for number in 0..1_000 {
             let (receipt, copy) = (format!("r{number}"), format!("m{number}"));
-            deliveries.deliver(delivery(&receipt, &copy, 1));
+            let event = Event::Delivered {
+                call: CallId(1),
+                via: Some((ConnectionId(1), "queue".into())),
+                author: crate::ids::Author::Process(owner.clone()),
+                queue: "jobs".into(),
+                message_id: copy.into(),
+                receipt: receipt.into(),
+                message: None,
+                deliverable: true,
+                body: None,
+            };
+            let (seq, at_us) = (number + 1, 0);
+            deliveries.apply(&Entry { seq, at_us, event });
             if number > 0 {
                 deliveries.end(&format!("r{}", number - 1));
             }
@@ -336,7 +349,7 @@ mod tests {
         }
         assert_eq!(deliveries.of_copy.len(), 1);
         assert!(deliveries.get("r1").is_none());
-        assert_eq!(deliveries.known("r1").unwrap().message_id, "m1");
+        assert_eq!(deliveries.known("r1").unwrap().message_id.as_str(), "m1");
         deliveries.touch("r1");
         assert!(deliveries.get("r1").is_none());
         deliveries.end("r999");

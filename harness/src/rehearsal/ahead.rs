@@ -31,7 +31,7 @@ impl Sends {
                     ..
                 } if message.as_ref().is_none_or(|message| message == of) => {
                     self.possible
-                        .insert(entry.seq, (message_id.clone(), queue.clone()));
+                        .insert(entry.seq, (message_id.to_string(), queue.to_string()));
                 }
                 Event::Named { entry, message } if message != of => {
                     self.possible.remove(entry);

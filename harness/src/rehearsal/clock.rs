@@ -82,7 +82,7 @@ mod tests {
         assert_eq!(hides(&story), Some(30));
         let story = story.then(Event::VisibilityChanged {
             call,
-            receipt: receipt.clone(),
+            receipt: receipt.as_str().into(),
             message: None,
             seconds: 5,
         });

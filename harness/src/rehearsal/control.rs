@@ -77,7 +77,7 @@ impl Rehearsal {
     fn copies_in_order(&self, message: &MessageName) -> Vec<String> {
         let mut copies: Vec<String> = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
-                Event::Sent { message_id, .. } => Some(message_id.clone()),
+                Event::Sent { message_id, .. } => Some(message_id.to_string()),
                 _ => None,
             });
             sent.collect()

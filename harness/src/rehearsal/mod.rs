@@ -403,6 +403,6 @@ impl Rehearsal {
     /// durable. A message that the harness put on a queue goes by its `MessageId`.
     pub fn job_of(&self, message: &MessageName) -> Option<String> {
         let history = self.coordinator.history();
-        history.tally(|tally| tally.job(message).cloned())
+        history.tally(|tally| tally.job(message).map(ToString::to_string))
     }
 }

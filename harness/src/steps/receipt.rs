@@ -114,7 +114,7 @@ mod tests {
     fn receipts_are_counted_before_they_are_found_untouched() {
         let released = |receipt: &str| Event::VisibilityChanged {
             call: CallId(1),
-            receipt: receipt.to_owned(),
+            receipt: receipt.into(),
             message: None,
             seconds: 0,
         };

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ended::queue_of;
 use super::record::{LaneOf, Lanes, is_followed};
-use crate::history::{Entry, Event};
+use crate::history::{Entry, Event, Text};
 use crate::ids::{CallId, DependencyName, FaultId, Incarnation, MessageName};
 use crate::judge::Evidence;
 use crate::protocol::Receiving;
@@ -60,8 +60,8 @@ struct Open {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Life(Incarnation),
-    Hand(String),
-    Waiting(String),
+    Hand(Text),
+    Waiting(Text),
     Held(CallId),
     Outage(FaultId),
     Stopped(Incarnation),
@@ -80,7 +80,7 @@ struct SpanBuilder<'a, 'l> {
     outages: HashMap<FaultId, (DependencyName, String)>,
     callers: HashMap<CallId, Incarnation>,
     /// Where each copy lies.
-    queues: HashMap<String, String>,
+    queues: HashMap<Text, Text>,
 }
 
 pub(super) fn of(
@@ -234,14 +234,13 @@ impl SpanBuilder<'_, '_> {
                 message,
                 ..
             } => {
-                self.queues
-                    .insert(message_id.to_string(), queue.to_string());
-                self.end(&Key::Waiting(message_id.to_string()), entry);
+                self.queues.insert(message_id.clone(), queue.clone());
+                self.end(&Key::Waiting(message_id.clone()), entry);
                 if let Some(holder) = author.incarnation() {
                     let lane = self.lanes.at(LaneOf::Process, &holder.to_string());
                     let (_, name) = queue_of(self.evidence.manifest, queue);
                     let text = format!("in the hand of {holder}, from {name}");
-                    let key = Key::Hand(receipt.to_string());
+                    let key = Key::Hand(receipt.clone());
                     let of = message.as_slice();
                     self.begin(key, lane, entry, (Lasting::Hand, text), of);
                 }
@@ -276,11 +275,11 @@ impl SpanBuilder<'_, '_> {
         }
     }
 
-    fn waits(&mut self, entry: &Entry, copy: &str, queue: &str, message: Option<&MessageName>) {
+    fn waits(&mut self, entry: &Entry, copy: &Text, queue: &str, message: Option<&MessageName>) {
         let (_, name) = queue_of(self.evidence.manifest, queue);
         let lane = self.lanes.at(LaneOf::Queue, &name);
         let text = format!("lies in {name}");
-        let key = Key::Waiting(copy.to_owned());
+        let key = Key::Waiting(copy.clone());
         let of = message.map(std::slice::from_ref).unwrap_or_default();
         self.begin(key, lane, entry, (Lasting::Waiting, text), of);
     }

@@ -93,10 +93,8 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
                 message_id,
                 message: Some(message),
                 ..
-            } => {
-                messages.entry(message_id).or_insert(message);
             }
-            Event::Delivered {
+            | Event::Delivered {
                 message_id,
                 message: Some(message),
                 ..

@@ -96,7 +96,7 @@ mod tests {
         let receipt = format!("copy-{}", story.last_call().0);
         let story = story.then(Event::VisibilityChanged {
             call: CallId(90),
-            receipt: receipt.clone(),
+            receipt: receipt.as_str().into(),
             message: Some("M1".into()),
             seconds,
         });
@@ -106,8 +106,8 @@ mod tests {
             story
         };
         story.then(Event::Expired {
-            receipt,
-            message_id: "copy".to_owned(),
+            receipt: receipt.into(),
+            message_id: "copy".into(),
             message: Some("M1".into()),
             owner: packer(1),
             allowed: Some(30),
@@ -155,8 +155,8 @@ mod tests {
             .then(delivered)
             .exited(DeathCause::Ordered, &["M1"])
             .then(Event::Expired {
-                receipt: format!("copy-{}", call.0),
-                message_id: "copy".to_owned(),
+                receipt: format!("copy-{}", call.0).into(),
+                message_id: "copy".into(),
                 message: Some("M1".into()),
                 owner: packer(1),
                 allowed: Some(30),

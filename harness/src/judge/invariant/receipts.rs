@@ -101,8 +101,8 @@ mod tests {
         let story = story.then(Event::Deleted {
             call,
             author: Author::Process(packer(1)),
-            receipt: receipt.clone(),
-            message_id: Some("copy".to_owned()),
+            receipt: receipt.as_str().into(),
+            message_id: Some("copy".into()),
             message: Some("M1".into()),
             kept: None,
         });

@@ -323,7 +323,7 @@ mod tests {
         let receipt = format!("copy-{}", received().last_call().0);
         let given_back = received().then(Event::VisibilityChanged {
             call: CallId(900),
-            receipt,
+            receipt: receipt.into(),
             message: Some("M1".into()),
             seconds: 0,
         });

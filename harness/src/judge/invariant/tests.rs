@@ -287,7 +287,7 @@ mod writing {
                 write: true,
                 repeated: false,
                 message: None,
-                job: Some(crate::judge::story::job("M1")),
+                job: Some(crate::judge::story::job("M1").into()),
                 others: Vec::new().into(),
                 group: None,
                 bare: false,
@@ -336,7 +336,7 @@ mod telling {
     fn told(story: Story, message: &str, job: String) -> Story {
         story.declared(message, None).then(Event::Accepted {
             message: message.into(),
-            job,
+            job: job.into(),
         })
     }
 

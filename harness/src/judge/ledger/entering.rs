@@ -1,5 +1,6 @@
 //! What is entered in an account, each thing at its place in the history.
 
+use crate::history::Text;
 use crate::ids::CallId;
 use crate::judge::{Account, Deletion};
 
@@ -18,7 +19,7 @@ pub(super) enum Write {
 
 impl Account {
     /// Enters what happened to a copy, at its place: it may have become known late.
-    pub(super) fn enter(&mut self, copy: Option<&str>, happened: Happened) {
+    pub(super) fn enter(&mut self, copy: Option<&Text>, happened: Happened) {
         match happened {
             Happened::Sent(seq) => {
                 self.took(copy, seq);
@@ -44,7 +45,7 @@ impl Account {
         }
     }
 
-    fn took(&mut self, copy: Option<&str>, seq: u64) {
+    fn took(&mut self, copy: Option<&Text>, seq: u64) {
         if let Some(copy) = copy.filter(|copy| self.sent.get(*copy).is_none()) {
             self.sent.insert(copy, seq);
         }

@@ -98,7 +98,7 @@ fn a_write_for_a_job_that_nobody_ever_knows_stays_strange() {
         .iter()
         .map(|(_, job)| job.clone())
         .collect();
-    assert_eq!(jobs, [Some(job("M1"))]);
+    assert_eq!(jobs, [Some(job("M1").into())]);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn an_id_that_is_said_to_mean_two_messages_means_the_last_one_everywhere() {
     let twice = |story: Story| {
         story.then(Event::Accepted {
             message: "M2".into(),
-            job: job("M1"),
+            job: job("M1").into(),
         })
     };
     let story = unnamed(&Story::new().shipped("M1").accepted("M2"));
@@ -193,8 +193,8 @@ fn asks_to_delete(story: Story, receipt: &str, kept: Option<bool>) -> Story {
     asked.then(Event::Deleted {
         call,
         author: crate::ids::Author::Process(crate::judge::story::packer(1)),
-        receipt: receipt.to_owned(),
-        message_id: Some("copy".to_owned()),
+        receipt: receipt.into(),
+        message_id: Some("copy".into()),
         message: Some("M1".into()),
         kept,
     })
@@ -247,8 +247,8 @@ fn in_one_envelope() -> Story {
         .called(&packer(1), "SendMessage orders");
     let sent = Event::Sent {
         call: sending.last_call(),
-        queue: "run-1-orders".to_owned(),
-        message_id: "both".to_owned(),
+        queue: "run-1-orders".into(),
+        message_id: "both".into(),
         message: Some("M1".into()),
         ids: vec!["job-of-M1".to_owned(), "job-of-M2".to_owned()],
     };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashSet;
 
 use super::{listed, named};
-use crate::history::{Attribution, Event};
+use crate::history::{Attribution, Event, Text};
 use crate::ids::{DependencyName, MessageName, RoleName, StageName};
 use crate::judge::{Evidence, Finding, Ledger};
 use crate::manifest::{Binding, Pattern};
@@ -32,7 +32,7 @@ fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     if of_nobody.is_empty() {
         return Vec::new();
     }
-    let mut strange: BTreeMap<&MessageName, &String> = ledger
+    let mut strange: BTreeMap<&MessageName, &Text> = ledger
         .accounts
         .iter()
         .filter_map(|(message, account)| Some((message, account.job.as_ref()?)))

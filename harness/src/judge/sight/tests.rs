@@ -139,8 +139,8 @@ fn job_ids_that_the_system_never_uses_are_no_job_ids() {
     let call = told.last_call();
     let nobodys = told.clone().then(Event::Sent {
         call,
-        queue: "orders".to_owned(),
-        message_id: "copy".to_owned(),
+        queue: "orders".into(),
+        message_id: "copy".into(),
         message: None,
         ids: vec!["another".to_owned()],
     });
@@ -159,7 +159,7 @@ fn a_write_whose_job_cannot_be_told_is_asked_for() {
             write: true,
             repeated: false,
             message: None,
-            job: job.map(str::to_owned),
+            job: job.map(Into::into),
             others: Vec::new().into(),
             group: None,
             bare: false,

@@ -61,13 +61,13 @@ impl Coordinator {
         }
         let call = self.own_call();
         self.0.history.append(Event::Alias {
-            id: message_id.to_owned(),
+            id: message_id.into(),
             message: message.clone(),
         });
         let seq = self.0.history.append(Event::Sent {
             call,
-            queue: queue.to_owned(),
-            message_id: message_id.to_owned(),
+            queue: queue.into(),
+            message_id: message_id.into(),
             message: Some(message.clone()),
             ids: Vec::new(),
         });
@@ -90,7 +90,7 @@ impl Coordinator {
         let mut state = self.state();
         let seq = self.0.history.append(Event::Accepted {
             message: message.clone(),
-            job: job.to_owned(),
+            job: job.into(),
         });
         state.learn(job, message);
         state.activity.effects.note(&Author::Client, seq);
@@ -130,7 +130,7 @@ impl Coordinator {
             self.note_strange_write(dependency, performed);
         }
         let others = performed.others.iter().map(|job| Other {
-            job: job.clone(),
+            job: job.as_str().into(),
             message: self.state().aliases.get(job).cloned(),
         });
         let others = others.collect();
@@ -144,7 +144,7 @@ impl Coordinator {
             write: performed.write,
             repeated: performed.repeated,
             message,
-            job,
+            job: job.map(Into::into),
             others,
             group: performed.group.clone(),
             bare: performed.is_bare(),
@@ -165,8 +165,8 @@ impl Coordinator {
         let call = self.own_call();
         let seq = self.0.history.append(Event::Sent {
             call,
-            queue: queue.to_owned(),
-            message_id: to.to_owned(),
+            queue: queue.into(),
+            message_id: to.into(),
             message: None,
             ids: Vec::new(),
         });
@@ -180,8 +180,8 @@ impl Coordinator {
         self.0.history.append(Event::Deleted {
             call,
             author: Author::Client,
-            receipt,
-            message_id: Some(from.to_owned()),
+            receipt: receipt.into(),
+            message_id: Some(from.into()),
             message: message.clone(),
             kept: None,
         });

@@ -157,7 +157,7 @@ impl Coordinator {
         for id in meant.cloned().collect::<Vec<_>>() {
             if state.learn(&id, &message) {
                 self.0.history.append(Event::Alias {
-                    id,
+                    id: id.into(),
                     message: message.clone(),
                 });
             }

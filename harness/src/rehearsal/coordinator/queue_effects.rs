@@ -146,8 +146,8 @@ impl Coordinator {
         };
         let event = Event::Sent {
             call: call.id,
-            queue,
-            message_id,
+            queue: queue.into(),
+            message_id: message_id.into(),
             ids,
             message,
         };
@@ -233,7 +233,7 @@ impl State {
             let message_id = message_id?;
             let message = self.aliases.get(&message_id).cloned();
             Some(DeliveredCopy {
-                message_id,
+                message_id: message_id.into(),
                 message,
             })
         });
@@ -243,7 +243,7 @@ impl State {
             author: call.author.clone(),
             message_id: known.as_ref().map(|known| known.message_id.clone()),
             message: known.and_then(|known| known.message),
-            receipt,
+            receipt: receipt.into(),
             kept,
         };
         (event, unnamed)
@@ -254,7 +254,7 @@ impl State {
         let unnamed = of_copy(known.as_ref());
         let event = Event::VisibilityChanged {
             call: call.id,
-            receipt,
+            receipt: receipt.into(),
             message: known.and_then(|known| known.message),
             seconds,
         };
@@ -265,5 +265,5 @@ impl State {
 /// What is told of a copy whose message nobody knows yet.
 fn of_copy(known: Option<&DeliveredCopy>) -> Unnamed {
     let known = known.filter(|known| known.message.is_none())?;
-    Some((vec![known.message_id.clone()], About::Entry))
+    Some((vec![known.message_id.to_string()], About::Entry))
 }

@@ -137,7 +137,7 @@ impl Coordinator {
                     .note(&Author::Process(incarnation.clone()), at);
                 if let Some(job) = job.filter(|job| state.learn(job, message)) {
                     self.0.history.append(Event::Alias {
-                        id: job,
+                        id: job.into(),
                         message: message.clone(),
                     });
                 }

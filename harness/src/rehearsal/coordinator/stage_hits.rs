@@ -167,7 +167,7 @@ impl Coordinator {
         self.0.history.append(Event::Made {
             message: message.clone(),
             parent: parent.cloned(),
-            job: job.clone(),
+            job: job.as_str().into(),
             stage: stage.clone(),
             call: call.id,
         });
@@ -219,7 +219,7 @@ impl Coordinator {
         let mut state = self.state();
         if state.learn(id, message) {
             self.0.history.append(Event::Alias {
-                id: id.to_owned(),
+                id: id.into(),
                 message: message.clone(),
             });
             self.resolve(&mut state);

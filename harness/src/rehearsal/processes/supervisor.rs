@@ -410,8 +410,8 @@ impl Processes {
                     self.0.coordinator.history().append(Event::Deleted {
                         call,
                         author: Author::Process(owner),
-                        receipt,
-                        message_id: Some(message_id),
+                        receipt: receipt.into(),
+                        message_id: Some(message_id.into()),
                         message,
                         kept: None,
                     });
@@ -419,8 +419,8 @@ impl Processes {
                 Ok(Expiry::Visible) => {
                     visible += 1;
                     self.0.coordinator.history().append(Event::Expired {
-                        receipt,
-                        message_id,
+                        receipt: receipt.into(),
+                        message_id: message_id.into(),
                         message,
                         owner,
                         allowed,
