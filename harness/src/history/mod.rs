@@ -13,6 +13,7 @@ mod small_map;
 mod tally;
 mod text;
 mod thin;
+mod times;
 mod values;
 mod writer;
 
@@ -27,5 +28,6 @@ pub use tally::{Made, Tally};
 pub use text::{List, Shared, Text, Words};
 #[cfg(test)]
 pub(crate) use thin::Thinning;
+pub use times::Times;
 pub use values::{Attribution, Captured, Content, DeathCause, Handling, Other, Transaction};
 pub use writer::{History, HistoryError, Said};

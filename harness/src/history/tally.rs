@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use indexmap::IndexMap;
 
 use super::naming::{Kills, place};
-use super::{Entry, Event, Shared, Text};
+use super::{Entry, Event, Shared, Text, Times};
 use crate::ids::{Incarnation, MessageName, RoleName, StageName};
 use crate::shape::Shape;
 
@@ -31,7 +31,7 @@ pub struct Tally {
 #[derive(Clone, Copy, Debug)]
 pub struct Made<'t> {
     /// When, in microseconds since the rehearsal began.
-    pub at_us: &'t [u64],
+    pub at_us: &'t Times,
     /// By whom.
     pub by: &'t Incarnation,
     pub shape: &'t Shape,
@@ -40,7 +40,7 @@ pub struct Made<'t> {
 #[derive(Debug)]
 struct OfKind {
     shape: Shared<Shape>,
-    at_us: Vec<u64>,
+    at_us: Times,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -117,7 +117,7 @@ impl Tally {
                         let kinds = self.made.entry(by.clone()).or_default();
                         let of_kind = kinds.entry(*kind).or_insert_with(|| OfKind {
                             shape: shape.clone(),
-                            at_us: Vec::new(),
+                            at_us: Times::default(),
                         });
                         of_kind.at_us.push(entry.at_us);
                     }

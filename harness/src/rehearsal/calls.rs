@@ -69,7 +69,7 @@ impl Rehearsal {
             let such = made.filter(|made| {
                 shape(*made, (role, instance)).is_some_and(|shape| wanted.is(shape))
             });
-            let mut times: Vec<u64> = such.flat_map(|made| made.at_us).copied().collect();
+            let mut times: Vec<u64> = such.flat_map(|made| made.at_us.all()).collect();
             times.sort_unstable();
             times
         })
