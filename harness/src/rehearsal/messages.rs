@@ -23,15 +23,15 @@ pub(super) struct Contents(Mutex<Known>);
 struct Carried {
     kind: String,
     content: StubContent,
+    blob: Shared<Blob>,
 }
 
 #[derive(Default)]
 struct Known {
-    /// By the name that the system sees.
-    by_name: BTreeMap<String, Carried>,
+    by_name: BTreeMap<MessageName, Arc<Carried>>,
     jobs: BTreeMap<String, MessageName>,
     /// By kind: all its messages carry one copy.
-    files: BTreeMap<String, (Shared<Blob>, Bytes)>,
+    files: BTreeMap<String, Arc<Carried>>,
 }
 
 impl Contents {
@@ -39,20 +39,10 @@ impl Contents {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn declare(&self, message: &MessageName, kind: &str, content: StubContent) {
-        let carried = Carried {
-            kind: kind.to_owned(),
-            content,
-        };
-        self.known()
-            .by_name
-            .insert(message.as_str().to_owned(), carried);
-    }
-
     pub(super) fn kind(&self, message: &MessageName) -> Option<String> {
         self.known()
             .by_name
-            .get(message.as_str())
+            .get(message)
             .map(|carried| carried.kind.clone())
     }
 
@@ -63,7 +53,7 @@ impl Contents {
     pub(super) fn get(&self, message: &MessageName) -> Option<StubContent> {
         self.known()
             .by_name
-            .get(message.as_str())
+            .get(message)
             .map(|carried| carried.content.clone())
     }
 }
@@ -102,8 +92,17 @@ impl Rehearsal {
         let kind = &self.manifest.messages.kinds[&message.kind];
         let name = &message.name;
         let history = self.coordinator.history();
-        let described = |bytes: Vec<u8>| (Shared::from(history.blob(&bytes)), Bytes::from(bytes));
-        let (blob, bytes) = match &kind.content {
+        let described = |bytes: Vec<u8>| {
+            Arc::new(Carried {
+                kind: message.kind.clone(),
+                blob: history.blob(&bytes).into(),
+                content: StubContent {
+                    bytes: Bytes::from(bytes),
+                    media_type: kind.media_type.clone(),
+                },
+            })
+        };
+        let carried = match &kind.content {
             None => described(name.as_str().into()),
             Some(content) => match self.contents.known().files.entry(message.kind.clone()) {
                 Entry::Occupied(known) => known.get().clone(),
@@ -122,13 +121,9 @@ impl Rehearsal {
             message: name.clone(),
             kind: message.kind.clone(),
             kills: kind.kills.as_ref().map(ToString::to_string),
-            content: blob,
+            content: carried.blob.clone(),
         });
-        let content = StubContent {
-            bytes,
-            media_type: kind.media_type.clone(),
-        };
-        self.contents.declare(name, &message.kind, content);
+        self.contents.known().by_name.insert(name.clone(), carried);
         let (key, uuid) = (key_of(name), uuid_of(name));
         self.coordinator
             .declare(name, &[name.as_str(), &key, &uuid]);
