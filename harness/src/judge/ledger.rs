@@ -3,23 +3,26 @@
 
 mod answers;
 mod entering;
+mod queues;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use indexmap::IndexMap;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use self::entering::{Happened, Write};
-use super::names::IdMeanings;
+use self::queues::QueueCalls;
+use super::names::{ById, IdMeanings};
 use super::{Account, Deletion, Evidence, work};
 use crate::history::{Entry, Event, Text};
 use crate::ids::{CallId, MessageName, StageName};
-use crate::manifest::{Manifest, Recognise};
+use crate::manifest::Manifest;
 
 /// The accounts of all declared messages.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    /// By name.
-    pub accounts: BTreeMap<MessageName, Account>,
+    /// In the order of their names.
+    pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
     /// Writes that an outside service performed for no message: where, and the job's id
     /// as it stood in the request. What is for a group, or for nobody by a stage of the fleet,
     /// is none of them.
@@ -28,7 +31,7 @@ pub struct Ledger {
     read: u64,
     names: IdMeanings,
     /// All copies that a queue took or handed over, foreign ones too.
-    copies: FxHashMap<Text, Copy>,
+    copies: ById<Copy>,
     /// Copies by the ids in them that no client knows yet.
     awaited: FxHashMap<Text, Vec<Text>>,
     /// Writes and repetitions by the job that no client knows yet.
@@ -36,10 +39,7 @@ pub struct Ledger {
     /// Receipts that are no longer in force: outdated, expired or given back.
     over: FxHashSet<Text>,
     redelivered: bool,
-    /// Where calls to queues began.
-    began: FxHashMap<CallId, u64>,
-    /// Those of them in whose messages `recognise` names places: each value there means a job.
-    placed: FxHashSet<CallId>,
+    calls: QueueCalls,
 }
 
 /// A copy of a message.
@@ -95,8 +95,14 @@ impl Ledger {
     }
 
     fn feed_from(&mut self, evidence: Evidence<'_>) {
+        let known = self.accounts.len();
         for entry in evidence.since(self.read) {
             self.feed(evidence.manifest, entry);
+        }
+        if self.accounts.len() > known {
+            // An account is large: so each is moved once.
+            self.accounts
+                .sort_by_cached_key(|message, _| message.clone());
         }
         self.read = evidence.last();
     }
@@ -170,17 +176,7 @@ impl Ledger {
         match &entry.event {
             Event::Called {
                 call, dependency, ..
-            } if manifest
-                .dependencies
-                .get(dependency)
-                .is_none_or(|known| !known.config.queues().is_empty()) =>
-            {
-                self.began.insert(*call, seq);
-                let recognise = manifest.messages.recognise.get(dependency);
-                if matches!(recognise, Some(Recognise::Places(_))) {
-                    self.placed.insert(*call);
-                }
-            }
+            } => self.calls.enter(manifest, dependency, *call, seq),
             Event::Sent {
                 call,
                 message_id,
@@ -188,7 +184,7 @@ impl Ledger {
                 ids,
                 ..
             } => {
-                if ids.len() > 1 && self.placed.contains(call) {
+                if ids.len() > 1 && self.calls.is_placed(*call) {
                     self.name_each(message_id, message.as_ref(), ids);
                 } else {
                     self.name_one(message_id, message.as_ref(), ids);
@@ -218,7 +214,7 @@ impl Ledger {
             } if *kept != Some(true) => {
                 let deletion = Deletion {
                     at: seq,
-                    began: self.began.get(call).copied().unwrap_or(seq),
+                    began: self.calls.began(*call).unwrap_or(seq),
                     call: *call,
                     copy: message_id.clone(),
                     by: author.incarnation().cloned(),
@@ -400,7 +396,10 @@ impl Ledger {
     }
 
     fn of_mut(&mut self, message: &MessageName) -> &mut Account {
-        self.accounts.entry(message.clone()).or_default()
+        match self.accounts.get_index_of(message) {
+            Some(place) => &mut self.accounts[place],
+            None => self.accounts.entry(message.clone()).or_default(),
+        }
     }
 }
 

@@ -1,17 +1,21 @@
 //! Whose job and whose copy an id is, as a history tells it.
 
-use rustc_hash::FxHashMap;
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
 
 use super::Evidence;
 use crate::history::{Event, Text};
 use crate::ids::MessageName;
 
+/// It keeps the hashes of its keys, so it grows without reading them again.
+pub(super) type ById<V> = IndexMap<Text, V, FxBuildHasher>;
+
 /// What ids mean. A system may send, receive or write before its client knows what for,
 /// so a name may come after what it names.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdMeanings {
-    jobs: FxHashMap<Text, MessageName>,
-    copies: FxHashMap<Text, MessageName>,
+    jobs: ById<MessageName>,
+    copies: ById<MessageName>,
     /// Whether one id was said to mean two messages.
     contradicted: bool,
     /// Whether they come from the whole history: nothing is learnt any more.
@@ -88,7 +92,7 @@ impl IdMeanings {
 }
 
 /// True: it meant another message.
-fn learn(names: &mut FxHashMap<Text, MessageName>, id: &Text, message: &MessageName) -> bool {
+fn learn(names: &mut ById<MessageName>, id: &Text, message: &MessageName) -> bool {
     if let Some(known) = names.get(id) {
         return known != message;
     }

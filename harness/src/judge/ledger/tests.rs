@@ -210,12 +210,12 @@ fn what_the_queue_kept_was_not_deleted_and_what_it_deleted_was() {
     let receipt = format!("copy-{}", received.last_call().0);
     let kept = grown(&asks_to_delete(received, &receipt, Some(true)).entries());
     assert_eq!(kept.copies_left(), (1, 1));
-    assert!(kept.accounts[&"M1".into()].deletions.is_empty());
+    assert!(account(&kept, "M1").deletions.is_empty());
     // The harness ended its time, and nobody received it since.
     let (story, outdated) = deleted_late();
     let deleted = grown(&asks_to_delete(story, &outdated, Some(false)).entries());
     assert_eq!(deleted.copies_left(), (0, 0));
-    assert_eq!(deleted.accounts[&"M1".into()].deletions.len(), 1);
+    assert_eq!(account(&deleted, "M1").deletions.len(), 1);
 }
 
 #[test]
@@ -223,11 +223,11 @@ fn an_outdated_receipt_deletes_nothing_for_sure() {
     let (story, outdated) = deleted_late();
     let ledger = grown(&deletes(story.clone(), &outdated).entries());
     assert_eq!(ledger.copies_left(), (0, 1));
-    assert!(ledger.accounts[&"M1".into()].deletions.is_empty());
+    assert!(account(&ledger, "M1").deletions.is_empty());
     let current = format!("copy-{}", story.last_call().0);
     let ledger = grown(&deletes(story, &current).entries());
     assert_eq!(ledger.copies_left(), (0, 0));
-    assert_eq!(ledger.accounts[&"M1".into()].deletions.len(), 1);
+    assert_eq!(account(&ledger, "M1").deletions.len(), 1);
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn a_copy_that_comes_back_was_not_deleted() {
     let story = deletes(story, &current).delivered_from("orders-dead", "M1", "copy");
     let ledger = grown(&story.entries());
     assert_eq!(ledger.copies_left(), (1, 1));
-    assert_eq!(ledger.accounts[&"M1".into()].left().len(), 1);
+    assert_eq!(account(&ledger, "M1").left().len(), 1);
 }
 
 /// One copy for M1 and M2 is sent before the client of M2 knows its job.
