@@ -28,7 +28,8 @@ pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
 /// What was seen of attempts up to a place in a history.
 pub(super) struct Attempts<'m> {
     manifest: &'m Manifest,
-    exhausted: Option<&'m Exhausted>,
+    /// What an end at the limit is, and its stage.
+    exhausted: Option<(&'m Exhausted, &'m StageName)>,
     witness: Option<&'m Witness>,
     /// Whose answered calls to what may be the start of an attempt.
     starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
@@ -73,7 +74,10 @@ impl<'m> Attempts<'m> {
             .collect();
         Self {
             manifest,
-            exhausted: attempts.and_then(|attempts| attempts.exhausted.as_ref()),
+            exhausted: attempts.and_then(|attempts| {
+                let exhausted = attempts.exhausted.as_ref()?;
+                Some((exhausted, &manifest.terminal.get(&exhausted.end)?.stage))
+            }),
             witness,
             starting,
             of: FxHashMap::default(),
@@ -129,11 +133,9 @@ impl<'m> Attempts<'m> {
 
     fn passed(&mut self, seq: u64, stage: &StageName, message: &MessageName, captured: &Captured) {
         let replayed = self.manifest.replay.as_ref() == Some(stage);
-        let ends = self.exhausted.is_some_and(|exhausted| {
-            let end = self.manifest.terminal.get(&exhausted.end);
+        let ends = self.exhausted.is_some_and(|(exhausted, end)| {
             let labelled = exhausted.label.as_ref();
-            end.is_some_and(|end| end.stage == *stage)
-                && labelled.is_none_or(|(by, label)| captured.get(by) == Some(label))
+            end == stage && labelled.is_none_or(|(by, label)| captured.get(by) == Some(label))
         });
         let step = self.witness.map_or(0, |witness| witness.step(stage));
         if !replayed && !ends && step == 0 {

@@ -96,23 +96,22 @@ pub(super) type Counted<'a> = BTreeMap<&'a str, (i64, u64)>;
 /// The figures of the latest snapshot, by total and by who says so.
 pub(super) fn last_counted(evidence: Evidence<'_>) -> BTreeMap<&str, BTreeMap<&str, Counted<'_>>> {
     let mut figures: BTreeMap<&str, BTreeMap<&str, Counted<'_>>> = BTreeMap::new();
-    for entry in evidence.entries {
-        match &entry.event {
-            Event::Quiet => figures.clear(),
-            Event::Counted {
-                total,
-                label,
-                source,
-                value,
-            } => {
-                let label = label.as_deref().unwrap_or_default();
-                let sources = figures.entry(total).or_default();
-                sources
-                    .entry(source)
-                    .or_default()
-                    .insert(label, (*value, entry.seq));
-            }
-            _ => {}
+    let is_quiet = |entry: &Entry| matches!(entry.event, Event::Quiet);
+    let quiet = evidence.entries.iter().rposition(is_quiet);
+    for entry in &evidence.entries[quiet.unwrap_or_default()..] {
+        if let Event::Counted {
+            total,
+            label,
+            source,
+            value,
+        } = &entry.event
+        {
+            let label = label.as_deref().unwrap_or_default();
+            let sources = figures.entry(total).or_default();
+            sources
+                .entry(source)
+                .or_default()
+                .insert(label, (*value, entry.seq));
         }
     }
     figures

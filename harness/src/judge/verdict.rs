@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::resume_unwind;
 
+use rustc_hash::FxHashSet;
+
 use super::invariant::{claims, deaths};
 use super::{Evidence, Finding, Ground, Ledger, Violation, invariant, sight};
 use crate::history::{DeathCause, Entry, Event};
@@ -173,7 +175,7 @@ fn side_by_side<A, B: Send>(
 
 /// Messages that were declared and never came into the system: nothing is proven of them.
 fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
-    let submitted = submitted(evidence.entries);
+    let submitted: FxHashSet<&MessageName> = evidence.entries.iter().filter_map(came_in).collect();
     if submitted.is_empty() {
         return vec![Finding::new("no message was submitted")];
     }
@@ -181,34 +183,29 @@ fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
         .entries
         .iter()
         .filter_map(|entry| match &entry.event {
-            Event::Declared { message, .. } => Some((message, entry.seq)),
+            Event::Declared { message, .. } if !submitted.contains(message) => {
+                Some((message, entry.seq))
+            }
             _ => None,
         })
         .collect();
     declared
         .into_iter()
-        .filter(|(message, _)| !submitted.contains(message))
         .map(|(message, seq)| Finding::shown(format!("{message} was never submitted"), vec![seq]))
         .collect()
 }
 
 /// The messages that came in: from their client, or past it on a queue.
 pub fn submitted(entries: &[Entry]) -> BTreeSet<&MessageName> {
-    entries
-        .iter()
-        .filter_map(|entry| match &entry.event {
-            Event::Submitting { message, .. }
-            | Event::Sent {
-                message: Some(message),
-                ..
-            }
-            | Event::Delivered {
-                message: Some(message),
-                ..
-            } => Some(message),
-            _ => None,
-        })
-        .collect()
+    entries.iter().filter_map(came_in).collect()
+}
+
+fn came_in(entry: &Entry) -> Option<&MessageName> {
+    match &entry.event {
+        Event::Submitting { message, .. } => Some(message),
+        Event::Sent { message, .. } | Event::Delivered { message, .. } => message.as_ref(),
+        _ => None,
+    }
 }
 
 /// What the harness noted that it could not tell, and, unless doubts alone are asked for,

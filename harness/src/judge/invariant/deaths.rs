@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashSet;
+
 use crate::history::{DeathCause, Event};
 use crate::ids::{Incarnation, RoleName};
 use crate::judge::{Evidence, Finding, Violation};
@@ -34,7 +36,7 @@ enum Doubt {
 }
 
 /// An instance, what speaks of its death, and how it ended.
-type Alike = ((RoleName, u32), Doubt, String);
+type Alike<'a> = ((&'a RoleName, u32), Doubt, String);
 
 /// The deaths of one instance that ended alike.
 #[derive(Default)]
@@ -44,9 +46,9 @@ struct Group<'a> {
 }
 
 pub(in crate::judge) fn unexpected(evidence: Evidence<'_>) -> Deaths {
-    let mut callers: BTreeSet<(RoleName, u32)> = BTreeSet::new();
+    let mut callers: FxHashSet<(&RoleName, u32)> = FxHashSet::default();
     let mut words: BTreeMap<&Incarnation, String> = BTreeMap::new();
-    let mut groups: BTreeMap<Alike, Group<'_>> = BTreeMap::new();
+    let mut groups: BTreeMap<Alike<'_>, Group<'_>> = BTreeMap::new();
     let kinds = evidence.manifest.messages.kinds.values();
     let killed: BTreeSet<&RoleName> = kinds.filter_map(|kind| kind.kills.as_ref()).collect();
     // What each has in hand and nobody can name, by receipt.
@@ -115,7 +117,7 @@ pub(in crate::judge) fn unexpected(evidence: Evidence<'_>) -> Deaths {
 }
 
 impl Deaths {
-    fn of(groups: BTreeMap<Alike, Group<'_>>, words: &BTreeMap<&Incarnation, String>) -> Self {
+    fn of(groups: BTreeMap<Alike<'_>, Group<'_>>, words: &BTreeMap<&Incarnation, String>) -> Self {
         let mut deaths = Self::default();
         for ((_, doubt, how), group) in groups {
             let [first, .., last] = group.incarnations[..] else {
@@ -153,8 +155,8 @@ impl Deaths {
     }
 }
 
-fn instance(incarnation: &Incarnation) -> (RoleName, u32) {
-    (incarnation.role.clone(), incarnation.instance)
+fn instance(incarnation: &Incarnation) -> (&RoleName, u32) {
+    (&incarnation.role, incarnation.instance)
 }
 
 fn last_words(lines: &[String], log: &str) -> String {

@@ -7,7 +7,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::history::{Blob, Event};
+use crate::history::{Blob, Entry, Event};
 use crate::ids::MessageName;
 use crate::judge::attempts::Attempts;
 use crate::judge::{Evidence, Ledger, Violation};
@@ -19,6 +19,10 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let Some(rule) = attempts.and_then(|attempts| attempts.exhausted.as_ref()) else {
         return Vec::new();
     };
+    let is_record = |entry: &Entry| matches!(entry.event, Event::Exhausted { .. });
+    if !evidence.entries.iter().rev().any(is_record) {
+        return Vec::new();
+    }
     let mut violations = Vec::new();
     let mut declared: FxHashMap<&MessageName, &Blob> = FxHashMap::default();
     let mut so_far = Attempts::new(evidence.manifest);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use crate::history::Event;
+use crate::history::{Entry, Event};
 use crate::ids::{CallId, MessageName};
 use crate::judge::{Evidence, Ledger, Violation};
 
@@ -22,8 +22,8 @@ struct GroupPosition<'e> {
 }
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    let groups = groups(evidence);
-    if groups.is_empty() {
+    let is_placed = |entry: &Entry| matches!(entry.event, Event::Placed { .. });
+    if !evidence.entries.iter().any(is_placed) {
         return Vec::new();
     }
     let received = received(evidence);
@@ -39,7 +39,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         ends.min_by_key(|(seq, _)| *seq)
     };
     let mut violations = Vec::new();
-    for ((queue, group), places) in groups {
+    for ((queue, group), places) in groups(evidence) {
         let numbers: FxHashMap<&str, usize> = places.iter().map(|it| it.copy).zip(0..).collect();
         for (number, later) in places.iter().enumerate() {
             let Some((ended, end)) = first_end(later.message) else {

@@ -26,17 +26,14 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         {
             let count = |stage| counts.get(stage).copied().unwrap_or_default();
             // A passage of nobody known needs an earlier one that no other has used up.
-            let (kept, who) = match message {
-                Some(message) => (
-                    passed.contains(&(&order.after, message)),
-                    message.to_string(),
-                ),
-                None => (
-                    count(stage) <= count(&order.after),
-                    "something unknown".to_owned(),
-                ),
+            let kept = match message {
+                Some(message) => passed.contains(&(&order.after, message)),
+                None => count(stage) <= count(&order.after),
             };
             if !kept {
+                let who = message
+                    .as_ref()
+                    .map_or("something unknown", MessageName::as_str);
                 violations.push(Violation {
                     invariant: NAME,
                     text: format!("{who} passed {stage} without {}", order.after),

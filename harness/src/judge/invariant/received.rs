@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use rustc_hash::FxHashMap;
-
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
 use crate::judge::{Evidence, Ledger, Violation};
@@ -20,46 +18,54 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .filter_map(|stage| evidence.manifest.stages.get(stage))
         .flat_map(|stage| &stage.roles)
         .collect();
-    let whose = ledger.deliveries();
-    let mut receives: FxHashMap<&MessageName, Vec<u64>> = FxHashMap::default();
-    let mut starts: FxHashMap<&MessageName, Vec<u64>> = FxHashMap::default();
-    let mut convicted = BTreeSet::new();
-    let mut violations = Vec::new();
+    let mut by_others = Vec::new();
+    // With the place of its account first, the starts of a message come to stand together.
+    let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
     for entry in evidence.entries {
         match &entry.event {
             Event::Delivered { author, .. }
                 if author
                     .incarnation()
-                    .is_some_and(|by| roles.contains(&by.role)) =>
+                    .is_none_or(|by| !roles.contains(&by.role)) =>
             {
-                for message in whose.get(&entry.seq).into_iter().flatten() {
-                    receives.entry(message).or_default().push(entry.seq);
-                }
+                by_others.push(entry.seq);
             }
             Event::Stage {
                 stage,
                 message: Some(message),
                 ..
             } if witness.add.contains(stage) => {
-                let at = starts.entry(message).or_default();
-                at.push(entry.seq);
-                let started = at.len();
-                let count = receives.get(message).map_or(0, Vec::len);
-                if started > count && convicted.insert(message) {
-                    let text = format!(
-                        "{message} was received {count} times, and {started} attempts were started"
-                    );
-                    let of_receives = receives.get(message).into_iter().flatten();
-                    violations.push(Violation {
-                        invariant: NAME,
-                        text,
-                        evidence: of_receives.chain(at.iter()).copied().collect(),
-                    });
-                }
+                starts.push((ledger.accounts.get_index_of(message), message, entry.seq));
             }
             _ => {}
         }
     }
+    starts.sort_unstable();
+    let of_messages = starts.chunk_by(|one, other| one.1 == other.1);
+    let unfounded = of_messages.filter_map(|starts| {
+        let (place, message, _) = starts[0];
+        let delivered = place.map_or(&[][..], |place| &ledger.accounts[place].delivered);
+        let receives = || {
+            let all = delivered.iter().copied();
+            all.filter(|at| by_others.binary_search(at).is_err())
+        };
+        let starts = || starts.iter().map(|(_, _, at)| *at);
+        let mut unused = receives();
+        let count = starts().position(|start| unused.next().is_none_or(|at| at > start))?;
+        let started = count + 1;
+        Some(Violation {
+            invariant: NAME,
+            text: format!(
+                "{message} was received {count} times, and {started} attempts were started"
+            ),
+            evidence: receives()
+                .take(count)
+                .chain(starts().take(started))
+                .collect(),
+        })
+    });
+    let mut violations: Vec<Violation> = unfounded.collect();
+    violations.sort_by_key(|violation| violation.evidence.last().copied());
     violations
 }
 

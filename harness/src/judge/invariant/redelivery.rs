@@ -40,10 +40,30 @@ impl Hold<'_> {
 }
 
 /// A delivery that another one followed.
-struct Followed {
-    violation: Violation,
+struct Followed<'e> {
+    name: &'e str,
+    /// Each delivery: where, and to whom.
+    earlier: (u64, &'e Incarnation),
+    later: (u64, &'e Incarnation),
+    gone: Duration,
     /// Whether its owner seemed to have let go.
     let_go: bool,
+}
+
+impl Followed<'_> {
+    fn violation(&self) -> Violation {
+        Violation {
+            invariant: NAME,
+            text: format!(
+                "{} was delivered to {} {:.1} s after {} had received it, which had it in hand still, and no fault had struck",
+                self.name,
+                self.later.1,
+                self.gone.as_secs_f64(),
+                self.earlier.1
+            ),
+            evidence: vec![self.earlier.0, self.later.0],
+        }
+    }
 }
 
 /// Who has what in hand, entry by entry.
@@ -56,7 +76,7 @@ struct Watch<'e> {
     /// The copy of each receipt.
     copies: FxHashMap<&'e str, &'e str>,
     /// By receipt.
-    followed: FxHashMap<&'e str, Followed>,
+    followed: FxHashMap<&'e str, Followed<'e>>,
     callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
     /// The copies of each message that were ever held. One owner may hold thousands, so nothing
     /// looks through all holds.
@@ -143,7 +163,7 @@ impl<'e> Watch<'e> {
             if let Some(late) = self.followed.remove(receipt.as_str())
                 && late.let_go
             {
-                self.found.push(late.violation);
+                self.found.push(late.violation());
             }
         }
         if actions.iter().any(|action| action == "ReceiveMessage") {
@@ -193,24 +213,19 @@ impl<'e> Watch<'e> {
             && earlier.queue == queue.as_str()
             && !self.disturbance.is_since(earlier.asked)
         {
-            let name = self.whose.get(&entry.seq).copied().unwrap_or(message_id);
-            let gone = entry.at_us.saturating_sub(earlier.at_us);
-            let violation = Violation {
-                invariant: NAME,
-                text: format!(
-                    "{name} was delivered to {owner} {:.1} s after {} had received it, which had it in hand still, and no fault had struck",
-                    Duration::from_micros(gone).as_secs_f64(),
-                    earlier.owner
-                ),
-                evidence: vec![earlier.at, entry.seq],
-            };
             // Who gets it again itself was asking for more.
             let asked = self.asked_for_more.get(earlier.owner);
             let let_go = earlier.owner == owner || earlier.hidden || asked > Some(&earlier.used);
+            let followed = Followed {
+                name: self.whose.get(&entry.seq).copied().unwrap_or(message_id),
+                earlier: (earlier.at, earlier.owner),
+                later: (entry.seq, owner),
+                gone: Duration::from_micros(entry.at_us.saturating_sub(earlier.at_us)),
+                let_go,
+            };
             if !let_go {
-                self.found.push(violation.clone());
+                self.found.push(followed.violation());
             }
-            let followed = Followed { violation, let_go };
             self.followed.insert(earlier.receipt, followed);
         }
         if *deliverable {

@@ -17,7 +17,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
     let routes = routes(evidence);
     for (message, account) in &ledger.accounts {
-        for series in 0..account.series.len().max(1) {
+        let all = 0..account.series.len().max(1);
+        for series in all.filter(|_| account.writes.len() > 1) {
             let mut by_route: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
             for seq in &account.writes {
                 if account.series_at(*seq) == series {

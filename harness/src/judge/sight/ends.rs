@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashSet;
 
 use super::{listed, named};
-use crate::history::Event;
+use crate::history::{Entry, Event};
 use crate::ids::{Author, CallId, DependencyName, MessageName, StageName};
 use crate::judge::totals::last_counted;
 use crate::judge::{Evidence, Finding, Ledger};
@@ -28,8 +28,6 @@ pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
 struct Stages<'e> {
     passed: BTreeSet<&'e StageName>,
     of_nobody: BTreeMap<&'e StageName, Vec<u64>>,
-    /// Calls at which some stage was passed.
-    calls: FxHashSet<CallId>,
 }
 
 impl<'e> Stages<'e> {
@@ -37,18 +35,10 @@ impl<'e> Stages<'e> {
         let mut stages = Self {
             passed: BTreeSet::new(),
             of_nobody: BTreeMap::new(),
-            calls: FxHashSet::default(),
         };
         for entry in evidence.entries {
-            if let Event::Stage {
-                stage,
-                message,
-                call,
-                ..
-            } = &entry.event
-            {
+            if let Event::Stage { stage, message, .. } = &entry.event {
                 stages.passed.insert(stage);
-                stages.calls.insert(*call);
                 if message.is_none() {
                     stages.of_nobody.entry(stage).or_default().push(entry.seq);
                 }
@@ -184,6 +174,11 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
     if unsettled.is_empty() || terminal.any(|end| stages.passed.contains(&end.stage)) {
         return Vec::new();
     }
+    let passes = |entry: &Entry| match entry.event {
+        Event::Stage { call, .. } => Some(call),
+        _ => None,
+    };
+    let passing: FxHashSet<CallId> = evidence.entries.iter().filter_map(passes).collect();
     let mut asked: BTreeMap<CallId, (u64, &MessageName)> = BTreeMap::new();
     let mut found: BTreeMap<&StageName, Vec<u64>> = BTreeMap::new();
     for entry in evidence.entries {
@@ -196,7 +191,7 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
             }
             Event::Replied {
                 call, wrote: true, ..
-            } if asked.contains_key(call) && !stages.calls.contains(call) => {
+            } if asked.contains_key(call) && !passing.contains(call) => {
                 let (seq, _) = asked[call];
                 let index = evidence.entries.partition_point(|one| one.seq < seq);
                 let Event::Called {
