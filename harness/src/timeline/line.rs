@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{Entry, Event};
+use crate::history::{Entry, Event, List, Text};
 use crate::ids::{Author, CallId, FaultId, Incarnation, MessageName};
 
 /// How much a line matters to somebody who reads the course of a rehearsal.
@@ -91,15 +91,17 @@ pub struct Line {
 
 /// A call, for the lines that follow from it.
 struct Asked<'e> {
+    call: CallId,
     author: &'e Author,
-    messages: &'e [MessageName],
+    messages: &'e List<MessageName>,
     /// Its outcome, once it is known.
-    reply: Option<&'e str>,
+    reply: Option<&'e Text>,
 }
 
 /// What earlier and later entries say that a line needs.
 struct Context<'e> {
-    calls: HashMap<CallId, Asked<'e>>,
+    /// In the order of their numbers.
+    calls: Vec<Asked<'e>>,
     faults: HashMap<FaultId, &'e str>,
     /// What the names of this rehearsal's queues begin with at their server, its number
     /// left out.
@@ -108,7 +110,7 @@ struct Context<'e> {
 
 impl<'e> Context<'e> {
     fn of(entries: &'e [Entry]) -> Self {
-        let (mut calls, mut faults) = (HashMap::new(), HashMap::new());
+        let (mut calls, mut faults) = (Vec::new(), HashMap::new());
         let mut prefix = String::new();
         for entry in entries {
             match &entry.event {
@@ -120,16 +122,12 @@ impl<'e> Context<'e> {
                     ..
                 } => {
                     let asked = Asked {
+                        call: *call,
                         author,
                         messages,
                         reply: None,
                     };
-                    calls.insert(*call, asked);
-                }
-                Event::Replied { call, summary, .. } => {
-                    if let Some(asked) = calls.get_mut(call) {
-                        asked.reply = Some(summary);
-                    }
+                    calls.push(asked);
                 }
                 Event::Armed { fault, text, .. } => {
                     faults.insert(*fault, text.as_str());
@@ -137,11 +135,29 @@ impl<'e> Context<'e> {
                 _ => {}
             }
         }
-        Self {
+        calls.sort_unstable_by_key(|asked| asked.call);
+        let mut context = Self {
             calls,
             faults,
             prefix,
+        };
+        for entry in entries {
+            if let Event::Replied { call, summary, .. } = &entry.event
+                && let Some(place) = context.place(*call)
+            {
+                context.calls[place].reply = Some(summary);
+            }
         }
+        context
+    }
+
+    fn place(&self, call: CallId) -> Option<usize> {
+        let found = self.calls.binary_search_by_key(&call, |asked| asked.call);
+        found.ok()
+    }
+
+    fn reply(&self, call: CallId) -> Option<&'e Text> {
+        self.calls[self.place(call)?].reply
     }
 
     /// A text without what every rehearsal's queues are called differently by.
@@ -168,8 +184,8 @@ impl<'e> Context<'e> {
 
     /// Who made a call, and about which messages.
     fn asked(&self, call: CallId) -> (Option<&'e Author>, &'e [MessageName]) {
-        match self.calls.get(&call) {
-            Some(asked) => (Some(asked.author), asked.messages),
+        match self.place(call).map(|place| &self.calls[place]) {
+            Some(asked) => (Some(asked.author), &asked.messages[..]),
             None => (None, &[]),
         }
     }

@@ -78,7 +78,8 @@ struct SpanBuilder<'a, 'l> {
     of_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
-    callers: HashMap<CallId, Incarnation>,
+    /// Of the calls that met the trigger of a fault: who made each, once it was made.
+    callers: HashMap<CallId, Option<Incarnation>>,
     /// Where each copy lies.
     queues: HashMap<Text, Text>,
 }
@@ -89,6 +90,13 @@ pub(super) fn of(
     positions: &HashMap<MessageName, usize>,
     followed: usize,
 ) -> Vec<Span> {
+    let triggers = evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match entry.event {
+            Event::Triggered { call, .. } => call,
+            _ => None,
+        });
     let mut course = SpanBuilder {
         evidence,
         lanes,
@@ -98,7 +106,7 @@ pub(super) fn of(
         of_lane: HashMap::new(),
         spans: Vec::new(),
         outages: HashMap::new(),
-        callers: HashMap::new(),
+        callers: triggers.map(|call| (call, None)).collect(),
         queues: HashMap::new(),
     };
     for entry in evidence.entries {
@@ -287,8 +295,8 @@ impl SpanBuilder<'_, '_> {
     fn disturbance(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Called { call, author, .. } => {
-                if let Some(caller) = author.incarnation() {
-                    self.callers.insert(*call, caller.clone());
+                if let Some(caller) = self.callers.get_mut(call) {
+                    *caller = author.incarnation().cloned();
                 }
             }
             Event::Armed {
@@ -309,7 +317,8 @@ impl SpanBuilder<'_, '_> {
                     let lane = lane_of_dependency(self.evidence, self.lanes, &dependency);
                     let key = Key::Outage(*fault);
                     self.begin(key, lane, entry, (Lasting::Outage, text), &[]);
-                } else if let Some(caller) = call.and_then(|call| self.callers.get(&call)) {
+                } else if let Some(caller) = call.and_then(|call| self.callers.get(&call)?.as_ref())
+                {
                     let lane = self.lanes.at(LaneOf::Process, &caller.to_string());
                     let text = "its call is held by a fault".to_owned();
                     let key = Key::Held(call.unwrap_or(CallId(0)));

@@ -184,7 +184,7 @@ pub(super) fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
             messages,
             ..
         } => {
-            let reply = context.calls.get(call).and_then(|asked| asked.reply);
+            let reply = context.reply(*call);
             let reply = reply.map_or_else(String::new, |reply| format!(" → {reply}"));
             // Polls and pings of nobody's message are the noise of every system.
             let weight = if messages.is_empty() { Noise } else { Plain };
