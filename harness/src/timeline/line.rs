@@ -193,12 +193,7 @@ impl<'e> Context<'e> {
 
 /// Tells a whole history.
 pub fn lines(entries: &[Entry]) -> Vec<Line> {
-    each_line(entries).collect()
-}
-
-/// The same without holding all lines at once.
-pub(super) fn each_line(entries: &[Entry]) -> impl Iterator<Item = Line> {
-    entries.iter().map(teller(entries))
+    entries.iter().map(teller(entries)).collect()
 }
 
 /// What tells single entries of a history, in any order.

@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use super::ended::{self, Whereabouts};
-use super::line::{Line, LineKind, Weight, each_line};
+use super::line::{Line, LineKind, Weight, teller};
 use super::spans::{self, Span};
 use crate::history::Event;
 use crate::ids::MessageName;
@@ -20,7 +20,7 @@ use crate::judge::{Evidence, Ledger};
 /// The name of a record's file beside its history.
 pub const RECORD: &str = "timeline.json.gz";
 
-/// Of how many messages of a scenario that passed the way is drawn: each takes 5 kB of memory.
+/// Of how many messages the way is drawn: each takes 5 kB of memory, with its calls up to 30.
 const FOLLOWED: usize = 500;
 
 /// What is drawn of one rehearsal.
@@ -32,7 +32,8 @@ pub struct Record {
     pub took_us: u64,
     /// How many entries its history has.
     pub entries: u64,
-    /// All messages, in the order of their first entry.
+    /// All messages, in the order of their first entry; where not all are followed, those that
+    /// findings cite come first.
     pub messages: Vec<MessageName>,
     /// Of how many of them, the first, the way is drawn; none: of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -140,27 +141,26 @@ impl Lanes {
 impl Record {
     /// Draws a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
-        Self::whole(evidence, &Ledger::of(evidence))
+        Self::with_calls(evidence, &Ledger::of(evidence), &[])
     }
 
-    /// Like [`Record::of`], by a ledger that has read all of it.
-    pub(crate) fn whole(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
-        Self::drawn(evidence, ledger, usize::MAX, |_| true)
+    /// Like [`Record::of`], by a ledger that has read all of it, and with the entries that
+    /// findings cite.
+    pub(crate) fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
+        Self::drawn(evidence, ledger, cited, |_| true)
     }
 
     /// Draws it without the calls that disturb nobody: of a scenario that passed, where
-    /// messages went is enough, and the way of the first 500.
+    /// messages went is enough.
     pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
-        Self::drawn(evidence, ledger, FOLLOWED, |line| {
-            line.kind != LineKind::Call
-        })
+        Self::drawn(evidence, ledger, &[], |line| line.kind != LineKind::Call)
     }
 
     /// What disturbs is always marked.
     fn drawn(
         evidence: Evidence<'_>,
         ledger: &Ledger,
-        followed: usize,
+        cited: &[u64],
         is_marked: fn(&Line) -> bool,
     ) -> Self {
         let places = ended::ended(evidence, ledger);
@@ -170,25 +170,40 @@ impl Record {
         lanes.at(LaneOf::Harness, "harness");
         lanes.at(LaneOf::Client, "client");
         let mut marks = Vec::new();
-        for (line, entry) in each_line(evidence.entries).zip(evidence.entries) {
+        let tell = teller(evidence.entries);
+        let mut place = |line: &Line, positions: &mut HashMap<MessageName, usize>| {
             for message in &line.messages {
                 positions.entry(message.clone()).or_insert_with(|| {
                     messages.push(message.clone());
                     messages.len() - 1
                 });
             }
+        };
+        if ledger.accounts.len() > FOLLOWED {
+            for seq in cited {
+                if let Ok(at) = evidence
+                    .entries
+                    .binary_search_by_key(seq, |entry| entry.seq)
+                {
+                    place(&tell(&evidence.entries[at]), &mut positions);
+                }
+            }
+        }
+        for entry in evidence.entries {
+            let line = tell(entry);
+            place(&line, &mut positions);
             if line.weight > Weight::Noise {
                 let mark = moment(&line, &entry.event, evidence, &mut lanes, &positions);
-                let is_wanted = is_marked(&line) && is_followed(&mark.6, followed);
+                let is_wanted = is_marked(&line) && is_followed(&mark.6);
                 marks.extend((is_wanted || line.weight == Weight::Grave).then_some(mark));
             }
         }
-        let spans = spans::of(evidence, &mut lanes, &positions, followed);
+        let spans = spans::of(evidence, &mut lanes, &positions);
         let mut record = Self {
             version: 1,
             took_us: evidence.entries.last().map_or(0, |entry| entry.at_us),
             entries: evidence.entries.len() as u64,
-            followed: (followed < messages.len()).then_some(followed),
+            followed: (FOLLOWED < messages.len()).then_some(FOLLOWED),
             messages,
             lanes: lanes.order,
             spans,
@@ -281,8 +296,8 @@ impl Record {
 }
 
 /// Whether what concerns the messages at these positions is drawn.
-pub(super) fn is_followed(positions: &[usize], followed: usize) -> bool {
-    positions.is_empty() || positions.iter().any(|position| *position < followed)
+pub(super) fn is_followed(positions: &[usize]) -> bool {
+    positions.is_empty() || positions.iter().any(|position| *position < FOLLOWED)
 }
 
 fn moment(
@@ -382,7 +397,7 @@ mod tests {
     use crate::judge::story::{MANIFEST, Story};
 
     #[test]
-    fn of_many_messages_that_passed_the_first_are_followed_and_all_have_their_place() {
+    fn of_many_messages_the_cited_and_the_first_are_followed_and_all_have_their_place() {
         let names = (0..=FOLLOWED).map(|number| format!("M{number}"));
         let story = names.fold(Story::new(), |story, name| {
             story
@@ -401,14 +416,17 @@ mod tests {
                 record.spans.iter().any(|span| span.5 == [position]),
             )
         };
-        let (passed, whole) = (
-            Record::without_calls(evidence, &Ledger::of(evidence)),
-            Record::of(evidence),
-        );
-        assert_eq!((passed.followed, whole.followed), (Some(FOLLOWED), None));
-        assert_eq!(draws(&passed, FOLLOWED - 1), (true, true));
-        assert_eq!(draws(&passed, FOLLOWED), (false, false));
-        assert_eq!(draws(&whole, FOLLOWED), (true, true));
-        assert_eq!(passed.places, whole.places);
+        let ledger = Ledger::of(evidence);
+        let passed = Record::without_calls(evidence, &ledger);
+        let failed = Record::with_calls(evidence, &ledger, &[entries.len() as u64]);
+        for record in [&passed, &failed] {
+            assert_eq!(record.followed, Some(FOLLOWED));
+            assert_eq!(draws(record, 0), (true, true));
+            assert_eq!(draws(record, FOLLOWED - 1), (true, true));
+            assert_eq!(draws(record, FOLLOWED), (false, false));
+        }
+        assert_eq!(passed.messages[0].as_str(), "M0");
+        assert_eq!(failed.messages[0], passed.messages[FOLLOWED]);
+        assert_eq!(passed.places, failed.places);
     }
 }

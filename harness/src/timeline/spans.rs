@@ -72,7 +72,6 @@ struct SpanBuilder<'a, 'l> {
     evidence: Evidence<'a>,
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
-    followed: usize,
     open: HashMap<Key, Open>,
     /// The deliveries and held calls that began on each lane, and end with its process.
     of_lane: HashMap<usize, Vec<Key>>,
@@ -88,7 +87,6 @@ pub(super) fn of(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,
     positions: &HashMap<MessageName, usize>,
-    followed: usize,
 ) -> Vec<Span> {
     let triggers = evidence
         .entries
@@ -101,7 +99,6 @@ pub(super) fn of(
         evidence,
         lanes,
         positions,
-        followed,
         open: HashMap::new(),
         of_lane: HashMap::new(),
         spans: Vec::new(),
@@ -167,7 +164,7 @@ impl SpanBuilder<'_, '_> {
             .filter_map(|message| self.positions.get(message).copied())
             .collect();
         self.end(&key, entry);
-        if what != Lasting::Held && !is_followed(&messages, self.followed) {
+        if what != Lasting::Held && !is_followed(&messages) {
             return;
         }
         let open = Open {

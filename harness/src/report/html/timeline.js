@@ -35,7 +35,7 @@ function timeline(index, scenario, record, place) {
   const view = { index, record, cited, message: null, now: null, zoom: 1 };
   view.names = record.messages;
   place.append(make("h3", {}, "Where every message ended"), parts(view), ...figures(record), make("h3", {}, "Course"), chooser(view));
-  if (record.followed) place.append(make("p", { class: "hint" }, `The way of the first ${record.followed} of ${record.messages.length} messages is drawn. All of them: rehearse show.`));
+  if (record.followed) place.append(make("p", { class: "hint" }, `The way of ${record.followed} of ${record.messages.length} messages is drawn: those that findings cite, then the first. All of them: rehearse show.`));
   view.told = make("p", { class: "told", role: "status", "aria-live": "polite" }, "Choose a mark, or an entry below.");
   view.course = make("div", { class: "course" });
   place.append(zoomer(view), view.course, legend(), view.told, make("h3", {}, "Entries"), (view.entries = make("div", { class: "entries", tabindex: 0, role: "region", "aria-label": "entries" })), ...logs(record));

@@ -9,13 +9,19 @@ use crate::{history, judge};
 
 impl ScenarioWorld {
     /// Keeps what the report draws of this rehearsal, beside its history.
-    fn keep_record(&self, rehearsal: &Rehearsal, passed: bool) -> std::io::Result<()> {
-        let draw = if passed {
-            Record::without_calls
-        } else {
-            Record::whole
-        };
-        let mut record = rehearsal.with_ledger(draw);
+    fn keep_record(
+        &self,
+        rehearsal: &Rehearsal,
+        passed: bool,
+        cited: &[u64],
+    ) -> std::io::Result<()> {
+        let mut record = rehearsal.with_ledger(|evidence, ledger| {
+            if passed {
+                Record::without_calls(evidence, ledger)
+            } else {
+                Record::with_calls(evidence, ledger, cited)
+            }
+        });
         if !passed {
             let processes = self.directory.join("processes");
             let history = rehearsal.history();
@@ -78,7 +84,9 @@ impl ScenarioWorld {
             .read(|entries| convicting(entries, outcome, &closing.evidence));
         let passed = outcome.verdict == Exit::Passed && closing.evidence.is_empty();
         self.environment.note_passed(rehearsal.history());
-        if let Err(error) = self.keep_record(rehearsal, passed) {
+        let found = outcome.evidence.iter().chain(&closing.evidence);
+        let cited: Vec<u64> = found.flat_map(|one| &one.entries).copied().collect();
+        if let Err(error) = self.keep_record(rehearsal, passed, &cited) {
             let told = format!("cannot keep what the report draws: {error}");
             closing = closing.with_evidence(Evidence::new(Exit::Broken, told));
         }
