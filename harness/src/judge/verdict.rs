@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::resume_unwind;
+use std::sync::OnceLock;
 
 use rustc_hash::FxHashSet;
 
@@ -101,21 +102,50 @@ pub fn judge(evidence: Evidence<'_>) -> Judgement {
 
 /// Like [`judge`], by a ledger that has read all of it.
 pub(crate) fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
+    // Whoever is done first reads the rest.
+    let rest = OnceLock::new();
+    let read_rest = || {
+        let faults = faults(evidence);
+        (
+            deaths::unexpected(evidence),
+            unproven(evidence, &faults),
+            faults,
+        )
+    };
     let (mut violations, (warnings, shown)) = side_by_side(
         evidence,
-        || invariant::violations(evidence, ledger),
+        || {
+            let violations = invariant::violations(evidence, ledger);
+            rest.get_or_init(read_rest);
+            violations
+        },
         || {
             let warnings = invariant::warnings(evidence, ledger);
-            (warnings, sight::doubts(evidence, ledger))
+            let shown = sight::doubts(evidence, ledger);
+            rest.get_or_init(read_rest);
+            (warnings, shown)
         },
     );
-    let deaths = deaths::unexpected(evidence);
+    let (deaths, unproven, faults) = rest.into_inner().expect("one of the two has read it");
     violations.extend(deaths.violations);
     violations.extend(claims::check(evidence, &violations));
     let doubts = noted(evidence, true).chain(shown.iter().cloned()).collect();
     let mut errors: Vec<Finding> = noted(evidence, false).chain(shown).collect();
     errors.extend(deaths.errors);
-    let faults = faults(evidence);
+    let mut judgement = Judgement {
+        verdict: Verdict::Passed,
+        violations,
+        errors,
+        doubts,
+        unproven,
+        warnings,
+        faults,
+    };
+    judgement.verdict = Verdict::of(&judgement);
+    judgement
+}
+
+fn unproven(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Finding> {
     let mut unproven: Vec<Finding> = faults
         .values()
         .filter(|fault| !fault.is_proven())
@@ -141,17 +171,7 @@ pub(crate) fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
         unproven.push(Finding::new("no call of the system was witnessed"));
     }
     unproven.extend(never_submitted(evidence));
-    let mut judgement = Judgement {
-        verdict: Verdict::Passed,
-        violations,
-        errors,
-        doubts,
-        unproven,
-        warnings,
-        faults,
-    };
-    judgement.verdict = Verdict::of(&judgement);
-    judgement
+    unproven
 }
 
 /// Reads a history in two ways: at the same time where it is long enough to be worth a thread.
