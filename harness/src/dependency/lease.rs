@@ -68,6 +68,12 @@ pub trait Queues: Send + Sync {
         body: &'a str,
     ) -> BoxFuture<'a, Result<String, QueueFailure>>;
 
+    /// The copies that other queues got with one that was put: the name of each at the server,
+    /// and the id of its copy.
+    fn copies_beside(&self, _queue: &str, _copy: &str) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
     /// Ends a delivery at once, as its time-out would.
     fn expire<'a>(
         &'a self,

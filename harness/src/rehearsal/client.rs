@@ -247,8 +247,12 @@ impl Rehearsal {
             .dependencies
             .put(&put.dependency, &put.queue, &body, None);
         let message_id = sent.await?;
-        let own = self.dependencies.queue_name(&put.dependency, &put.queue);
-        self.coordinator.put(&posting.content, &own, &message_id);
+        for (queue, copy) in self
+            .dependencies
+            .copies_put(&put.dependency, &put.queue, &message_id)
+        {
+            self.coordinator.put(&posting.content, &queue, &copy);
+        }
         let (key, uuid) = (key_of(&posting.key), uuid_of(&posting.key));
         let is_uuid = body.contains(&uuid) && !body.contains(&key);
         Ok(ClientAnswer {

@@ -156,6 +156,18 @@ impl Dependencies {
         put.map_err(|failure| refused(dependency, queue, failure))
     }
 
+    /// All copies that came of a put, each after the name of its queue at the server.
+    pub(super) fn copies_put(
+        &self,
+        dependency: &DependencyName,
+        queue: &str,
+        copy: &str,
+    ) -> Vec<(String, String)> {
+        let mut copies = vec![(self.queue_name(dependency, queue), copy.to_owned())];
+        copies.extend(self.queues(dependency).copies_beside(queue, copy));
+        copies
+    }
+
     pub(super) async fn counts(
         &self,
         dependency: &DependencyName,

@@ -18,8 +18,12 @@ impl Rehearsal {
         self.coordinator.putting(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
         let message_id = sent.await?;
-        let own = self.dependencies.queue_name(&dependency, queue);
-        self.coordinator.put(message, &own, &message_id);
+        for (queue, copy) in self
+            .dependencies
+            .copies_put(&dependency, queue, &message_id)
+        {
+            self.coordinator.put(message, &queue, &copy);
+        }
         Ok(())
     }
 }

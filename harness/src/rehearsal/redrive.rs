@@ -58,8 +58,12 @@ impl Rehearsal {
         let (body, attributes) = (&delivered.body, delivered.attributes());
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         let message_id = sent.await?;
-        let own = self.dependencies.queue_name(&dependency, queue);
-        self.coordinator.put(message, &own, &message_id);
+        for (queue, copy) in self
+            .dependencies
+            .copies_put(&dependency, queue, &message_id)
+        {
+            self.coordinator.put(message, &queue, &copy);
+        }
         Ok(())
     }
 

@@ -138,6 +138,10 @@ impl Queues for RedisService {
         })
     }
 
+    fn copies_beside(&self, queue: &str, copy: &str) -> Vec<(String, String)> {
+        self.view.copies_beside(&self.queues[queue], copy)
+    }
+
     fn expire<'a>(
         &'a self,
         _: &'a str,

@@ -121,6 +121,19 @@ impl Command {
         self.arguments.iter().position(is)
     }
 
+    /// Where it names the group for which it takes or acknowledges entries of a stream.
+    pub(super) fn group_place(&self) -> Option<usize> {
+        match self.name.as_str() {
+            "XREADGROUP" => self.option("GROUP").map(|at| at + 1),
+            "XCLAIM" | "XAUTOCLAIM" | "XACK" => Some(1),
+            _ => None,
+        }
+    }
+
+    pub(super) fn group(&self) -> Option<&Bytes> {
+        self.arguments.get(self.group_place()?)
+    }
+
     /// In ascending order.
     fn key_places(&self) -> Vec<usize> {
         let count = self.arguments.len();

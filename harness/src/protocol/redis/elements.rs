@@ -15,6 +15,8 @@ pub(crate) struct Part {
     pub(crate) fields: Vec<(Bytes, Bytes)>,
     /// The entry of a stream.
     pub(crate) entry: Option<Bytes>,
+    /// The group whose copy of that entry is meant.
+    pub(crate) group: Option<Bytes>,
 }
 
 /// One element that an answer hands over.
@@ -89,6 +91,7 @@ impl Command {
             is_id.then(|| Part {
                 keys: self.arguments.first().cloned().into_iter().collect(),
                 entry: Some(id.clone()),
+                group: self.group().cloned(),
                 ..Part::default()
             })
         })
@@ -259,18 +262,20 @@ fn of_entries(key: &Bytes, entries: &RespValue) -> Vec<Element> {
         .collect()
 }
 
-impl From<Element> for Part {
-    fn from(element: Element) -> Self {
-        let texts = if element.entry.is_none() {
-            vec![element.text]
+impl Element {
+    /// As a part of the command that received it.
+    pub(super) fn into_part(self, command: &Command) -> Part {
+        let texts = if self.entry.is_none() {
+            vec![self.text]
         } else {
             Vec::new()
         };
-        Self {
-            keys: vec![element.key],
+        Part {
+            keys: vec![self.key],
             texts,
-            fields: element.fields,
-            entry: element.entry,
+            fields: self.fields,
+            entry: self.entry,
+            group: command.group().cloned(),
         }
     }
 }

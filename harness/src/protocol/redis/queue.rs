@@ -72,13 +72,7 @@ impl RedisQueue {
         let asks = match &self.kind {
             KeyKind::List { .. } => command.is_receive() || command.is_script(),
             KeyKind::Stream { group, .. } => {
-                let wanted = match command.name.as_str() {
-                    "XREADGROUP" => command.option("GROUP").map(|at| at + 1),
-                    "XCLAIM" | "XAUTOCLAIM" => Some(1),
-                    _ => None,
-                };
-                let asked = wanted.and_then(|at| command.arguments.get(at));
-                asked.is_some_and(|asked| asked.as_ref() == group.as_bytes())
+                command.is_receive() && command.group().is_some_and(|asked| asked == group)
             }
             KeyKind::Sorted { .. } => {
                 command.is_receive() || command.name.starts_with("ZRANGE") || command.is_script()

@@ -9,6 +9,7 @@ use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::elements::Part;
 use super::key::KeyPattern;
+use super::queue::{KeyKind, RedisQueue};
 use super::value::RespValue;
 use super::view::Item;
 use crate::call::{Concerns, Subject, WITHIN, Wire, text_with_ids};
@@ -174,7 +175,7 @@ fn answered(command: &Command, answer: &RespValue) -> Vec<Part> {
         return command.parts();
     }
     let received = command.received(answer).into_iter();
-    received.map(Part::from).collect()
+    received.map(|element| element.into_part(command)).collect()
 }
 
 /// One subject for each message that a request may be about.
@@ -287,10 +288,27 @@ pub(crate) fn part_ids(
             .collect(),
         Some(Recognise::Binds(_) | Recognise::AnyBind) | None => Vec::new(),
     };
-    if let (Some(entry), Some(key)) = (&part.entry, part.keys.first()) {
-        ids.push(entry_id(key, entry));
-    }
+    ids.extend(copy_named(manifest, dependency, part));
     ids
+}
+
+/// The copy of the entry that a part names. Where its group has none, any other tells as well
+/// whose entry it is.
+fn copy_named(manifest: &Manifest, dependency: &DependencyName, part: &Part) -> Option<String> {
+    let (entry, stream) = (part.entry.as_ref()?, part.keys.first()?);
+    let known = manifest.dependencies.get(dependency);
+    let config = known.and_then(|known| known.config.get::<RedisConfig>());
+    let queues = config.into_iter().flat_map(|config| config.queues.values());
+    let mut groups = queues.filter(|queue| queue.key().as_bytes() == stream);
+    let own = groups.clone().find(|queue| {
+        matches!((&queue.kind, &part.group), (KeyKind::Stream { group, .. }, Some(own)) if own == group)
+    });
+    let queue = own.or_else(|| groups.next());
+    let name = queue.map_or_else(
+        || String::from_utf8_lossy(stream).into_owned(),
+        RedisQueue::name,
+    );
+    Some(entry_id(&name, entry))
 }
 
 /// The ids in an element of a queue.
@@ -341,17 +359,20 @@ pub(crate) fn asks_of(name: &str, request: &RedisRequest) -> bool {
             let group = name
                 .strip_prefix(key)
                 .and_then(|rest| rest.strip_prefix('/'));
-            group.is_some_and(|group| command.option(group).is_some())
+            group.is_some_and(|group| match command.group() {
+                Some(own) => own == group,
+                None => command.option(group).is_some(),
+            })
         };
         (takes || command.is_script())
             && (command.reaches(name) || keys.any(|key| names_group(&key)))
     })
 }
 
-/// What an entry of a stream is called: its own id is one of its stream alone.
-pub(crate) fn entry_id(key: &[u8], entry: &[u8]) -> String {
-    let (key, entry) = (String::from_utf8_lossy(key), String::from_utf8_lossy(entry));
-    format!("{key}/{entry}")
+/// What a queue's copy of an entry is called. The entry's own id is one of its stream alone, and
+/// the same for all groups.
+pub(super) fn entry_id(queue: &str, entry: &[u8]) -> String {
+    format!("{queue}/{}", String::from_utf8_lossy(entry))
 }
 
 fn at_place(part: &Part, wanted: &Place) -> Vec<String> {

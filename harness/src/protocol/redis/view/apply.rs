@@ -327,9 +327,10 @@ impl View {
                 effects.push(QueueEffect::Released(copy.receipt()));
             });
         }
-        if let Some(queue) = self.queue_at(key) {
-            let there = state.copies.with(&Mark::Within(queue.name())).clone();
-            state.all_done(there, effects);
+        for queue in self.queues_at(key) {
+            for number in state.copies.with(&Mark::Within(queue.name())).clone() {
+                state.done(number, effects);
+            }
         }
         while let Some(number) = state.copies.first([Mark::At(key.clone())]) {
             state.leaves(number, (key, None), effects);

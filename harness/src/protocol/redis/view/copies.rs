@@ -13,7 +13,7 @@ use crate::index::Index;
 /// What copies are found by. A `String` is a queue's name, where nothing else is said.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Mark {
-    /// It has this id. The groups of a stream each have a copy by the same.
+    /// It has this id.
     Id(String),
     Entry(String, Bytes),
     /// It belongs to the queue, wherever it is.

@@ -162,7 +162,7 @@ impl ViewState {
             .first([Mark::Entry(queue.name(), entry.clone())])
         else {
             let mut copy = self.new_copy(queue, Bytes::new());
-            copy.id = entry_id(queue.key().as_bytes(), entry);
+            copy.id = entry_id(&copy.queue, entry);
             copy.entry = Some(entry.clone());
             copy.fields = fields;
             return self.copies.add(copy);

@@ -39,6 +39,7 @@ use self::scores::Scores;
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::queue::{KeyKind, RedisQueue};
+use super::subject::entry_id;
 pub use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId};
 
@@ -56,7 +57,7 @@ struct ViewState {
     /// All that are not done.
     copies: Copies,
     named: u64,
-    /// Entries of streams that are done: their adding may be answered later.
+    /// Copies of entries of streams that are done: their adding may be answered later.
     done: HashSet<String>,
     /// Moves that are not answered yet.
     moving: Vec<Moving>,
@@ -132,8 +133,23 @@ impl View {
     /// The harness itself added an entry to a stream.
     pub(crate) fn put_entry(&self, queue: &RedisQueue, entry: &Bytes) -> String {
         let mut state = self.state();
-        let number = state.entry(queue, entry, Vec::new());
-        state.copies[number].id.clone()
+        for group in self.queues_at(queue.key().as_bytes()) {
+            state.added(group, entry, Vec::new());
+        }
+        entry_id(&queue.name(), entry)
+    }
+
+    /// The copies that the other groups of a stream have of the same entry, each after its queue.
+    pub(crate) fn copies_beside(&self, queue: &RedisQueue, copy: &str) -> Vec<(String, String)> {
+        let (KeyKind::Stream { key, .. }, Some((_, entry))) = (&queue.kind, copy.rsplit_once('/'))
+        else {
+            return Vec::new();
+        };
+        let names = self.queues_at(key.as_bytes()).map(RedisQueue::name);
+        let others = names.filter(|name| *name != queue.name());
+        others
+            .map(|name| (name.clone(), entry_id(&name, entry.as_bytes())))
+            .collect()
     }
 
     /// How many elements wait in a queue, as far as was seen: what was popped waits until the
@@ -170,14 +186,20 @@ impl View {
                 .with(&Mark::Popped(author.clone(), connection, queue))
         };
         let left: BTreeSet<u64> = asked.into_iter().flat_map(popped).copied().collect();
-        state.all_done(left, &mut effects);
+        for number in left {
+            state.done(number, &mut effects);
+        }
         effects
     }
 
     fn queue_at(&self, key: &[u8]) -> Option<&RedisQueue> {
-        self.queues
-            .values()
-            .find(|queue| queue.key().as_bytes() == key)
+        self.queues_at(key).next()
+    }
+
+    /// A stream is a queue for each of its groups.
+    fn queues_at(&self, key: &[u8]) -> impl Iterator<Item = &RedisQueue> {
+        let all = self.queues.values();
+        all.filter(move |queue| queue.key().as_bytes() == key)
     }
 
     /// The queues whose elements are at this key while somebody works on them.

@@ -115,27 +115,11 @@ impl ViewState {
 
     /// An element is nowhere any more.
     pub(super) fn done(&mut self, number: u64, effects: &mut Vec<QueueEffect>) {
-        self.all_done([number], effects);
-    }
-
-    /// Of copies with the same id the first goes.
-    pub(super) fn all_done(
-        &mut self,
-        numbers: impl IntoIterator<Item = u64>,
-        effects: &mut Vec<QueueEffect>,
-    ) {
-        let id = |number| Mark::Id(self.copies[number].id.clone());
-        let ids: Vec<Mark> = numbers.into_iter().map(id).collect();
-        for id in ids {
-            let Some(number) = self.copies.first([id]) else {
-                continue;
-            };
-            let copy = self.copies.remove(number);
-            if copy.entry.is_some() {
-                self.done.insert(copy.id.clone());
-            }
-            effects.push(QueueEffect::Deleted(copy.item(), copy.receipt()));
+        let copy = self.copies.remove(number);
+        if copy.entry.is_some() {
+            self.done.insert(copy.id.clone());
         }
+        effects.push(QueueEffect::Deleted(copy.item(), copy.receipt()));
     }
 }
 

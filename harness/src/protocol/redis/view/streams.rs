@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 use super::super::command::Command;
 use super::super::queue::{KeyKind, RedisQueue};
+use super::super::subject::entry_id;
 use super::super::value::RespValue;
 use super::apply::By;
 use super::copies::Mark;
 use super::copy::{ElementAt, ElementCopy};
-use super::{QueueEffect, View, ViewState};
+use super::{Item, QueueEffect, View, ViewState};
 
 impl View {
     pub(super) fn of_streams(
@@ -20,23 +21,12 @@ impl View {
         effects: &mut Vec<QueueEffect>,
     ) {
         let key = command.keys().first().map(|key| (*key).clone());
-        let group = |queue: &&RedisQueue, wanted: Option<&Bytes>| {
+        let named = command.group();
+        let is_meant = |queue: &&RedisQueue| {
             matches!(&queue.kind, KeyKind::Stream { group, .. }
-                if wanted.is_none_or(|wanted| group.as_bytes() == wanted))
+                if named.is_none_or(|named| group.as_bytes() == named))
         };
-        let of = |key: &Bytes, wanted: Option<&Bytes>| -> Vec<&RedisQueue> {
-            let at = self
-                .queues
-                .values()
-                .filter(|queue| queue.key().as_bytes() == key);
-            at.filter(|queue| group(queue, wanted)).collect()
-        };
-        let (at_group, consumer) = match command.name.as_str() {
-            "XREADGROUP" => (command.option("GROUP").map(|at| at + 1), 1),
-            "XCLAIM" | "XAUTOCLAIM" | "XACK" => (Some(1), 1),
-            _ => (None, 0),
-        };
-        let named = at_group.and_then(|at| command.arguments.get(at)).cloned();
+        let of = |key: &Bytes| self.queues_at(key).filter(is_meant).collect::<Vec<_>>();
         match command.name.as_str() {
             "XADD" => {
                 let (Some(key), Some(entry), Some((_, fields))) =
@@ -44,31 +34,25 @@ impl View {
                 else {
                     return;
                 };
-                for queue in of(&key, None) {
-                    let number = state.entry(queue, entry, fields.clone());
-                    let copy = &state.copies[number];
-                    let (item, id) = (copy.item(), copy.id.clone());
-                    effects.push(QueueEffect::Sent(item));
-                    if state.done.contains(&id) {
-                        for number in state.copies.with(&Mark::Id(id)).clone() {
-                            state.copies.remove(number);
-                        }
-                    }
+                for queue in of(&key) {
+                    effects.push(QueueEffect::Sent(state.added(queue, entry, fields.clone())));
                 }
             }
             "XREADGROUP" | "XCLAIM" | "XAUTOCLAIM" => {
-                let consumer = at_group.and_then(|at| command.arguments.get(at + consumer));
+                let consumer = command
+                    .group_place()
+                    .and_then(|at| command.arguments.get(at + 1));
                 let consumer = consumer.cloned().unwrap_or_default();
                 let unacknowledged = command.option("NOACK").is_none();
                 for element in command.received(answer) {
                     let Some(entry) = &element.entry else {
                         continue;
                     };
-                    for queue in of(&element.key, named.as_ref()) {
+                    for queue in of(&element.key) {
                         let number = state.entry(queue, entry, element.fields.clone());
                         let at = ElementAt::Read {
                             stream: element.key.clone(),
-                            group: named.clone().unwrap_or_default(),
+                            group: named.cloned().unwrap_or_default(),
                             consumer: consumer.clone(),
                         };
                         effects.push(state.copies.change(number, |copy| copy.deliver(author, at)));
@@ -80,7 +64,7 @@ impl View {
             }
             "XACK" | "XDEL" => {
                 let Some(key) = key else { return };
-                state.settle_entries(&of(&key, named.as_ref()), command, effects);
+                state.settle_entries(&of(&key), command, effects);
             }
             _ => {}
         }
@@ -88,6 +72,34 @@ impl View {
 }
 
 impl ViewState {
+    /// The adding of an entry was answered. The group may be done with it already.
+    pub(super) fn added(
+        &mut self,
+        queue: &RedisQueue,
+        entry: &Bytes,
+        fields: Vec<(Bytes, Bytes)>,
+    ) -> Item {
+        let number = self.entry(queue, entry, fields);
+        let item = self.copies[number].item();
+        if self.done.contains(&item.copy) {
+            self.copies.remove(number);
+        }
+        item
+    }
+
+    /// What one group has read all have, also while its adding is not answered.
+    fn share(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
+        let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
+            let id = entry_id(&group.name(), entry);
+            self.done.contains(&id) || self.copies.first([Mark::Id(id)]).is_some()
+        });
+        if !known.is_empty() {
+            for group in unknown {
+                self.entry(group, entry, Vec::new());
+            }
+        }
+    }
+
     /// An XACK is done with the entries that were read, an XDEL with any.
     fn settle_entries(
         &mut self,
@@ -99,6 +111,7 @@ impl ViewState {
             command.name == "XDEL" || matches!(copy.at, ElementAt::Read { .. })
         };
         for entry in command.parts().into_iter().filter_map(|part| part.entry) {
+            self.share(queues, &entry);
             for queue in queues {
                 let mark = Mark::Entry(queue.name(), entry.clone());
                 if let Some(number) = self.copies.find(&mark, settles) {

@@ -1,3 +1,4 @@
+mod groups;
 mod sets_and_streams;
 
 use super::super::value::RespValue;

@@ -75,7 +75,7 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
     let (one, two) = (worker(1), worker(2));
     assert_eq!(
         told.one(&Author::Client, "XADD s * job a", text("1-0")),
-        ["s/g got s/1-0"]
+        ["s/g got s/g/1-0"]
     );
     let entry = RespValue::List(vec![text("1-0"), pair("job", "a")]);
     let read = RespValue::List(vec![RespValue::List(vec![
@@ -83,12 +83,12 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
         RespValue::List(vec![entry.clone()]),
     ])]);
     let line = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
-    assert_eq!(told.one(&one, line, read.clone()), ["s/g gave s/1-0~1"]);
+    assert_eq!(told.one(&one, line, read.clone()), ["s/g gave s/g/1-0~1"]);
     assert_eq!(
         told.one(&one, "XREADGROUP GROUP other c STREAMS s >", read),
         NONE
     );
-    let Orphan::Ask(words) = told.view.orphaned("s/1-0~1") else {
+    let Orphan::Ask(words) = told.view.orphaned("s/g/1-0~1") else {
         panic!()
     };
     assert_eq!(words[..6], ["XCLAIM", "s", "g", "c", "0", "1-0"]);
@@ -99,12 +99,12 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
     ]);
     assert_eq!(
         told.one(&two, "XAUTOCLAIM s g d 0 0", claimed),
-        ["s/g gave s/1-0~2"]
+        ["s/g gave s/g/1-0~2"]
     );
     assert_eq!(told.one(&two, "XACK s other 1-0", number(1)), NONE);
     assert_eq!(
         told.one(&two, "XACK s g 1-0", number(1)),
-        ["s/1-0~2 is done"]
+        ["s/g/1-0~2 is done"]
     );
 }
 
