@@ -44,7 +44,7 @@ impl AmqpConnection {
             return Ok(());
         }
         let view = Arc::clone(&self.view);
-        let _in_order = view.order.lock().await;
+        let mut in_order = None;
         let strange = |fault| AmqpEnding::Broker(format!("does not speak AMQP 0-9-1: {fault}"));
         while let Some(command) = self
             .broker
@@ -53,6 +53,11 @@ impl AmqpConnection {
             .map_err(strange)?
         {
             let is_beat = command.method == Method::Heartbeat;
+            // A confirm tells of its own connection's publish, which is noted by now.
+            let is_confirm = matches!(command.method, Method::Settle { .. });
+            if !is_beat && !is_confirm && in_order.is_none() {
+                in_order = Some(view.order.write().await);
+            }
             if is_beat || (self.beats && command.channel != 0 && self.client.lacks_a_beat()) {
                 self.out.extend_from_slice(HEARTBEAT);
             }
@@ -72,6 +77,10 @@ impl AmqpConnection {
             }
         }
         if let Some(reason) = self.broker.side.left.clone() {
+            let _in_order = match in_order {
+                Some(held) => held,
+                None => view.order.write().await,
+            };
             self.release(0);
             self.broken(&reason);
         }

@@ -227,7 +227,7 @@ impl AmqpConnection {
     async fn send(&mut self, mut current: Current) -> Result<(), AmqpEnding> {
         let Current { call, command, .. } = &current;
         let view = Arc::clone(&self.view);
-        let _in_order = view.order.lock().await;
+        let _in_order = view.order.read().await;
         let channel = self.channels.get(&command.channel);
         let (extent, passed) = match channel.map(|channel| channel.is_answered(command)) {
             None => (Extent::Nothing, Ok(())),

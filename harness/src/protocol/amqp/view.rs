@@ -25,9 +25,10 @@ use crate::tap::Call;
 pub(crate) struct BrokerView {
     /// Every connection is led to this virtual host.
     pub(super) vhost: Option<String>,
-    /// Held from forwarding a method until its effects are recorded, and while the broker's
-    /// frames are read. So a redelivery is never recorded before the nack that caused it.
-    pub(super) order: tokio::sync::Mutex<()>,
+    /// Shared from forwarding a method until its effects are recorded; held alone while the
+    /// broker's frames are taken in, confirms and heartbeats aside. So a redelivery is never
+    /// recorded before the nack that caused it.
+    pub(super) order: tokio::sync::RwLock<()>,
     /// Each call that moves messages holds a clone until its outcome is recorded.
     pub(super) moving: Arc<()>,
     queues: Mutex<Queues>,
