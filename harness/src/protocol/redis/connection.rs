@@ -429,7 +429,7 @@ pub(super) async fn reply_to(
             ..RedisReply::of(request, value)
         });
     }
-    let _turn = view.turn().await;
+    let _turn = view.turn_of_answer().await;
     let mut reply = RedisReply::of(request, value);
     reply.effects = view.answered(&call.author, at, request, &reply);
     Reply::new(reply)

@@ -7,7 +7,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{MutexGuard, OwnedMutexGuard};
 
 use super::super::call::{RedisReply, RedisRequest};
 use super::super::command::Command;
@@ -39,10 +39,18 @@ impl View {
         globs
     }
 
-    /// Resolves once no script is under way. What a script pushes is known only with its answer,
-    /// and the answer to a pop of it may come first.
+    /// Resolves once no script is under way.
     pub(in super::super) async fn turn(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.scripts).lock_owned().await
+    }
+
+    /// What a script pushes is known only with its answer, and the answer to a pop of it may come
+    /// first. Without queues there is nothing to wait for.
+    pub(in super::super) async fn turn_of_answer(&self) -> Option<MutexGuard<'_, ()>> {
+        if self.queues.is_empty() {
+            return None;
+        }
+        Some(self.scripts.lock().await)
     }
 
     /// A script was answered. One that fails keeps what it did until then.
