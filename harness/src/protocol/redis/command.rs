@@ -41,9 +41,7 @@ impl Commands {
                 };
                 let bytes = buffer.split_to(length).freeze();
                 let words: Option<Vec<Bytes>> = match RespValue::read(&bytes)? {
-                    RespValue::List(items) => {
-                        items.iter().map(|item| item.text().cloned()).collect()
-                    }
+                    RespValue::List(items) => items.into_iter().map(RespValue::into_text).collect(),
                     _ => Some(Vec::new()),
                 };
                 let command = Command::of(words.ok_or(MalformedResp::Command)?);

@@ -143,23 +143,23 @@ impl RedisConnection {
     }
 
     async fn exchange(&mut self, sent: Bytes, command: Command) -> Result<(), RedisEnding> {
-        match self.session.class(&command) {
+        match self.session.class(command) {
             Class::Call(request) => {
                 let transaction = request.transaction;
-                self.session.watches |= command.name == "WATCH";
+                self.session.watches |= request.commands[0].name == "WATCH";
                 let done = self.call(&sent, request).await;
                 if transaction {
                     self.session.close_transaction();
                 }
                 done
             }
-            Class::Aside => {
+            Class::Aside(command) => {
                 self.forward(&sent).await?;
                 let (frame, value) = self.answer().await?;
                 self.session.answered(&command, &sent, &value);
                 self.deliver(&frame).await
             }
-            Class::Subscription => {
+            Class::Subscription(command) => {
                 self.session.subscribing(&command);
                 self.forward(&sent).await
             }
@@ -249,7 +249,7 @@ impl RedisConnection {
     }
 
     async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, RedisEnding> {
-        let director = Arc::clone(&self.context.tap.director);
+        let director = &self.context.tap.director;
         let decision = director.after(Arc::clone(call), Arc::new(reply), true);
         self.script = None;
         let ending = tokio::select! {

@@ -12,9 +12,9 @@ use super::value::RespValue;
 pub(super) enum Class {
     Call(RedisRequest),
     /// It is passed on with its answer, and is no call: it has no effect by itself.
-    Aside,
+    Aside(Command),
     /// It is passed on; what is answered comes like everything that is pushed.
-    Subscription,
+    Subscription(Command),
     /// It is not passed on: behind it nothing could be told of the connection any more.
     Refused(&'static str),
 }
@@ -41,7 +41,7 @@ pub(super) struct Session {
 
 impl Session {
     /// What becomes of a command.
-    pub(super) fn class(&self, command: &Command) -> Class {
+    pub(super) fn class(&self, command: Command) -> Class {
         let name = command.name.as_str();
         if let Some(queued) = &self.queued {
             return match name {
@@ -49,7 +49,7 @@ impl Session {
                     commands: queued.clone(),
                     transaction: true,
                 }),
-                _ => Class::Aside,
+                _ => Class::Aside(command),
             };
         }
         match name {
@@ -60,10 +60,10 @@ impl Session {
                 "the tap of a rehearsal needs the replies: CLIENT REPLY is not passed on",
             ),
             "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE" | "PUNSUBSCRIBE" | "SSUBSCRIBE"
-            | "SUNSUBSCRIBE" => Class::Subscription,
+            | "SUNSUBSCRIBE" => Class::Subscription(command),
             "MULTI" | "DISCARD" | "EXEC" | "UNWATCH" | "HELLO" | "AUTH" | "SELECT" | "CLIENT"
-            | "READONLY" | "READWRITE" | "RESET" | "QUIT" | "COMMAND" => Class::Aside,
-            _ => Class::Call(RedisRequest::single(command.clone())),
+            | "READONLY" | "READWRITE" | "RESET" | "QUIT" | "COMMAND" => Class::Aside(command),
+            _ => Class::Call(RedisRequest::single(command)),
         }
     }
 
@@ -157,13 +157,17 @@ mod tests {
         Command::new(&words)
     }
 
+    fn aside(line: &str) -> Class {
+        Class::Aside(command(line))
+    }
+
     fn status(text: &'static str) -> RespValue {
         RespValue::Status(Bytes::from_static(text.as_bytes()))
     }
 
     fn does(session: &mut Session, line: &str, answer: &RespValue) -> Class {
         let command = command(line);
-        let class = session.class(&command);
+        let class = session.class(command.clone());
         session.answered(&command, &Bytes::copy_from_slice(line.as_bytes()), answer);
         class
     }
@@ -171,10 +175,10 @@ mod tests {
     #[test]
     fn a_transaction_is_one_call_at_its_end() {
         let mut session = Session::default();
-        assert_eq!(does(&mut session, "MULTI", &status("OK")), Class::Aside);
+        assert_eq!(does(&mut session, "MULTI", &status("OK")), aside("MULTI"));
         assert_eq!(
             does(&mut session, "LPUSH a b", &status("QUEUED")),
-            Class::Aside
+            aside("LPUSH a b")
         );
         assert_eq!(
             session.once_more(),
@@ -195,7 +199,7 @@ mod tests {
             })
         );
         assert!(matches!(
-            session.class(&command("LPUSH a b")),
+            session.class(command("LPUSH a b")),
             Class::Call(_)
         ));
     }
@@ -204,17 +208,17 @@ mod tests {
     fn a_transaction_that_cannot_be_executed_is_no_call() {
         let mut session = Session::default();
         does(&mut session, "MULTI", &status("OK"));
-        assert_eq!(session.class(&command("EXEC")), Class::Aside);
+        assert_eq!(session.class(command("EXEC")), aside("EXEC"));
         does(
             &mut session,
             "NOSUCH",
             &RespValue::Error(Bytes::from_static(b"ERR unknown")),
         );
         does(&mut session, "LPUSH a b", &status("QUEUED"));
-        assert_eq!(session.class(&command("EXEC")), Class::Aside);
+        assert_eq!(session.class(command("EXEC")), aside("EXEC"));
         does(&mut session, "DISCARD", &status("OK"));
         assert!(matches!(
-            session.class(&command("LPUSH a b")),
+            session.class(command("LPUSH a b")),
             Class::Call(_)
         ));
     }
@@ -247,13 +251,16 @@ mod tests {
     fn what_would_hide_the_replies_is_refused() {
         let session = Session::default();
         assert!(matches!(
-            session.class(&command("MONITOR")),
+            session.class(command("MONITOR")),
             Class::Refused(_)
         ));
         assert!(matches!(
-            session.class(&command("CLIENT REPLY OFF")),
+            session.class(command("CLIENT REPLY OFF")),
             Class::Refused(_)
         ));
-        assert_eq!(session.class(&command("CLIENT SETNAME x")), Class::Aside);
+        assert_eq!(
+            session.class(command("CLIENT SETNAME x")),
+            aside("CLIENT SETNAME x")
+        );
     }
 }

@@ -125,7 +125,7 @@ impl Scanner {
                 other => return Err(MalformedResp::Kind(other)),
             }
             if self.ends() {
-                return Ok(Some(std::mem::take(self).at));
+                return Ok(Some(std::mem::take(&mut self.at)));
             }
         }
     }
@@ -186,10 +186,9 @@ impl RespValue {
         let Some((&kind, rest)) = text.split_first() else {
             return Err(MalformedResp::Line);
         };
-        let rest = frame.slice_ref(rest);
         *at = after;
         let mut many = |per: usize| -> Result<Option<Vec<Self>>, MalformedResp> {
-            let Some(count) = length(&rest)? else {
+            let Some(count) = length(rest)? else {
                 return Ok(None);
             };
             // What is announced is read, and not made room for.
@@ -200,12 +199,12 @@ impl RespValue {
             Ok(Some(items))
         };
         Ok(match kind {
-            b'+' => Self::Status(rest),
-            b'-' => Self::Error(rest),
-            b':' => Self::Integer(number(&rest).ok_or(MalformedResp::Length)?),
+            b'+' => Self::Status(frame.slice_ref(rest)),
+            b'-' => Self::Error(frame.slice_ref(rest)),
+            b':' => Self::Integer(number(rest).ok_or(MalformedResp::Length)?),
             b'_' => Self::Null,
-            b'#' | b',' | b'(' => Self::Scalar(rest),
-            b'$' | b'!' | b'=' => match length(&rest)? {
+            b'#' | b',' | b'(' => Self::Scalar(frame.slice_ref(rest)),
+            b'$' | b'!' | b'=' => match length(rest)? {
                 None => Self::Null,
                 Some(length) => {
                     let end = *at + length;
@@ -251,6 +250,13 @@ impl RespValue {
 
     /// The bytes of a string or of a short string.
     pub fn text(&self) -> Option<&Bytes> {
+        match self {
+            Self::Text(text) | Self::Status(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub(super) fn into_text(self) -> Option<Bytes> {
         match self {
             Self::Text(text) | Self::Status(text) => Some(text),
             _ => None,
