@@ -19,7 +19,7 @@ use super::method::Method;
 use super::session::Channel;
 use super::upward::Current;
 use super::view::{BrokerView, Disconnector};
-use crate::tap::wire::{self, BufferedSocket, ended};
+use crate::tap::wire::{self, BufferedSocket, Stopped, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Extent, Reply, Request, Side as Boundary,
 };
@@ -101,7 +101,7 @@ pub(super) struct AmqpConnection {
     /// The client's commands that wait for their turn, and their size.
     pub(super) up: VecDeque<AmqpCommand>,
     pub(super) up_bytes: usize,
-    pub(super) current: Option<Current>,
+    pub(super) current: Option<Box<Current>>,
     pub(super) held_call: Option<Held>,
     /// What waits to go to the client. A delivery that is held is the first of it.
     pub(super) down: VecDeque<Down>,
@@ -181,7 +181,11 @@ impl AmqpConnection {
                     self.unsent.clear();
                     self.client.served = Instant::now();
                 }
-                (_, decision) = decided(&mut self.held_call) => self.go_on_with_call(decision).await?,
+                (_, decision) = decided(&mut self.held_call) => {
+                    if let Some(current) = self.go_on_with_call(decision).await? {
+                        self.send(current).await?;
+                    }
+                }
                 (call, decision) = decided(&mut self.held_delivery) => {
                     self.go_on_with_delivery(&call, decision).await?;
                 }
@@ -279,21 +283,23 @@ impl AmqpConnection {
         Ok(())
     }
 
-    pub(super) async fn forward(&mut self, bytes: &[u8]) -> Result<(), AmqpEnding> {
-        self.pass(bytes).await.1
+    /// Passes on what is no call. It is boxed because the write's future is large, and would be
+    /// copied with those of all its callers at every turn of the loop.
+    pub(super) fn forward<'a>(
+        &'a mut self,
+        bytes: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), AmqpEnding>> {
+        let passed =
+            |(_, stopped): (_, Option<Stopped>)| stopped.map_or(Ok(()), |it| Err(it.into()));
+        self.pass(bytes).map(passed).boxed()
     }
 
     /// Writes to the broker through the gate.
-    pub(super) async fn pass(&mut self, bytes: &[u8]) -> (Extent, Result<(), AmqpEnding>) {
+    pub(super) fn pass(&mut self, bytes: &[u8]) -> impl Future<Output = (Extent, Option<Stopped>)> {
         self.wrote = true;
         self.broker.served = Instant::now();
         let (broker, client) = (&mut self.broker.side, &mut self.client.side);
-        let (extent, stopped) =
-            wire::pass(bytes, &self.context, broker, client, LARGEST_AHEAD).await;
-        (
-            extent,
-            stopped.map_or(Ok(()), |stopped| Err(stopped.into())),
-        )
+        wire::pass(bytes, &self.context, broker, client, LARGEST_AHEAD)
     }
 
     pub(super) fn before(&self, request: AmqpRequest) -> Held {

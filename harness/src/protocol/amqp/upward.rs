@@ -112,7 +112,7 @@ impl AmqpConnection {
             *count
         });
         let held = self.before(AmqpRequest { method, operations });
-        self.current = Some(Current {
+        self.current = Some(Box::new(Current {
             call: Arc::clone(&held.call),
             command,
             confirm,
@@ -122,7 +122,7 @@ impl AmqpConnection {
             heard: true,
             answer: Bytes::new(),
             moving: None,
-        });
+        }));
         self.held_call = Some(held);
         None
     }
@@ -143,12 +143,16 @@ impl AmqpConnection {
         self.forward(&command.bytes).await
     }
 
-    pub(super) async fn go_on_with_call(&mut self, decision: Decision) -> Result<(), AmqpEnding> {
+    /// Gives the call back if it is to be sent now.
+    pub(super) async fn go_on_with_call(
+        &mut self,
+        decision: Decision,
+    ) -> Result<Option<Box<Current>>, AmqpEnding> {
         let mut current = self.current.take().expect("a held call is the current one");
         let (answer, instead) = match decision {
             Decision::After(_) if current.first_of_two => {
                 current.first_of_two = false;
-                return self.send(current).await;
+                return Ok(Some(current));
             }
             Decision::After(_) if !current.heard => (Bytes::new(), None),
             Decision::After(After::Deliver) => (current.answer.clone(), None),
@@ -171,7 +175,7 @@ impl AmqpConnection {
                     self.director()
                         .misbehaved(&current.call, Err("no such call of AMQP misbehaves so"));
                 }
-                return self.send(current).await;
+                return Ok(Some(current));
             }
         };
         // Only an answer has a place, and behind it is only what came while it was held.
@@ -182,20 +186,22 @@ impl AmqpConnection {
         {
             *place = Down::Bytes(answer);
         }
-        let Some(reply) = instead else { return Ok(()) };
+        let Some(reply) = instead else {
+            return Ok(None);
+        };
         let AmqpCommand { channel, id, .. } = current.command;
         let outcome = match reply.get() {
             Some(AmqpReply { error: None, .. }) => id::ACK,
             Some(AmqpReply {
                 error: Some(error), ..
             }) if error == NACK && id == id::PUBLISH => id::NACK,
-            _ => return self.refuse(channel, &reply).await,
+            _ => return self.refuse(channel, &reply).await.map(|()| None),
         };
         let confirmed = current
             .confirm
             .map(|number| confirm(channel, outcome, number));
         self.down.extend(confirmed.map(Down::Bytes));
-        Ok(())
+        Ok(None)
     }
 
     /// Answers with an error as a broker does: it closes the channel or the connection.
@@ -224,13 +230,13 @@ impl AmqpConnection {
         Err(AmqpEnding::Discarded(Discard::Close))
     }
 
-    async fn send(&mut self, mut current: Current) -> Result<(), AmqpEnding> {
-        let Current { call, command, .. } = &current;
+    pub(super) async fn send(&mut self, mut current: Box<Current>) -> Result<(), AmqpEnding> {
+        let Current { call, command, .. } = &*current;
         let view = Arc::clone(&self.view);
         let _in_order = view.order.read().await;
         let channel = self.channels.get(&command.channel);
-        let (extent, passed) = match channel.map(|channel| channel.is_answered(command)) {
-            None => (Extent::Nothing, Ok(())),
+        let (extent, stopped) = match channel.map(|channel| channel.is_answered(command)) {
+            None => (Extent::Nothing, None),
             Some(true) => self.pass(&command.bytes).await,
             Some(false) => {
                 let barrier =
@@ -239,7 +245,9 @@ impl AmqpConnection {
             }
         };
         self.director().forwarded(call, extent);
-        passed?;
+        if let Some(stopped) = stopped {
+            return Err(stopped.into());
+        }
         let mut moved = Moved::default();
         let channel = self
             .channels

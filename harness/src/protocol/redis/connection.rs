@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::call::{RedisReply, RedisRequest};
-use super::command::{Command, Commands};
+use super::command::Commands;
 use super::script::Script;
 use super::session::{Class, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
@@ -119,8 +119,30 @@ impl RedisConnection {
                 if self.context.tap.gate.is_closed() {
                     return Err(RedisEnding::GateClosed);
                 }
-                match command {
-                    Some(command) => self.exchange(sent, command).await?,
+                match command.map(|command| self.session.class(command)) {
+                    Some(Class::Call(request)) => {
+                        let transaction = request.transaction;
+                        self.session.watches |= request.commands[0].name == "WATCH";
+                        let done = self.call(&sent, request).await;
+                        if transaction {
+                            self.session.close_transaction();
+                        }
+                        done?;
+                    }
+                    Some(Class::Aside(command)) => {
+                        self.forward(&sent).await?;
+                        let (frame, value) = self.answer().await?;
+                        self.session.answered(&command, &sent, &value);
+                        self.deliver(&frame).await?;
+                    }
+                    Some(Class::Subscription(command)) => {
+                        self.session.subscribing(&command);
+                        self.forward(&sent).await?;
+                    }
+                    Some(Class::Refused(reason)) => {
+                        self.tell(&RedisReply::failed(format!("ERR {reason}")))
+                            .await?;
+                    }
                     None => self.forward(&sent).await?,
                 }
             }
@@ -142,34 +164,6 @@ impl RedisConnection {
         }
     }
 
-    async fn exchange(&mut self, sent: Bytes, command: Command) -> Result<(), RedisEnding> {
-        match self.session.class(command) {
-            Class::Call(request) => {
-                let transaction = request.transaction;
-                self.session.watches |= request.commands[0].name == "WATCH";
-                let done = self.call(&sent, request).await;
-                if transaction {
-                    self.session.close_transaction();
-                }
-                done
-            }
-            Class::Aside(command) => {
-                self.forward(&sent).await?;
-                let (frame, value) = self.answer().await?;
-                self.session.answered(&command, &sent, &value);
-                self.deliver(&frame).await
-            }
-            Class::Subscription(command) => {
-                self.session.subscribing(&command);
-                self.forward(&sent).await
-            }
-            Class::Refused(reason) => {
-                let refusal = RedisReply::failed(format!("ERR {reason}"));
-                self.tell(&refusal).await
-            }
-        }
-    }
-
     async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), RedisEnding> {
         let transaction = request.transaction;
         let call = Arc::new(Call {
@@ -179,7 +173,7 @@ impl RedisConnection {
             connection: self.context.id,
             request: Request::new(request),
         });
-        match self.held_before(&call).await? {
+        match wire::decided(&call, &self.context, &mut self.client, LARGEST_AHEAD).await? {
             Before::Forward | Before::ForwardInstead(_) => {}
             Before::ForwardAgain(_) | Before::TakeBack | Before::AnswerFirst(_) | Before::Spoil => {
                 let reason = "no call of Redis misbehaves so";
@@ -243,11 +237,6 @@ impl RedisConnection {
         self.answer().await.map(|_| ())
     }
 
-    async fn held_before(&mut self, call: &Arc<Call>) -> Result<Before, RedisEnding> {
-        let decided = wire::decided(call, &self.context, &mut self.client, LARGEST_AHEAD);
-        decided.await.map_err(RedisEnding::from)
-    }
-
     async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, RedisEnding> {
         let director = &self.context.tap.director;
         let decision = director.after(Arc::clone(call), Arc::new(reply), true);
@@ -270,14 +259,14 @@ impl RedisConnection {
         if let Some(request) = call.request.get::<RedisRequest>() {
             self.view.sending(&call.author, call.id, request);
         }
-        let (extent, ending) = self.pass(sent).await;
+        let (extent, stopped) = self.pass(sent).await;
         self.director().forwarded(call, extent);
         if extent == Extent::Nothing {
             self.view.unsent(call.id);
             self.outstanding = None;
             self.script = None;
         }
-        ending.map_or(Ok(()), Err)
+        stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
     }
 
     /// A script between two readings of the queues, where that is needed and can be done.
@@ -293,15 +282,14 @@ impl RedisConnection {
     }
 
     async fn forward(&mut self, bytes: &[u8]) -> Result<(), RedisEnding> {
-        self.pass(bytes).await.1.map_or(Ok(()), Err)
+        let (_, stopped) = self.pass(bytes).await;
+        stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
     }
 
     /// Writes to the dependency through the gate.
-    async fn pass(&mut self, bytes: &[u8]) -> (Extent, Option<RedisEnding>) {
+    fn pass(&mut self, bytes: &[u8]) -> impl Future<Output = (Extent, Option<Stopped>)> {
         let (context, upstream) = (&self.context, &mut self.upstream);
-        let passing = wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD);
-        let (extent, stopped) = passing.await;
-        (extent, stopped.map(RedisEnding::from))
+        wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD)
     }
 
     /// The answer to the outstanding call.
