@@ -1,9 +1,10 @@
 //! Frames, and the commands that they make up: a method with its content.
 
-use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use rustc_hash::FxHashMap;
 
 use super::field::{FieldReader, Writer};
 use super::message::AmqpMessage;
@@ -52,17 +53,46 @@ pub(super) struct AmqpCommand {
 
 /// A command whose content is not whole yet.
 struct Partial {
+    /// With the frame of its method alone.
     command: AmqpCommand,
-    bytes: BytesMut,
-    /// The size of the body, and the properties.
-    header: Option<(usize, Bytes)>,
-    body: BytesMut,
+    content: Option<Content>,
+}
+
+/// What there is of a content once its header has come.
+struct Content {
+    /// Of the body.
+    size: usize,
+    properties: Bytes,
+    body: Vec<u8>,
+    /// All frames of the command.
+    frames: Vec<u8>,
+}
+
+impl Content {
+    fn begin(method: &[u8], header: &Bytes) -> Result<Self, MalformedAmqp> {
+        let mut payload = payload(header);
+        let size = payload.take(4).and(payload.u64());
+        let size = usize::try_from(size.ok_or(MalformedAmqp::Length)?).ok();
+        let size = size.filter(|size| *size <= LARGEST);
+        let size = size.ok_or(MalformedAmqp::TooLarge)?;
+        // What is announced need not come.
+        let room = size.min(BODY_FRAME);
+        let mut frames = Vec::with_capacity(method.len() + header.len() + HEAD + room + 1);
+        frames.extend_from_slice(method);
+        frames.extend_from_slice(header);
+        Ok(Self {
+            size,
+            properties: payload.0,
+            body: Vec::with_capacity(room),
+            frames,
+        })
+    }
 }
 
 /// Finds the commands in one direction of a connection. Channels may interleave their frames.
 #[derive(Default)]
 pub(super) struct AmqpCommands {
-    partial: HashMap<u16, Partial>,
+    partial: FxHashMap<u16, Partial>,
 }
 
 impl AmqpCommands {
@@ -81,7 +111,6 @@ impl AmqpCommands {
 
     fn add(&mut self, frame: Bytes) -> Result<Option<AmqpCommand>, MalformedAmqp> {
         let channel = u16::from_be_bytes([frame[1], frame[2]]);
-        let mut payload = FieldReader(frame.slice(HEAD..frame.len() - 1));
         let command = |id, method, bytes| AmqpCommand {
             channel,
             id,
@@ -92,55 +121,51 @@ impl AmqpCommands {
         if frame[0] == HEARTBEAT[0] {
             return Ok(Some(command((0, 0), Method::Heartbeat, frame)));
         }
-        let mut partial = match (frame[0], self.partial.remove(&channel)) {
-            (METHOD, None) => {
-                let id = payload
-                    .u16()
-                    .zip(payload.u16())
-                    .ok_or(MalformedAmqp::Length)?;
-                let command = command(id, Method::read(id, payload), frame.clone());
+        let mut open = match self.partial.entry(channel) {
+            Entry::Occupied(open) => open,
+            Entry::Vacant(place) if frame[0] == METHOD => {
+                let mut payload = payload(&frame);
+                let id = payload.u16().zip(payload.u16());
+                let id = id.ok_or(MalformedAmqp::Length)?;
+                let command = command(id, Method::read(id, payload), frame);
                 if ![id::PUBLISH, id::RETURN, id::DELIVER, id::GET_OK].contains(&id) {
                     return Ok(Some(command));
                 }
-                Partial {
+                place.insert(Partial {
                     command,
-                    bytes: BytesMut::new(),
-                    header: None,
-                    body: BytesMut::new(),
-                }
+                    content: None,
+                });
+                return Ok(None);
             }
-            (HEADER, Some(mut partial)) if partial.header.is_none() => {
-                let size = payload
-                    .take(4)
-                    .and(payload.u64())
-                    .ok_or(MalformedAmqp::Length)?;
-                let size = usize::try_from(size).ok().filter(|size| *size <= LARGEST);
-                partial.header = Some((size.ok_or(MalformedAmqp::TooLarge)?, payload.0));
-                partial
-            }
-            (BODY, Some(mut partial)) if partial.header.is_some() => {
-                partial.body.extend_from_slice(&payload.0);
-                partial
+            Entry::Vacant(_) => return Err(MalformedAmqp::Order),
+        };
+        let Partial { command, content } = open.get_mut();
+        match (frame[0], content.as_mut()) {
+            (HEADER, None) => *content = Some(Content::begin(&command.bytes, &frame)?),
+            (BODY, Some(content)) => {
+                content
+                    .body
+                    .extend_from_slice(&frame[HEAD..frame.len() - 1]);
+                content.frames.extend_from_slice(&frame);
             }
             _ => return Err(MalformedAmqp::Order),
-        };
-        partial.bytes.extend_from_slice(&frame);
-        match &partial.header {
-            Some((size, _)) if partial.body.len() > *size => Err(MalformedAmqp::Length),
-            Some((size, properties)) if partial.body.len() == *size => Ok(Some(AmqpCommand {
-                message: Some(Arc::new(AmqpMessage::new(
-                    properties,
-                    partial.body.freeze(),
-                ))),
-                bytes: partial.bytes.freeze(),
-                ..partial.command
-            })),
-            _ => {
-                self.partial.insert(channel, partial);
-                Ok(None)
-            }
         }
+        let Some(content) = content.take_if(|it| it.body.len() >= it.size) else {
+            return Ok(None);
+        };
+        let mut command = open.remove().command;
+        if content.body.len() > content.size {
+            return Err(MalformedAmqp::Length);
+        }
+        let message = AmqpMessage::new(&content.properties, content.body.into());
+        command.message = Some(Arc::new(message));
+        command.bytes = content.frames.into();
+        Ok(Some(command))
     }
+}
+
+fn payload(frame: &Bytes) -> FieldReader {
+    FieldReader(frame.slice(HEAD..frame.len() - 1))
 }
 
 fn next_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, MalformedAmqp> {
