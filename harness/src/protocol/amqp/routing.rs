@@ -131,17 +131,17 @@ impl Topology {
         let copies = headers
             .iter()
             .filter(|(name, _)| name == "CC" || name == "BCC");
-        let mut keys: Vec<String> = copies.map(|(_, key)| text(key)).collect();
-        keys.push(key.to_owned());
+        let copies: Vec<String> = copies.map(|(_, key)| text(key)).collect();
+        let keys = || copies.iter().map(String::as_str).chain([key]);
         let mut route = Routing::default();
-        let (mut ahead, mut passed) = (vec![exchange], BTreeSet::new());
-        while let Some(exchange) = ahead.pop() {
-            if !passed.insert(exchange) {
+        let (mut first, mut ahead, mut passed) = (Some(exchange), Vec::new(), BTreeSet::new());
+        while let Some(exchange) = first.take().or_else(|| ahead.pop()) {
+            if exchange.is_empty() {
+                let named = keys().filter(|key| self.queues.contains_key(*key));
+                route.queues.extend(named.map(str::to_owned));
                 continue;
             }
-            if exchange.is_empty() {
-                let named = keys.iter().filter(|key| self.queues.contains_key(*key));
-                route.queues.extend(named.cloned());
+            if !passed.insert(exchange) {
                 continue;
             }
             let (kind, mut alternate) = match self.exchanges.get(exchange) {
@@ -150,8 +150,8 @@ impl Topology {
             };
             let fits: &dyn Fn(&Binding) -> bool = match kind {
                 "fanout" => &|_| true,
-                "direct" => &|binding| keys.contains(&binding.key),
-                "topic" => &|binding| keys.iter().any(|key| topic_fits(&binding.key, key)),
+                "direct" => &|binding| keys().any(|key| key == binding.key),
+                "topic" => &|binding| keys().any(|key| topic_fits(&binding.key, key)),
                 "headers" | "match" => &|binding| headers_fit(&binding.arguments, headers),
                 _ => {
                     route.unknown = Some(exchange.to_owned());
@@ -166,7 +166,7 @@ impl Topology {
                 alternate = None;
                 match &binding.target {
                     BindingTarget::Queue(name) => _ = route.queues.insert(name.clone()),
-                    BindingTarget::Exchange(name) => ahead.push(name),
+                    BindingTarget::Exchange(name) => ahead.push(name.as_str()),
                 }
             }
             ahead.extend(alternate);

@@ -324,7 +324,8 @@ impl AmqpConnection {
         }
         reply.empty = current.returned || answer.id == id::GET_EMPTY;
         let moved = current.awaited.take().unwrap_or_default();
-        let (call, asked) = (Arc::clone(&current.call), asked.clone());
+        let teaches = !matches!(asked.method, Method::Publish { .. } | Method::Settle { .. });
+        let asked = teaches.then(|| (Arc::clone(&current.call), asked.clone()));
         for copy in moved.unconfirmed {
             let mut queues = self.view.queues();
             if reply.took_place() {
@@ -336,9 +337,8 @@ impl AmqpConnection {
         }
         if reply.took_place() {
             reply.effects.extend(moved.doubts);
-            reply
-                .effects
-                .extend(self.accepted(&call, asked, answer).into_iter().flatten());
+            let learnt = asked.and_then(|(call, asked)| self.accepted(&call, asked, answer));
+            reply.effects.extend(learnt.into_iter().flatten());
         }
         self.conclude(Reply::new(reply), bytes);
         true
