@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ use super::method::Method;
 use super::session::Channel;
 use super::upward::Current;
 use super::view::{BrokerView, Disconnector};
+use crate::ids::CallId;
 use crate::tap::wire::{self, BufferedSocket, Stopped, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Extent, Reply, Request, Side as Boundary,
@@ -52,6 +54,21 @@ pub(super) async fn decided(slot: &mut Option<Held>) -> (Arc<Call>, Decision) {
     let decided = (Arc::clone(&held.call), (&mut held.decision).await);
     *slot = None;
     decided
+}
+
+/// Resolves if a held call is swallowed. It is polled behind the decisions, which wake it.
+fn swallowed(director: &dyn Director, held: [Option<CallId>; 2]) -> impl Future<Output = ()> {
+    poll_fn(move |_| {
+        if held
+            .iter()
+            .flatten()
+            .any(|call| director.is_swallowed(*call))
+        {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    })
 }
 
 /// One end of the connection.
@@ -163,6 +180,8 @@ impl AmqpConnection {
 
     async fn run(&mut self) -> Result<Infallible, AmqpEnding> {
         self.greeting().await?;
+        let tokens = (self.context.closing.clone(), self.link.revoked.clone());
+        let (mut closing, mut revoked) = (pin!(tokens.0.cancelled()), pin!(tokens.1.cancelled()));
         loop {
             self.catch_up().await?;
             self.next_delivery();
@@ -171,7 +190,7 @@ impl AmqpConnection {
             let unwritten = self.out.len() + self.unsent.len();
             let has_room = self.down.len() < MOST_AHEAD && unwritten < LARGEST_AHEAD;
             let reads_broker = self.broker.is_there() && (has_room || self.awaits_broker());
-            let swallowed = self.swallowed();
+            let held = [&self.held_call, &self.held_delivery].map(|it| Some(it.as_ref()?.call.id));
             let BufferedSocket { stream, buffer, .. } = &mut self.client.side;
             tokio::select! {
                 biased;
@@ -190,31 +209,13 @@ impl AmqpConnection {
                     self.go_on_with_delivery(&call, decision).await?;
                 }
                 Some(ending) = std::future::ready(over) => return Err(ending),
-                () = self.context.closing.cancelled() => return Err(AmqpEnding::Closing),
-                () = self.link.revoked.cancelled() => return Err(AmqpEnding::Revoked),
-                () = swallowed => return Err(AmqpEnding::Swallowed),
+                () = &mut closing => return Err(AmqpEnding::Closing),
+                () = &mut revoked => return Err(AmqpEnding::Revoked),
+                () = swallowed(&*self.context.tap.director, held) => return Err(AmqpEnding::Swallowed),
                 read = stream.read(buffer), if reads_client => self.client.side.left = ended(read),
                 read = self.broker.side.fill(), if reads_broker => self.broker.side.left = ended(read),
             }
         }
-    }
-
-    /// Resolves if a held call is swallowed. It is polled behind the decisions, which wake it.
-    fn swallowed(&self) -> impl Future<Output = ()> + use<> {
-        let director = Arc::clone(&self.context.tap.director);
-        let held = [&self.held_call, &self.held_delivery];
-        let calls = held.map(|held| held.as_ref().map(|held| held.call.id));
-        poll_fn(move |_| {
-            if calls
-                .iter()
-                .flatten()
-                .any(|call| director.is_swallowed(*call))
-            {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
-            }
-        })
     }
 
     /// Takes in all that was read. A write that has to wait reads more meanwhile.
