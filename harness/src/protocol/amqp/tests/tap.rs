@@ -14,6 +14,7 @@ use super::super::frame::{self, GREETING, HEARTBEAT};
 use super::super::message::AmqpMessage;
 use super::super::method::id;
 use super::super::upward::BARRIER;
+use super::super::{BrokerView, open_before};
 use crate::ids::Author;
 use crate::tap::{After, Before, Gate, Recorder, Tap, TapContext};
 use crate::tls::Tls;
@@ -66,6 +67,7 @@ struct Bench {
     broker: End,
     permits: Arc<Semaphore>,
     gate: Arc<Gate>,
+    view: Arc<BrokerView>,
     _tap: Tap,
 }
 
@@ -81,7 +83,8 @@ async fn bench(permits: usize) -> Bench {
         gate: Arc::clone(&gate),
         tls: Tls::default(),
     };
-    let tap = super::super::open(context).await.unwrap();
+    let view = Arc::<BrokerView>::default();
+    let tap = open_before(context, Arc::clone(&view)).await.unwrap();
     let mut client = End(TcpStream::connect(tap.address()).await.unwrap());
     let open = frame::method(1, id::CHANNEL_OPEN, |it| it.u8(0));
     client.sends(&[GREETING, &open]).await;
@@ -92,6 +95,7 @@ async fn bench(permits: usize) -> Bench {
         broker,
         permits,
         gate,
+        view,
         _tap: tap,
     }
 }
@@ -155,4 +159,37 @@ async fn nothing_passes_a_closed_gate() {
     it.permits.add_permits(4);
     it.client.0.shutdown().await.unwrap();
     it.broker.gets_the_end().await;
+}
+
+#[tokio::test]
+async fn a_delivery_waits_for_a_method_that_is_being_forwarded_and_a_confirm_does_not() {
+    let mut it = bench(usize::from(u8::MAX)).await;
+    let select = frame::method(1, id::CONFIRM_SELECT, |it| it.u8(0));
+    let selected = frame::method(1, (85, 11), |none| none);
+    let confirm = frame::method(1, id::ACK, |it| it.u64(1).u8(0));
+    it.client.sends(&[&select]).await;
+    it.broker.gets(&[&select]).await;
+    it.broker.sends(&[&selected]).await;
+    it.client.gets(&[&selected]).await;
+
+    let forwarding = it.view.order.read().await;
+    it.client.sends(&[&publish("a")]).await;
+    it.broker.gets(&[&publish("a")]).await;
+    it.broker.sends(&[&confirm]).await;
+    it.client.gets(&[&confirm]).await;
+
+    let deliver = frame::method(1, id::DELIVER, |it| {
+        it.name("c").u64(1).u8(0).name("").name("jobs")
+    });
+    let content = frame::content(1, &AmqpMessage::json("a"));
+    it.broker.sends(&[&deliver, &content]).await;
+    // The lock is fair: nobody shares it any more once the delivery waits for it.
+    let waits = async {
+        while it.view.order.try_read().is_ok() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, waits).await.unwrap();
+    drop(forwarding);
+    it.client.gets(&[&deliver, &content]).await;
 }
