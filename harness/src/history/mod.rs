@@ -2,6 +2,7 @@
 //! entry stands in the file before the bytes it tells of are passed on.
 
 mod blob;
+mod contest;
 mod entry;
 mod event;
 mod kinds;

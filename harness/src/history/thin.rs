@@ -5,10 +5,12 @@
 //! stage that was passed. What judges and steps ask of them is kept elsewhere or by others of
 //! their kind: the calls by their shape are counted in the [`Tally`](super::Tally), each
 //! author's first call of a shape stays, and so does one that alone names a message.
+//! Calls about a message stay while it is in hand, and for good if it is delivered again.
 //! A connection goes once it has ended, unless it was the first of its author to its dependency.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::contest::{Contest, Contests};
 use super::naming::place;
 use super::{Attribution, Entry, Event, List, Shared};
 use crate::checkpoint;
@@ -26,6 +28,7 @@ pub(crate) struct Thinning {
     shapes: FxHashSet<(Author, Option<Shared<Shape>>)>,
     /// The messages whose ids the system used, as entries that stay show.
     named: FxHashSet<MessageName>,
+    contests: Contests,
     /// Where the open connections that may go began.
     connections: FxHashMap<ConnectionId, u64>,
     lines: FxHashSet<(Author, DependencyName)>,
@@ -67,13 +70,17 @@ impl Thinning {
         for entry in &entries[place(entries, self.read + 1)..] {
             self.read = entry.seq;
             self.feed(entry);
+            self.contests.feed(entry, entries);
             if let Some((connection, at)) = self.ends_connection(entry) {
                 ended.insert(connection);
                 first = first.min(at);
             }
         }
         let mut over = FxHashSet::default();
-        let is_over = |_: &CallId, call: &mut Ordinary| call.ended().is_some_and(|at| at <= until);
+        let is_over = |_: &CallId, call: &mut Ordinary| {
+            call.ended().is_some_and(|at| at <= until)
+                && self.contests.among(&call.messages) != Contest::Open
+        };
         let mut calls: Vec<_> = self.calls.extract_if(is_over).collect();
         calls.sort_unstable_by_key(|(_, call)| call.at);
         for (id, call) in calls {
@@ -81,7 +88,7 @@ impl Thinning {
             let mut names = call.messages.iter();
             if by_id && names.any(|message| !self.named.contains(message)) {
                 self.named.extend(call.messages.iter().cloned());
-            } else if !call.is_nameless() {
+            } else if !call.is_nameless() && self.contests.among(&call.messages) == Contest::None {
                 over.insert(id);
                 first = first.min(call.at);
             }
@@ -328,6 +335,61 @@ mod tests {
         assert_eq!(kept(&again(true)).len(), 6);
         let passed = passes(answered(asks(called(Story::new())), true, true));
         assert_eq!(kept(&passed), [1, 2, 5]);
+    }
+
+    /// M1 is received, and its owner asks the database about it: the last two entries.
+    fn touched() -> Story {
+        let story = Story::new().sent("M1", "copy").delivered("M1", "copy");
+        let story = called(called(story.passed("tried", "M1")));
+        let story = about(&story, &Author::Process(packer(1)), "database");
+        answered(story, false, true)
+    }
+
+    #[test]
+    fn calls_about_a_message_go_once_it_is_deleted_unless_it_came_again() {
+        let touch = touched().entries().len() as u64 - 1;
+        let stays = |story: Story| kept(&story).contains(&touch);
+        assert!(stays(touched()));
+        assert!(!stays(touched().deleted("M1", "copy")));
+        assert!(stays(
+            touched().delivered("M1", "copy").deleted("M1", "copy")
+        ));
+        let handed_on = touched().delivered_from("parcels", "M1", "next");
+        assert!(!stays(
+            handed_on.deleted("M1", "next").deleted("M1", "copy")
+        ));
+    }
+
+    #[test]
+    fn an_owner_whose_last_touch_was_an_ordinary_call_has_not_let_go() {
+        let mut events = touched().events().to_vec();
+        let asks_for_more = Event::Receiving {
+            call: CallId(99),
+            incarnation: packer(1),
+            at_most: 1,
+            hides: None,
+        };
+        events.insert(events.len() - 2, asks_for_more);
+        let other = crate::ids::Incarnation {
+            instance: 2,
+            ..packer(1)
+        };
+        let again = Story::new().calling_from(100).delivered("M1", "copy");
+        let mut delivered = again.events().last().unwrap().clone();
+        if let Event::Delivered { author, .. } = &mut delivered {
+            *author = Author::Process(other);
+        }
+        let whole = Story::of(events).then(delivered);
+        let mut few = whole.entries();
+        Thinning::default().thin(&mut few, u64::MAX);
+        let few = Story::of(few.into_iter().map(|entry| entry.event).collect());
+        let rule = "a message in hand is not delivered again";
+        let tells = |story: &Story| {
+            let judged = story.judged();
+            let mut told = judged.violations.iter().chain(&judged.warnings);
+            told.any(|it| it.invariant == rule)
+        };
+        assert!(tells(&whole) && tells(&few));
     }
 
     #[test]
