@@ -29,11 +29,13 @@ pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherErro
         return Ok(());
     };
     let queue = Queue::new(&settings.sqs, &settings.queue_url);
+    let mut rows = store.outbox();
     while !stop.is_cancelled() {
-        let idle = match publish(&store, &queue, &settings).await {
+        let idle = match publish(&mut rows, &queue, &settings).await {
             Ok(sent) => sent == 0,
             Err(error) if error.passes() => {
                 tracing::warn!("{}", crate::text(error));
+                rows = store.outbox();
                 true
             }
             Err(error) => return Err(error.into()),
@@ -53,11 +55,11 @@ pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherErro
 
 /// Sends one batch; says how many rows it held.
 async fn publish(
-    store: &Store,
+    rows: &mut outbox::Reader<'_>,
     queue: &Queue,
     settings: &config::Publisher,
 ) -> Result<usize, StoreError> {
-    let Some((mut claim, entries)) = store.claim_unsent(settings.batch).await? else {
+    let Some((mut claim, entries)) = rows.claim_unsent(settings.batch).await? else {
         return Ok(0);
     };
     let bodies: Vec<&str> = entries.iter().map(|entry| entry.body.as_str()).collect();

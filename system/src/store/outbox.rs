@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgArguments;
-use sqlx::{Postgres, Transaction};
+use sqlx::{Connection as _, PgConnection, Postgres, Transaction};
 use uuid::Uuid;
 
 use super::{Deadline, Purpose, Store, StoreError};
@@ -38,22 +39,35 @@ from_row!(
 );
 
 /// Rows that this publisher alone holds. They are freed when it ends, however it ends.
-pub(crate) struct Claim {
-    transaction: Transaction<'static, Postgres>,
+pub(crate) struct Claim<'c> {
+    transaction: Transaction<'c, Postgres>,
     deadline: Deadline,
 }
 
-impl Store {
+/// A publisher's way to the outbox. It keeps its connection, since the pool spends a round trip
+/// on testing each that comes back: after an error it has to be dropped.
+pub(crate) struct Reader<'s> {
+    store: &'s Store,
+    connection: Option<PoolConnection<Postgres>>,
+}
+
+impl Reader<'_> {
     /// Takes up to `batch` unsent rows that are due, skipping what another publisher holds.
     pub(crate) async fn claim_unsent(
-        &self,
+        &mut self,
         batch: u8,
-    ) -> Result<Option<(Claim, Vec<Entry>)>, StoreError> {
-        self.limit(async {
-            if !self.is_any_due().await? {
+    ) -> Result<Option<(Claim<'_>, Vec<Entry>)>, StoreError> {
+        let Self { store, connection } = self;
+        let claiming = async {
+            let kept = match connection.take() {
+                Some(kept) => kept,
+                None => store.pool.acquire().await?,
+            };
+            let connection = connection.insert(kept);
+            if !is_any_due(connection).await? {
                 return Ok(None);
             }
-            let mut transaction = self.pool.begin().await?;
+            let mut transaction = connection.begin().await?;
             let entries: Vec<Entry> = sqlx::query_as(altered!(
                 "select id, job_id, body, refusals, failures from outbox
                  where state = 'unsent' and next_try_at <= now()
@@ -69,24 +83,32 @@ impl Store {
             }
             let claim = Claim {
                 transaction,
-                deadline: self.deadline.clone(),
+                deadline: store.deadline.clone(),
             };
             Ok(Some((claim, entries)))
-        })
-        .await
-        .to("read the outbox")
+        };
+        store.limit(claiming).await.to("read the outbox")
     }
+}
 
-    /// An idle publisher asks often: that takes no transaction.
-    async fn is_any_due(&self) -> Result<bool, sqlx::Error> {
-        sqlx::query_scalar(
-            altered!(
-                "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
-                "rows-behind-a-mark-forgotten": "state = 'unsent'" => "state = 'unsent' and id > (select coalesce(max(id), 0) from outbox where state = 'delivered')",
-            ),
-        )
-        .fetch_one(&self.pool)
-        .await
+/// An idle publisher asks often: that takes no transaction.
+async fn is_any_due(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
+    sqlx::query_scalar(
+        altered!(
+            "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
+            "rows-behind-a-mark-forgotten": "state = 'unsent'" => "state = 'unsent' and id > (select coalesce(max(id), 0) from outbox where state = 'delivered')",
+        ),
+    )
+    .fetch_one(connection)
+    .await
+}
+
+impl Store {
+    pub(crate) fn outbox(&self) -> Reader<'_> {
+        Reader {
+            store: self,
+            connection: None,
+        }
     }
 
     /// How many rows wait, since when, whether that is longer than `lag`, and how many never
@@ -124,7 +146,7 @@ impl Store {
     }
 }
 
-impl Claim {
+impl Claim<'_> {
     /// The queue accepted this row as `message_id`.
     pub(crate) async fn delivered(
         &mut self,
