@@ -11,6 +11,9 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::hash::BuildHasher as _;
+
+use rustc_hash::FxBuildHasher;
 
 use super::done::{Definition, Main};
 use super::lexer::{Lexer, Token};
@@ -25,6 +28,28 @@ pub(super) struct Canonical {
     main: usize,
     /// A table has no schema.
     unqualified: bool,
+    tokens: Tokens,
+}
+
+/// A Bloom filter of the tokens of a text. Every call is searched for the text of every stage,
+/// and most searches end here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Tokens([u64; 4]);
+
+impl Tokens {
+    fn of(text: &str) -> Self {
+        let mut words = [0; 4];
+        for token in text.split(SEPARATOR) {
+            let bit = FxBuildHasher.hash_one(token).to_le_bytes()[0];
+            words[usize::from(bit / 64)] |= 1 << (bit % 64);
+        }
+        Self(words)
+    }
+
+    fn may_include(&self, other: &Self) -> bool {
+        let mut words = self.0.iter().zip(other.0);
+        words.all(|(own, other)| other & !own == 0)
+    }
 }
 
 /// What names mean in a session.
@@ -74,7 +99,10 @@ impl Canonical {
 
     /// Where `wanted` is found, if anywhere. An empty text is found nowhere.
     pub(super) fn find(&self, wanted: &Self) -> Option<Found> {
-        if wanted.text.is_empty() || !self.text.contains(&wanted.text) {
+        if wanted.text.is_empty()
+            || !self.tokens.may_include(&wanted.tokens)
+            || !self.text.contains(&wanted.text)
+        {
             return None;
         }
         // The separator before belongs to both parts.
@@ -226,6 +254,7 @@ impl<'a> Writer<'a> {
         }
         Canonical {
             main: self.main.saturating_sub(1).min(self.text.len()),
+            tokens: Tokens::of(&self.text),
             text: self.text,
             unqualified: self.unqualified,
         }
