@@ -99,7 +99,8 @@ pub fn announced<'m>(
 /// The stages of what a block of code names that a call made durable: it may have passed
 /// them, which no wire tells.
 pub fn hidden(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
-    let Some(reply) = reply.get::<PgReply>() else {
+    let has_block = |reply: &&PgReply| reply.durable.iter().any(|it| it.sql.is_block());
+    let Some(reply) = reply.get::<PgReply>().filter(has_block) else {
         return Vec::new();
     };
     let hides = |text| {

@@ -88,13 +88,15 @@ impl Sql {
         })
     }
 
+    /// Whether it executes a block of code: `DO …`.
+    pub(crate) fn is_block(&self) -> bool {
+        let first = self.0.text.get(..3);
+        first.is_some_and(|first| first.eq_ignore_ascii_case("do "))
+    }
+
     /// Whether a block of code that it executes contains a part.
     pub fn hides(&self, part: &Self) -> bool {
-        let mut words = self.0.text.split(' ');
-        let block = words
-            .next()
-            .is_some_and(|word| word.eq_ignore_ascii_case("do"));
-        block
+        self.is_block()
             && self
                 .literals()
                 .iter()

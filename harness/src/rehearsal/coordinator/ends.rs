@@ -145,7 +145,7 @@ impl Coordinator {
     /// Ends of which the system alone tells whether they stand, where it is not asked: rows that
     /// are deleted again, rows that a condition chose, and rows in a schema that is not told.
     pub(super) fn doubt_unbacked(&self, reply: &Reply) {
-        let Some(reply) = reply.get::<PgReply>() else {
+        let Some(reply) = reply.get::<PgReply>().filter(|it| !it.durable.is_empty()) else {
             return;
         };
         let manifest = &self.0.manifest;
