@@ -189,6 +189,15 @@ pub struct Manifest {
 }
 
 impl Manifest {
+    /// `${root}`: the manifest's directory as its commands find it, which run there.
+    pub(crate) fn root_for_commands(&self) -> String {
+        if self.root.is_absolute() {
+            self.root.display().to_string()
+        } else {
+            ".".to_owned()
+        }
+    }
+
     /// Whether passing this stage ends a message.
     pub fn is_end(&self, stage: &StageName) -> bool {
         self.terminal.values().any(|end| end.stage == *stage)

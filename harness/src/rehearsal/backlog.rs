@@ -77,7 +77,7 @@ impl Rehearsal {
 
     async fn waiting_by_command(&self, command: &Command) -> Result<i64, RehearsalError> {
         let mut values: BTreeMap<String, String> = self.dependencies.settings().clone();
-        values.insert("root".to_owned(), self.manifest.root.display().to_string());
+        values.insert("root".to_owned(), self.manifest.root_for_commands());
         let rendered = command.render(&|name: &str| values.get(name).cloned());
         let rendered = rendered.map_err(|source| ProcessError::Placeholder {
             role: RoleName::new("backlog"),

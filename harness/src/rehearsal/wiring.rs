@@ -88,7 +88,7 @@ impl Wiring {
         let manifest = coordinator.manifest();
         let mut taps = Vec::new();
         let mut values = dependencies.settings().clone();
-        values.insert("root".to_owned(), manifest.root.display().to_string());
+        values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
         for (name, dependency) in &manifest.dependencies {
             let context = TapContext {

@@ -8,10 +8,6 @@ use super::EnvironmentError;
 use crate::deployment::{Child, Logs, Registry, Start, Variables};
 use crate::manifest::{Command, Manifest};
 
-pub(super) fn root_of(manifest: &Manifest) -> String {
-    manifest.root.display().to_string()
-}
-
 pub(super) fn shown(command: &Command) -> String {
     command
         .words

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use self::command::{root_of, run_command, shown};
+use self::command::{run_command, shown};
 pub use self::error::EnvironmentError;
 use crate::dependency::postgres::{Search, Tell, TemplateDatabase, refused_queries};
 use crate::dependency::{Encryption, Means, ProvideError, Supply};
@@ -164,7 +164,7 @@ impl Environment {
         instead: Option<&TemplateDatabase>,
         log: &str,
     ) -> Result<(), EnvironmentError> {
-        let mut values = BTreeMap::from([("root".to_owned(), root_of(&self.manifest))]);
+        let mut values = BTreeMap::from([("root".to_owned(), self.manifest.root_for_commands())]);
         let mut relays = Vec::new();
         let encryption = &self.supply.means.encryption;
         for shared in self.supply.templates() {
@@ -271,7 +271,7 @@ async fn build(
     registry: &Registry,
     tell: &Tell,
 ) -> Result<(), EnvironmentError> {
-    let values = BTreeMap::from([("root".to_owned(), root_of(manifest))]);
+    let values = BTreeMap::from([("root".to_owned(), manifest.root_for_commands())]);
     for command in &manifest.build {
         tell(&format!("building: {}", shown(command)));
         let (none, log) = (Variables::new(), logs.join("build.log"));
