@@ -185,7 +185,17 @@ fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
             directory.display()
         );
     }
+    if file.as_os_str().is_empty() {
+        return "the name of its program is empty".to_owned();
+    }
     match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            if !file.as_os_str().as_encoded_bytes().contains(&b'/') =>
+        {
+            format!(
+                "there is no program `{program}` in its `PATH`, or its first line names an interpreter that is not there; a file beside the manifest is `./{program}`"
+            )
+        }
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
             if let Some(interpreter) = interpreter(&directory.join(file)) {
                 return format!(
@@ -213,8 +223,29 @@ fn interpreter(script: &Path) -> Option<String> {
     let script = File::open(script).ok()?;
     let mut script = io::BufReader::new(io::Read::take(script, 512));
     io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
-    let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?)
-        .trim()
-        .to_owned();
-    line.split_whitespace().next().map(str::to_owned)
+    let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?);
+    // To the kernel a carriage return is a part of the name.
+    let name = line.split([' ', '\t', '\n']).find(|it| !it.is_empty())?;
+    Some(name.replace('\r', "\\r"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn why_a_program_is_not_found_goes_by_how_it_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("dos"), "#!/bin/sh\r\ntrue\r\n").unwrap();
+        let why = |program: &str| {
+            reason(
+                &io::ErrorKind::NotFound.into(),
+                program.as_ref(),
+                directory.path(),
+            )
+        };
+        assert!(why("./dos").contains(r"names `/bin/sh\r`"));
+        assert!(why("dos").contains("in its `PATH`"));
+        assert!(why("").contains("is empty"));
+    }
 }
