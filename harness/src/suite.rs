@@ -139,6 +139,7 @@ impl Project for Suite {
 
     fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
         let mut remarks = shared.inferred();
+        remarks.extend(crate::rehearsal::unjudged(&self.manifest));
         // Of a selection it is no wonder.
         if !run.whole {
             return remarks;

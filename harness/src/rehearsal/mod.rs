@@ -76,6 +76,7 @@ pub use expected_death::ExpectedDeath;
 pub use operator::{OperatorAnswer, OperatorError};
 pub use overrides::Overrides;
 pub use plan::{Plan, PlanError};
+pub(crate) use preflight::unjudged;
 pub use processes::ProcessError;
 pub use refusal::Refusal;
 pub use snapshot::Snapshot;
@@ -244,7 +245,7 @@ impl Rehearsal {
         if let Some(offset) = plan.surveyed() {
             self.dependencies.advance_sequences(offset).await?;
         }
-        let unjudged = preflight::unjudged(&self.manifest).filter(|_| !plan.is_surveyed());
+        let unjudged = unjudged(&self.manifest).filter(|_| !plan.is_surveyed());
         for warning in preflight::warnings(&self.manifest, plan)
             .into_iter()
             .chain(unjudged)

@@ -11,7 +11,7 @@ const NO_ENDS: &str = "the manifest names no end of a job (`terminal`), so nothi
     whether a message is lost: `rehearse explore` compares what is durable instead";
 
 /// What cannot be judged, because the manifest does not say it.
-pub(super) fn unjudged(manifest: &Manifest) -> Option<String> {
+pub(crate) fn unjudged(manifest: &Manifest) -> Option<String> {
     manifest.terminal.is_empty().then(|| NO_ENDS.to_owned())
 }
 
