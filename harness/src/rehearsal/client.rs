@@ -247,12 +247,10 @@ impl Rehearsal {
             .dependencies
             .put(&put.dependency, &put.queue, &body, None);
         let message_id = sent.await?;
-        for (queue, copy) in self
+        let copies = self
             .dependencies
-            .copies_put(&put.dependency, &put.queue, &message_id)
-        {
-            self.coordinator.put(&posting.content, &queue, &copy);
-        }
+            .copies_put(&put.dependency, &put.queue, &message_id);
+        self.coordinator.put(&posting.content, &copies);
         let (key, uuid) = (key_of(&posting.key), uuid_of(&posting.key));
         let is_uuid = body.contains(&uuid) && !body.contains(&key);
         Ok(ClientAnswer {

@@ -18,12 +18,10 @@ impl Rehearsal {
         self.coordinator.putting(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
         let message_id = sent.await?;
-        for (queue, copy) in self
+        let copies = self
             .dependencies
-            .copies_put(&dependency, queue, &message_id)
-        {
-            self.coordinator.put(message, &queue, &copy);
-        }
+            .copies_put(&dependency, queue, &message_id);
+        self.coordinator.put(message, &copies);
         Ok(())
     }
 }

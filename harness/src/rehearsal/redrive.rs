@@ -58,12 +58,10 @@ impl Rehearsal {
         let (body, attributes) = (&delivered.body, delivered.attributes());
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         let message_id = sent.await?;
-        for (queue, copy) in self
+        let copies = self
             .dependencies
-            .copies_put(&dependency, queue, &message_id)
-        {
-            self.coordinator.put(message, &queue, &copy);
-        }
+            .copies_put(&dependency, queue, &message_id);
+        self.coordinator.put(message, &copies);
         Ok(())
     }
 

@@ -52,29 +52,31 @@ impl Coordinator {
         foreign.push((body.to_owned(), message.clone()));
     }
 
-    /// The queue took it.
-    pub(in crate::rehearsal) fn put(&self, message: &MessageName, queue: &str, message_id: &str) {
+    /// Queues took it, by one call: each with the id of its copy.
+    pub(in crate::rehearsal) fn put(&self, message: &MessageName, copies: &[(String, String)]) {
         {
             let mut state = self.state();
-            state.learn(message_id, message);
+            for (_, message_id) in copies {
+                state.learn(message_id, message);
+            }
             state.foreign.retain(|(_, waiting)| waiting != message);
         }
         let call = self.own_call();
-        self.0.history.append(Event::Alias {
-            id: message_id.into(),
-            message: message.clone(),
-        });
-        let seq = self.0.history.append(Event::Sent {
-            call,
-            queue: queue.into(),
-            message_id: message_id.into(),
-            message: Some(message.clone()),
-            ids: Vec::new(),
-        });
-        let mut state = self.state();
-        state.activity.effects.note(&Author::Client, seq);
-        self.resolve(&mut state);
-        drop(state);
+        for (queue, message_id) in copies {
+            self.0.history.append(Event::Alias {
+                id: message_id.as_str().into(),
+                message: message.clone(),
+            });
+            let seq = self.0.history.append(Event::Sent {
+                call,
+                queue: queue.as_str().into(),
+                message_id: message_id.as_str().into(),
+                message: Some(message.clone()),
+                ids: Vec::new(),
+            });
+            self.state().activity.effects.note(&Author::Client, seq);
+        }
+        self.resolve(&mut self.state());
         self.0.history.nudge();
     }
 
@@ -159,7 +161,7 @@ impl Coordinator {
     pub(in crate::rehearsal) fn redriving(&self, queue: &str, from: &str, to: &str) {
         let message = self.state().aliases.get(from).cloned();
         if let Some(message) = message {
-            self.put(&message, queue, to);
+            self.put(&message, &[(queue.to_owned(), to.to_owned())]);
             return;
         }
         let call = self.own_call();

@@ -91,7 +91,9 @@ async fn what_is_known_by_the_end_is_no_doubt() {
     bench.coordinator.putting(&"M2".into(), "poison");
     bench.receives_body("foreign", "poison").await;
     bench.receives_body("late", "elsewhere").await;
-    bench.coordinator.put(&"M3".into(), "orders-7", "late");
+    bench
+        .coordinator
+        .put(&"M3".into(), &[("orders-7".into(), "late".into())]);
     assert!(bench.doubts().is_empty(), "{:?}", bench.doubts());
 }
 
