@@ -50,12 +50,11 @@ impl Active {
     }
 
     /// Whether another may begin beside those that run: whoever lingers takes no place,
-    /// as long as they are not too many.
-    pub(super) fn has_room(&self, jobs: usize, spare: usize) -> bool {
+    /// as long as they are not too many for the `most` places that there may ever be.
+    pub(super) fn has_room(&self, places: usize, most: usize) -> bool {
         let lingering = self.running.values().filter(|one| one.lingers).count();
         let at_work = self.running.len() - lingering;
-        at_work.saturating_sub(spare) < jobs
-            && lingering.saturating_sub(spare) < jobs.saturating_mul(LINGERING)
+        at_work < places && lingering < most.saturating_mul(LINGERING)
     }
 
     pub(super) fn linger(&mut self, scenario: ScenarioId) {

@@ -311,9 +311,9 @@ impl Dispatcher<'_> {
         let mut active = Active::new(self.limits);
         let mut idleness = Idleness::new();
         let mut has_room = |active: &Active| {
-            let is_idle = idleness.has_room();
             let jobs = options.jobs.get();
-            active.has_room(jobs, 0) || is_idle && active.has_room(jobs, options.spare)
+            let most = jobs.saturating_add(options.spare);
+            active.has_room(if idleness.has_room() { most } else { jobs }, most)
         };
         loop {
             while has_room(&active) && !self.interrupt.is_raised() && !self.is_enough() {
