@@ -34,7 +34,11 @@ pub(crate) struct Database {
     name: String,
     /// Whether its server outlives the rehearsal.
     on_shared_server: bool,
+    /// For the queries of the manifest. It has one connection: a pool takes a round trip to have
+    /// one back, and would begin a second session for the query that follows at once.
     pub(crate) pool: PgPool,
+    /// For [`Self::watch`], whose looks go on beside those queries.
+    watching: PgPool,
     /// Transactions that were prepared in it, whoever did.
     prepared: PreparedTransactions,
     /// What becomes of rows in its tables that are queues.
@@ -57,15 +61,17 @@ impl Database {
         );
         let what = "make the rehearsal's database";
         template.administer(what, statement).await?;
-        let pool = PgPoolOptions::new()
-            .max_connections(2)
-            .connect_lazy_with(template.options(&name));
+        let [pool, watching] = [1, 2].map(|connections| {
+            let pool = PgPoolOptions::new().max_connections(connections);
+            pool.connect_lazy_with(template.options(&name))
+        });
         Ok(Self {
             template,
             name,
             on_shared_server: tenancy.shared,
-            watch: Arc::new(Watch::new(queues, consumers, pool.clone())),
+            watch: Arc::new(Watch::new(queues, consumers, watching.clone())),
             pool,
+            watching,
             prepared: PreparedTransactions::default(),
         })
     }
@@ -77,6 +83,10 @@ impl Database {
             prepared: self.prepared.clone(),
             watch: Arc::clone(&self.watch),
         }
+    }
+
+    async fn disconnect(&self) {
+        tokio::join!(self.pool.close(), self.watching.close());
     }
 
     /// Rolls back what the system prepared and never ended: a database with such a
@@ -144,14 +154,14 @@ impl Lease for Database {
     fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async move {
             if !self.on_shared_server {
-                self.pool.close().await;
+                self.disconnect().await;
                 return Vec::new();
             }
             let forgotten = self.forget_prepared().await.map_err(|error| {
                 let why = why_of_database(&error);
                 format!("`{dependency}`: cannot roll back prepared transactions: {why}")
             });
-            self.pool.close().await;
+            self.disconnect().await;
             let statement = format!(
                 "DROP DATABASE IF EXISTS {} WITH (FORCE)",
                 quoted(&self.name)
