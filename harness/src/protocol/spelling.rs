@@ -56,12 +56,17 @@ fn replaced(text: &str, word: &str, by: &str) -> String {
 /// Words that differ in their first letter (`failed`, `mailed`), in a digit (`shard1`,
 /// `shard2`) or in a last part of one letter (`queue_a`, `queue_b`) are two words.
 fn is_slip(written: &str, seen: &str) -> bool {
+    // Nearly all pairs of words end here, before anything is copied.
+    let first = |word: &str| word.chars().flat_map(char::to_lowercase).next();
+    if first(written) != first(seen) {
+        return false;
+    }
     let (one, other) = (written.to_lowercase(), seen.to_lowercase());
     let marks = |word: &str| {
         let digits: String = word.chars().filter(char::is_ascii_digit).collect();
         let suffix = word.rsplit_once('_').map(|(_, last)| last.to_owned());
         let letter = suffix.filter(|last| last.chars().count() == 1);
-        (word.chars().next(), digits, letter)
+        (digits, letter)
     };
     let length = one.chars().count().max(other.chars().count());
     written != seen
