@@ -48,8 +48,8 @@ pub(crate) struct Order {
 /// Decides by what is durable, and by the ends of messages, whether a rehearsal lingers.
 pub(crate) type Lingers = Box<dyn Fn(&Durable, &Ends) -> bool + Send>;
 
-/// The last end of each message that has one.
-pub(crate) type Ends = BTreeMap<MessageName, String>;
+/// The last end of each message that has one, for each of its subscribers.
+pub(crate) type Ends = Vec<(MessageName, String)>;
 
 /// How things stood when everything was quiet for the first time.
 #[derive(Default)]
@@ -220,10 +220,9 @@ async fn rehearse_here(
 
 fn ends(rehearsal: &Rehearsal) -> Ends {
     rehearsal.ledger(|ledger| {
-        let accounts = ledger.accounts.iter();
-        let last = accounts.filter_map(|(message, account)| {
-            let (_, end) = account.ends.last()?;
-            Some((message.clone(), end.clone()))
+        let last = ledger.shares().filter_map(|share| {
+            let (_, end) = share.account.ends.last()?;
+            Some((share.message.clone(), end.clone()))
         });
         last.collect()
     })

@@ -67,7 +67,7 @@ impl Account {
     /// Whether it was accepted and has, in its present series, neither an end nor a place
     /// to rest.
     pub fn is_unsettled(&self) -> bool {
-        self.accepted.is_some() && self.ends_in(self.latest()).is_empty() && !self.is_resting()
+        self.accepted.is_some() && !self.is_finished() && !self.is_resting()
     }
 
     /// Whether it came to rest in its present series.
@@ -80,7 +80,12 @@ impl Account {
         self.sent.values().any(|seq| self.is_latest(*seq))
     }
 
-    fn latest(&self) -> usize {
+    /// Whether it has an end in its present series.
+    pub fn is_finished(&self) -> bool {
+        self.ends.iter().any(|(seq, _)| self.is_latest(*seq))
+    }
+
+    pub(super) fn latest(&self) -> usize {
         self.series.len().saturating_sub(1)
     }
 

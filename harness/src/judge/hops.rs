@@ -4,7 +4,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::account::Deletion;
+use super::account::{Account, Deletion};
 use super::{Evidence, Ledger};
 use crate::history::Event;
 use crate::ids::{Author, CallId, MessageName, RoleName};
@@ -15,19 +15,19 @@ pub(super) struct Hops<'e> {
     received: FxHashMap<&'e str, Vec<Receive<'e>>>,
 }
 
-struct Send<'e> {
-    call: CallId,
-    at: u64,
-    copy: &'e str,
-    queue: &'e str,
+pub(super) struct Send<'e> {
+    pub(super) call: CallId,
+    pub(super) at: u64,
+    pub(super) copy: &'e str,
+    pub(super) queue: &'e str,
     /// Who sent it; none: the harness itself, or somebody who was not seen.
-    by: Option<&'e Author>,
+    pub(super) by: Option<&'e Author>,
 }
 
-struct Receive<'e> {
-    at: u64,
+pub(super) struct Receive<'e> {
+    pub(super) at: u64,
     queue: &'e str,
-    by: &'e Author,
+    pub(super) by: &'e Author,
 }
 
 impl<'e> Hops<'e> {
@@ -83,17 +83,35 @@ impl<'e> Hops<'e> {
         hops
     }
 
-    /// Whether a queue had taken a copy that carries the job on when this deletion began, or
-    /// took it in the same transaction.
-    pub(super) fn carried_on(&self, message: &MessageName, deletion: &Deletion) -> bool {
-        self.onward(message, deletion)
+    pub(super) fn sends(&self, message: &MessageName) -> &[Send<'e>] {
+        self.sends.get(message).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn receives(&self, copy: &str) -> &[Receive<'e>] {
+        self.received.get(copy).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a queue had taken a copy of this account that carries the job on when this
+    /// deletion began, or took it in the same transaction.
+    pub(super) fn carried_on(
+        &self,
+        message: &MessageName,
+        by: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        self.onward(message, by, deletion)
             .any(|send| send.at < deletion.began || send.call == deletion.call)
     }
 
     /// Whether such a copy was taken, and only after the deletion: between the two a death
     /// would have lost the job.
-    pub(super) fn carried_on_late(&self, message: &MessageName, deletion: &Deletion) -> bool {
-        self.onward(message, deletion)
+    pub(super) fn carried_on_late(
+        &self,
+        message: &MessageName,
+        by: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        self.onward(message, by, deletion)
             .any(|send| send.at > deletion.began)
     }
 
@@ -103,19 +121,22 @@ impl<'e> Hops<'e> {
     fn onward(
         &self,
         message: &MessageName,
+        by: &Account,
         deletion: &Deletion,
     ) -> impl Iterator<Item = &Send<'e>> {
         let copy = deletion.copy.as_deref().unwrap_or_default();
-        let received: &[Receive<'e>] = self.received.get(copy).map_or(&[], Vec::as_slice);
+        let received = self.receives(copy);
         let first = received.first().map_or(u64::MAX, |receive| receive.at);
-        let sends = self.sends.get(message).map_or(&[][..], Vec::as_slice);
-        sends.iter().filter(move |send| {
+        self.sends(message).iter().filter(move |send| {
             let other_queue = received.iter().all(|receive| receive.queue != send.queue);
             let by_receiver = || {
                 let sender = role(send.by);
                 sender.is_none() || received.iter().any(|one| role(Some(one.by)) == sender)
             };
-            send.copy != copy && send.at > first && (other_queue || by_receiver())
+            send.copy != copy
+                && send.at > first
+                && (other_queue || by_receiver())
+                && by.sent.get(send.copy).is_some()
         })
     }
 }

@@ -2,8 +2,10 @@
 //! grows is never read again from its beginning.
 
 mod answers;
+mod dividing;
 mod entering;
 mod queues;
+mod subscribers;
 
 use std::collections::BTreeSet;
 
@@ -12,6 +14,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use self::entering::{Happened, Write};
 use self::queues::QueueCalls;
+use self::subscribers::Subscribers;
 use super::names::{ById, IdMeanings};
 use super::{Account, Deletion, Evidence, work};
 use crate::history::{Entry, Event, Text};
@@ -40,6 +43,7 @@ pub struct Ledger {
     over: FxHashSet<Text>,
     redelivered: bool,
     calls: QueueCalls,
+    subscribers: Subscribers,
 }
 
 /// A copy of a message.
@@ -96,9 +100,14 @@ impl Ledger {
 
     fn feed_from(&mut self, evidence: Evidence<'_>) {
         let known = self.accounts.len();
+        self.subscribers.begin(evidence.manifest);
         for entry in evidence.since(self.read) {
             self.feed(evidence.manifest, entry);
+            if !evidence.manifest.subscribers.is_empty() {
+                self.feed_subscribers(evidence, entry);
+            }
         }
+        self.divide_changed(evidence);
         if self.accounts.len() > known {
             // An account is large: so each is moved once.
             self.accounts
@@ -383,6 +392,7 @@ impl Ledger {
         let copy = self.copies.entry(id.clone()).or_default();
         if let Some(carried) = &copy.carries {
             for message in carried {
+                self.subscribers.note_change(message);
                 let account = self.accounts.entry(message.clone()).or_default();
                 account.enter(Some(id), happened.clone());
             }
@@ -396,6 +406,7 @@ impl Ledger {
     }
 
     fn of_mut(&mut self, message: &MessageName) -> &mut Account {
+        self.subscribers.note_change(message);
         match self.accounts.get_index_of(message) {
             Some(place) => &mut self.accounts[place],
             None => self.accounts.entry(message.clone()).or_default(),

@@ -13,6 +13,7 @@ mod hops;
 pub mod invariant;
 mod ledger;
 mod names;
+mod share;
 mod sight;
 #[cfg(test)]
 pub(crate) mod story;
@@ -26,11 +27,12 @@ pub use conclusion::judge_concluded;
 pub use finding::Finding;
 pub use hands::{Asked, Hands};
 pub use ledger::Ledger;
+pub use share::Share;
 pub use totals::{Count, Figure, count, count_each, performed_writes, repeated_writes};
 pub(crate) use verdict::judge_by;
 pub use verdict::{Fault, Judgement, Verdict, judge, submitted};
 
-use crate::history::Entry;
+use crate::history::{Entry, Event};
 use crate::manifest::Manifest;
 
 /// The total under which the copies are counted that queues hold.
@@ -63,6 +65,15 @@ impl<'a> Evidence<'a> {
     /// not counted.
     fn since(self, seq: u64) -> &'a [Entry] {
         &self.entries[self.entries.partition_point(|entry| entry.seq <= seq)..]
+    }
+
+    /// What the entry with this number tells.
+    fn at(self, seq: u64) -> Option<&'a Event> {
+        // Where no entry was dropped its number is its place.
+        let place = usize::try_from(seq.checked_sub(1)?).ok()?;
+        let in_place = self.entries.get(place).filter(|entry| entry.seq == seq);
+        let entry = in_place.or_else(|| self.since(seq - 1).first())?;
+        (entry.seq == seq).then_some(&entry.event)
     }
 
     /// The last entry's number; 0: there is none.

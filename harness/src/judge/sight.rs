@@ -4,6 +4,9 @@
 mod ends;
 mod ids;
 mod spelling;
+mod subscribers;
+
+pub(super) use subscribers::Fork;
 
 use super::{Evidence, Finding, Ledger};
 use crate::ids::MessageName;
@@ -13,6 +16,7 @@ pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let mut doubts = ends::doubts(evidence, ledger);
     doubts.extend(ids::doubts(evidence, ledger));
     doubts.extend(spelling::doubts(evidence));
+    doubts.extend(subscribers::doubts(evidence, ledger));
     doubts
 }
 

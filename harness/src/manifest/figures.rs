@@ -71,6 +71,9 @@ pub struct Claim {
 pub struct Terminal {
     /// Its passage makes the end durable.
     pub stage: StageName,
+    /// Whose end it is, by its place among the manifest's subscribers; none: the job's, or that
+    /// of the subscriber whose copy its process received.
+    pub subscriber: Option<usize>,
     /// Whether the job's outside write must have been performed (exactly once).
     pub requires_write: bool,
     /// The routes at each of which it must have been performed: `POST /parcels`.

@@ -134,7 +134,7 @@ tables! {
     CLAIM "claim" { dependency: "text", query: "text" }
     TERMINAL "terminal" {
         stage: "text", requires_write: "flag", writes: "[text]", observation: "text",
-        reads: "text",
+        reads: "text", of: "text|[text]", every_job: "flag",
     }
     ORDER "order" { stage: "text", after: "text" }
     ATTEMPTS "attempts" { started: "text", exhausted: "exhausted" }

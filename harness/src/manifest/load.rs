@@ -143,6 +143,7 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
     let background = background?;
     let profiles = table.optional(cx, "profiles", read_profiles);
     let (dependencies, processes) = (dependencies?, processes?);
+    let (terminal, subscribers) = terminal.unzip();
     let name_of_file = path.display().to_string();
     let (remarks, unused_settings) = remarks(cx, &table, &dependencies, &processes, &name_of_file);
     let mut manifest = Manifest {
@@ -158,6 +159,7 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
         stages: stages?,
         totals: totals?,
         terminal: terminal?,
+        subscribers: subscribers?,
         replay: replay?,
         order: order?,
         resting: resting?,

@@ -51,6 +51,7 @@ mod settings;
 mod source;
 mod stages;
 mod submit;
+mod subscribers;
 mod suggestion;
 pub(crate) mod table;
 mod template;
@@ -109,6 +110,7 @@ pub use settings::Setting;
 pub use source::{Span, Spot};
 pub use stages::{Binding, CapturePlace, Stage};
 pub use submit::{Submit, SubmitPut, SubmitRequest};
+pub use subscribers::Subscriber;
 pub(crate) use suggestion::nearest;
 pub use template::{
     BodyError, Lookup, RenderedCommand, TemplateFault, UnknownPlaceholder, render_json,
@@ -146,6 +148,8 @@ pub struct Manifest {
     /// What ends a job for good, and which stage witnesses it. Without any, what becomes of
     /// a message is judged by exploring alone.
     pub terminal: IndexMap<String, Terminal>,
+    /// Those that `terminal` names, in their order there.
+    pub subscribers: Vec<Subscriber>,
     /// The stage whose passage begins a new series for its message: an operator's replay.
     pub replay: Option<StageName>,
     /// Stages that a message must have passed before others.

@@ -297,6 +297,11 @@ pub enum Defect {
         "bind the stage of an end to `after`: the job has ended once the call took effect"
     ))]
     EndBefore { stage: String },
+    #[error("{what} is named for two subscribers")]
+    #[diagnostic(help(
+        "ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`"
+    ))]
+    OfTwoSubscribers { what: String },
     #[error("the query of {title} {fault}")]
     #[diagnostic(help("{}", help.as_deref().unwrap_or(help::OF_QUERY)))]
     Query {

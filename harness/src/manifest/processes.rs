@@ -198,7 +198,7 @@ fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
 }
 
 /// One queue, or a list of them.
-fn read_consumed<'n>(
+pub(super) fn read_consumed<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     what: &str,

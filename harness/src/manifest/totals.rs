@@ -7,7 +7,9 @@ use super::keys;
 use super::node::Node;
 use super::noun::Noun;
 use super::problem::Defect;
+use super::processes::read_consumed;
 use super::source::Span;
+use super::subscribers::{Subscriber, keep_apart, subscribe};
 use super::table::Table;
 use super::value::{list, named_things, number, text};
 use super::{Claim, Observed, Order, Query, Terminal, Total, Witness, built_in_totals};
@@ -287,7 +289,7 @@ fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<String>> 
 pub(super) fn read_terminal<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-) -> Option<IndexMap<String, Terminal>> {
+) -> Option<(IndexMap<String, Terminal>, Vec<Subscriber>)> {
     let entries = named_things(cx, node, "`terminal`", Noun::End, &[])?;
     if entries.is_empty() {
         cx.report(
@@ -298,41 +300,58 @@ pub(super) fn read_terminal<'n>(
         );
         return None;
     }
-    let ends: Vec<_> = entries
-        .into_iter()
-        .map(|(name, node)| {
-            let table = Table::read(cx, node, keys::TERMINAL, format!("end `{name}`"))?;
-            let stage = table.need_text(cx, "stage").and_then(|(stage, span)| {
-                cx.stage(span, stage)?;
-                if cx.names.passed_before.contains(&stage) {
-                    let stage = stage.to_owned();
-                    cx.report(span, Defect::EndBefore { stage });
-                    return None;
-                }
-                Some(StageName::new(stage))
-            });
-            let requires_write = table.flag(cx, "requires_write", false);
-            if let (Some(true), Some(node)) = (requires_write, table.get("requires_write"))
-                && !cx
-                    .names
-                    .dependencies
-                    .values()
-                    .any(|dependency| !dependency.writes.is_empty())
-            {
-                cx.report(node.anchor(), Defect::NoWriteRoute);
-            }
-            let writes = table.optional(cx, "writes", read_writes);
-            let observed = read_observed(cx, &table);
-            Some((
-                name.to_owned(),
-                Terminal {
-                    stage: stage?,
-                    requires_write: requires_write?,
-                    writes: writes?,
-                    observed: observed?,
-                },
-            ))
-        })
-        .collect();
-    ends.into_iter().collect()
+    let (mut ends, mut subscribers) = (IndexMap::new(), Vec::new());
+    let count = entries.len();
+    for (name, node) in entries {
+        let end = read_end(cx, name, node, &mut subscribers);
+        if let Some(end) = end.and_then(|end| keep_apart(cx, node.anchor(), &ends, end)) {
+            ends.insert(name.to_owned(), end);
+        }
+    }
+    (ends.len() == count).then_some((ends, subscribers))
+}
+
+fn read_end<'n>(
+    cx: &mut Context<'n>,
+    name: &str,
+    node: &'n Node,
+    subscribers: &mut Vec<Subscriber>,
+) -> Option<Terminal> {
+    let table = Table::read(cx, node, keys::TERMINAL, format!("end `{name}`"))?;
+    let stage = table.need_text(cx, "stage").and_then(|(stage, span)| {
+        cx.stage(span, stage)?;
+        if cx.names.passed_before.contains(&stage) {
+            let stage = stage.to_owned();
+            cx.report(span, Defect::EndBefore { stage });
+            return None;
+        }
+        Some(StageName::new(stage))
+    });
+    let requires_write = table.flag(cx, "requires_write", false);
+    if let (Some(true), Some(node)) = (requires_write, table.get("requires_write"))
+        && !cx
+            .names
+            .dependencies
+            .values()
+            .any(|dependency| !dependency.writes.is_empty())
+    {
+        cx.report(node.anchor(), Defect::NoWriteRoute);
+    }
+    let writes = table.optional(cx, "writes", read_writes);
+    let observed = read_observed(cx, &table);
+    let subscriber = if let Some(node) = table.get("of") {
+        let queues = read_consumed(cx, node, &table.what("of"));
+        let said = queues.zip(table.flag(cx, "every_job", true))?;
+        Some(subscribe(cx, node.anchor(), subscribers, said)?)
+    } else {
+        table.refuse(cx, &["every_job"], "an end with `of`");
+        None
+    };
+    Some(Terminal {
+        stage: stage?,
+        subscriber,
+        requires_write: requires_write?,
+        writes: writes?,
+        observed: observed?,
+    })
 }

@@ -64,12 +64,14 @@ impl Rehearsal {
             .iter()
             .filter_map(|(end, it)| Some((end, it.observed.as_ref()?)))
         {
+            let subscriber = ends[end].subscriber;
+            let subscriber = subscriber.map(|place| self.manifest.subscribers[place].name.as_str());
             let (ended, unsettled) = self.ledger(|ledger| {
-                let ended: Vec<MessageName> = ledger.ended(end).into_iter().cloned().collect();
-                let accounts = ledger.accounts.iter();
-                let unsettled = accounts.filter(|(_, account)| account.is_unsettled());
-                let names = unsettled.map(|(message, _)| message.clone());
-                (ended, names.collect::<Vec<_>>())
+                let ended = ledger.ended(end);
+                let mut unsettled = ledger.unsettled(subscriber);
+                unsettled.retain(|message| !ended.contains(message));
+                let ended: Vec<MessageName> = ended.into_iter().cloned().collect();
+                (ended, unsettled.into_iter().cloned().collect::<Vec<_>>())
             });
             let observation = &observed.observation;
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();

@@ -4,7 +4,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::history::{Entry, Event};
-use crate::ids::{CallId, Incarnation};
+use crate::ids::{CallId, Incarnation, RoleName};
 use crate::manifest::Manifest;
 
 /// A history, to be asked. Places are those among its entries.
@@ -15,8 +15,8 @@ pub(super) struct Index<'e> {
     taken: FxHashMap<&'e str, Taken>,
     /// Where each asked for more last.
     asked: FxHashMap<&'e Incarnation, usize>,
-    /// Where each message passed an end last.
-    ends: FxHashMap<&'e str, usize>,
+    /// Where each message passed an end last; where there are subscribers, for each role.
+    ends: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
     /// Those that are the last since some place: the later one came, the earlier its call.
     refusals: FxHashMap<&'e Incarnation, Vec<Refused<'e>>>,
 }
@@ -82,10 +82,12 @@ impl<'e> Index<'e> {
                 }
                 Event::Stage {
                     stage,
+                    incarnation,
                     message: Some(message),
                     ..
                 } if manifest.is_end(stage) => {
-                    index.ends.insert(message.as_str(), place);
+                    let role = (!manifest.subscribers.is_empty()).then_some(&incarnation.role);
+                    index.ends.insert((message.as_str(), role), place);
                 }
                 _ => {}
             }
@@ -97,8 +99,9 @@ impl<'e> Index<'e> {
         self.taken.get(receipt).copied()
     }
 
-    pub(super) fn end(&self, message: &str) -> Option<usize> {
-        self.ends.get(message).copied()
+    pub(super) fn end(&self, message: &str, owner: &Incarnation) -> Option<usize> {
+        let of = |role| self.ends.get(&(message, role)).copied();
+        of(None).or_else(|| of(Some(&owner.role)))
     }
 
     /// Whether an owner asked for more since a place.

@@ -182,13 +182,13 @@ impl Rehearsal {
                 && !self.coordinator.is_at_rest(by, self.rest)
         };
         self.ledger(|ledger| {
-            let mut accounts = ledger.accounts.values();
-            accounts.any(|account| {
+            ledger.shares().any(|share| {
+                let account = share.account;
                 let deleted = || {
                     let by = account.deletions.iter().filter_map(|one| one.by.as_ref());
                     account.left().is_empty() && by.into_iter().any(works)
                 };
-                account.is_unsettled() && (!account.is_sent() || deleted())
+                share.is_unsettled() && (!account.is_sent() || deleted())
             })
         })
     }

@@ -106,7 +106,7 @@ fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
     else {
         return None;
     };
-    let end = index.end(message)?;
+    let end = index.end(message, owner)?;
     // A further copy of what has its end may just have come.
     let taken = index.taken(receipt)?;
     let asked = index.has_asked(owner, end.max(taken.place));

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{DeathCause, Entry, Event};
 use crate::ids::{DependencyName, Incarnation, MessageName};
-use crate::judge::{Account, Evidence, Ledger};
+use crate::judge::{Evidence, Ledger, Share};
 use crate::manifest::Manifest;
 use crate::manifest::built_in_totals::DEAD_LETTERS;
 use crate::protocol::sqs::SqsConfig;
@@ -65,16 +65,16 @@ pub(super) fn ended(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Whereabouts>
     for name in evidence.manifest.terminal.keys() {
         places.entry((Part::Ended, name.clone())).or_default();
     }
-    for (part, name) in queues(evidence.manifest) {
-        places.entry((part, name)).or_default();
+    for queue in evidence.manifest.queues() {
+        places.entry(placed(evidence.manifest, queue)).or_default();
     }
     let mut put = |part: Part, name: &str, message: &MessageName| {
         let messages = places.entry((part, name.to_owned())).or_default();
         *messages.entry(message.clone()).or_default() += 1;
     };
-    for (message, account) in &ledger.accounts {
-        for (part, name) in whereabouts(evidence.manifest, account, &copies) {
-            put(part, &name, message);
+    for share in ledger.shares() {
+        for (part, name) in whereabouts(evidence.manifest, share, &copies) {
+            put(part, &name, share.message);
         }
     }
     for (dependency, message) in performed(evidence.entries) {
@@ -92,16 +92,17 @@ pub(super) fn ended(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Whereabouts>
 
 fn whereabouts(
     manifest: &Manifest,
-    account: &Account,
+    share: Share<'_>,
     copies: &BTreeMap<&str, Copy<'_>>,
 ) -> Vec<(Part, String)> {
+    let account = share.account;
     let latest = account.series.len().saturating_sub(1);
     let mut found: Vec<(Part, String)> = account
         .ends_in(latest)
         .into_iter()
         .map(|(_, end)| (Part::Ended, end.clone()))
         .collect();
-    if found.is_empty() && account.rests.is_some() {
+    if found.is_empty() && !share.is_handed_on && account.rests.is_some() {
         found.push((Part::Resting, String::new()));
     }
     for copy in account.left() {
@@ -113,7 +114,7 @@ fn whereabouts(
             None => queue_of(manifest, copy.queue),
         });
     }
-    if found.is_empty() {
+    if found.is_empty() && !share.is_handed_on {
         found.push(if account.accepted.is_none() && account.sent.is_empty() {
             (Part::Client, String::new())
         } else if account.is_sent() {
@@ -216,22 +217,15 @@ fn performed(entries: &[Entry]) -> impl Iterator<Item = (&DependencyName, &Messa
     })
 }
 
-/// The queues of the manifest, and what kind each is.
-fn queues(manifest: &Manifest) -> Vec<(Part, String)> {
-    let placed = |(dependency, name): (&DependencyName, &String)| {
-        let is_dead = manifest.dependencies[dependency]
-            .config
-            .is_dead_letter(name);
-        (
-            if is_dead {
-                Part::DeadLetters
-            } else {
-                Part::Queue
-            },
-            name.clone(),
-        )
+/// A queue of the manifest, and what kind it is.
+fn placed(manifest: &Manifest, (dependency, name): (&DependencyName, &String)) -> (Part, String) {
+    let config = &manifest.dependencies[dependency].config;
+    let part = if config.is_dead_letter(name) {
+        Part::DeadLetters
+    } else {
+        Part::Queue
     };
-    manifest.queues().map(placed).collect()
+    (part, name.clone())
 }
 
 /// SQS moves dead letters without a call. As many as were counted there and not seen to get
@@ -276,24 +270,10 @@ fn move_dead_letters<'e>(evidence: Evidence<'e>, copies: &mut BTreeMap<&'e str, 
 
 /// A queue by its name at the server, which begins with the rehearsal's own prefix.
 pub(super) fn queue_of(manifest: &Manifest, at_server: &str) -> (Part, String) {
-    let by_key = manifest
-        .dependencies
-        .values()
-        .find_map(|dependency| dependency.config.queue_called(at_server));
-    let at_server = by_key.map_or(at_server, String::as_str);
-    let mut known = queues(manifest);
-    known.retain(|(_, name)| {
-        let rest = at_server.strip_suffix(".fifo").unwrap_or(at_server);
-        let name = name.strip_suffix(".fifo").unwrap_or(name);
-        rest == name
-            || rest
-                .strip_suffix(name)
-                .is_some_and(|left| left.ends_with('-'))
-    });
-    known
-        .into_iter()
-        .max_by_key(|(_, name)| name.len())
-        .unwrap_or_else(|| (Part::Queue, at_server.to_owned()))
+    match manifest.queue_called(None, at_server) {
+        Some(queue) => placed(manifest, queue),
+        None => (Part::Queue, at_server.to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ pub(crate) const REDIS: Programs = Programs {
     imports: "import redis",
 };
 
-const CASES: [&str; 10] = [
+const CASES: [&str; 11] = [
     "list-second",
     "stream-group",
     "delayed-set",
@@ -17,6 +17,7 @@ const CASES: [&str; 10] = [
     "two-owners",
     "finished-dead-letter",
     "killed-child",
+    "two-groups",
     // In `redis_servers`.
     "scripted",
     "ill-server",
@@ -65,6 +66,20 @@ fn what_is_done_is_no_dead_letter() {
 #[test]
 fn a_child_dies_alone_and_its_parent_decides_over_the_message() {
     judged_as_expected(&REDIS, CASES[6]);
+}
+
+#[test]
+fn each_group_of_a_stream_has_an_end_of_its_own() {
+    judged_as_expected(&REDIS, CASES[7]);
+}
+
+#[test]
+fn ends_that_are_not_said_to_be_of_a_group_are_an_error() {
+    let unsaid = [(", of: redis/billing", ""), (", of: redis/audit", "")];
+    for scenario in run(&REDIS, CASES[7], &unsaid).unwrap_or_default() {
+        assert_eq!(scenario["verdict"], "error", "{scenario}");
+        assert!(scenario.to_string().contains("of: redis/"), "{scenario}");
+    }
 }
 
 #[test]

@@ -3,7 +3,8 @@
 //! does later, and no stage.
 
 use crate::history::{Entry, Event};
-use crate::judge::{Evidence, Ledger, Violation};
+use crate::ids::RoleName;
+use crate::judge::{Account, Evidence, Ledger, Share, Violation};
 
 pub(super) const NAME: &str = "nothing happens once all is quiet";
 
@@ -16,9 +17,16 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[lingers].seq;
-    let is_finished = |message: &Option<_>| {
-        let account = message.as_ref().and_then(|of| ledger.accounts.get(of));
-        account.is_some_and(|account| account.ends.iter().any(|(at, _)| *at < since))
+    // It is late for a job whose subscribers have all ended, and for those that have, whatever
+    // became of the others.
+    let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
+        let all_ended = |among: &dyn Fn(&Share<'_>) -> bool| {
+            let shares = message.iter().flat_map(|of| ledger.shares_of(of));
+            let mut shares = shares.filter(among).peekable();
+            shares.peek().is_some()
+                && shares.all(|it| it.account.ends.iter().any(|(at, _)| *at < since))
+        };
+        all_ended(&|share| !share.is_handed_on) || all_ended(&|share| concerns(share.account))
     };
     let late = |entry: &Entry| {
         let what = match &entry.event {
@@ -32,10 +40,20 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 Some(message) => format!("the outside service got {request} for {message}"),
                 None => format!("the outside service got {request}"),
             },
-            Event::Stage { stage, message, .. } if is_finished(message) => {
+            Event::Stage {
+                stage,
+                incarnation,
+                message,
+                ..
+            } if is_finished(message, &|it| is_deleted_by(it, &incarnation.role)) => {
                 format!("{} passed {stage}", shown(message.as_ref()))
             }
-            Event::Sent { queue, message, .. } if is_finished(message) => {
+            Event::Sent {
+                queue,
+                message_id,
+                message,
+                ..
+            } if is_finished(message, &|it| it.sent.get(message_id).is_some()) => {
                 format!("{} was sent to {queue}", shown(message.as_ref()))
             }
             _ => return None,
@@ -49,6 +67,11 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         })
     };
     entries[lingers..].iter().filter_map(late).collect()
+}
+
+fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
+    let mut by = account.deletions.iter().filter_map(|it| it.by.as_ref());
+    by.any(|by| by.role == *role)
 }
 
 fn shown(message: Option<&crate::ids::MessageName>) -> String {

@@ -1,13 +1,13 @@
 //! Every accepted job has an end, or is still somewhere: waiting to be sent, or in a
-//! queue, or set aside where a person sees it.
+//! queue, or set aside where a person sees it. So it is for each subscriber.
 
 use std::collections::BTreeMap;
 
 use crate::history::{DeathCause, Event};
-use crate::ids::{Incarnation, MessageName};
+use crate::ids::Incarnation;
 use crate::judge::account::Account;
 use crate::judge::totals::last_counted;
-use crate::judge::{COPIES, Evidence, Ledger, Violation};
+use crate::judge::{COPIES, Evidence, Ledger, Share, Violation};
 
 pub(super) const NAME: &str = "nothing is lost";
 
@@ -18,19 +18,17 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     }
     let rest = Rest::of(evidence);
     let mut violations = Vec::new();
-    for (message, account) in &ledger.accounts {
+    for share in ledger.shares().filter(Share::is_unsettled) {
+        let account = share.account;
         let Some(accepted) = account.accepted else {
             continue;
         };
-        if !account.is_unsettled() {
-            continue;
-        }
         if account.is_sent() && account.left().is_empty() {
             if rest.is_over_for(account) {
                 violations.push(Violation {
                     invariant: NAME,
                     text: format!(
-                        "{message} was accepted, has no end, and all its copies were deleted"
+                        "{share} was accepted, has no end, and all its copies were deleted"
                     ),
                     evidence: std::iter::once(accepted)
                         .chain(account.deletions.iter().map(|deletion| deletion.at))
@@ -40,7 +38,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         } else if !account.is_sent() && accepted < rest.quiet {
             violations.push(Violation {
                 invariant: NAME,
-                text: never_sent(evidence, message, account),
+                text: never_sent(evidence, ledger, share),
                 evidence: vec![accepted],
             });
         }
@@ -50,15 +48,21 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 /// Why no queue has it, by what was seen.
-fn never_sent(evidence: Evidence<'_>, message: &MessageName, account: &Account) -> String {
+fn never_sent(evidence: Evidence<'_>, ledger: &Ledger, share: Share<'_>) -> String {
     let mut dependencies = evidence.manifest.dependencies.values();
     let has_queues = dependencies.any(|dependency| !dependency.config.queues().is_empty());
+    let message = share.message;
+    let left_out = share.subscriber.filter(|_| share.account.sent.is_empty());
     if !has_queues {
-        format!("{message} was accepted and has no end, and all is quiet")
-    } else if account.sent.is_empty() {
+        format!("{share} was accepted and has no end, and all is quiet")
+    } else if let Some(subscriber) = left_out {
+        format!(
+            "{message} was given to another subscriber, and `{subscriber}` never got it (one that is to get only some jobs has `every_job: false`)"
+        )
+    } else if ledger.accounts[message].sent.is_empty() {
         format!("{message} was accepted and no queue ever got it")
     } else {
-        format!("{message} was put back, has no end since, and no queue got it again")
+        format!("{share} was put back, has no end since, and no queue got it again")
     }
 }
 
@@ -117,22 +121,20 @@ fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     if held >= witnessed {
         return Vec::new();
     }
-    let waiting: Vec<(&MessageName, &Account)> = ledger
-        .accounts
-        .iter()
-        .filter(|(_, account)| account.is_unsettled() && account.is_sent())
-        .filter(|(_, account)| !account.left().is_empty())
-        .collect();
+    let waiting = ledger
+        .shares()
+        .filter(|share| share.is_unsettled() && share.account.is_sent())
+        .filter(|share| !share.account.left().is_empty());
     let missing = witnessed - held;
     waiting
-        .iter()
-        .map(|(message, account)| {
+        .map(|share| {
+            let account = share.account;
             let sent = account.left().into_iter().filter_map(|copy| account.sent.get(copy));
             let text = if held == 0 {
-                format!("{message} has no end, nobody deleted it, and no queue holds it any more")
+                format!("{share} has no end, nobody deleted it, and no queue holds it any more")
             } else {
                 format!(
-                    "{message} has no end and nobody deleted it, and of such copies the queues lack {missing}"
+                    "{share} has no end and nobody deleted it, and of such copies the queues lack {missing}"
                 )
             };
             Violation {

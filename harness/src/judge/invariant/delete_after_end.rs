@@ -1,62 +1,78 @@
 //! A message is deleted only after a terminal state of its job is durable, after the job
 //! came to rest where a person sees it, or after a queue took another copy that carries it on.
+//! For the copy of a subscriber only its own end, rest and copies count.
 
 use std::cell::LazyCell;
 
-use crate::ids::MessageName;
 use crate::judge::account::{Account, Deletion};
 use crate::judge::hops::Hops;
-use crate::judge::{Evidence, Ledger, Violation};
+use crate::judge::sight::Fork;
+use crate::judge::{Evidence, Ledger, Share, Violation};
 
 pub(super) const NAME: &str = "deleted only after a durable end";
 
-pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Violation> {
     // Where no end is known, none is missing.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
     let hops = LazyCell::new(|| Hops::of(evidence, ledger));
-    let unfounded = |(message, account): (&MessageName, &Account)| -> Vec<Violation> {
-        let mut violations = Vec::new();
-        for deletion in &account.deletions {
-            if has_ended(account, deletion) || hops.carried_on(message, deletion) {
-                continue;
-            }
-            let text = if hops.carried_on_late(message, deletion) {
-                "a copy of {} was deleted before the copy that carries its job on was in any queue"
+    // What is no subscriber's yet is carried on by the copies of subscribers too.
+    let carriers = |share: &Share<'l>| match share.subscriber {
+        Some(_) => share.account,
+        None => &ledger.accounts[share.message],
+    };
+    let is_ended = |share: &Share<'_>, deletion: &Deletion| {
+        let subscribers = || ledger.shares_of(share.message).skip(1);
+        has_ended(share.account, deletion)
+            || (share.is_handed_on && subscribers().all(|it| has_ended(it.account, deletion)))
+    };
+    let is_early = |share: &Share<'l>, deletion: &Deletion| {
+        !is_ended(share, deletion) && !hops.carried_on(share.message, carriers(share), deletion)
+    };
+    let is_carried_late = |share: &Share<'l>, deletion: &Deletion| {
+        hops.carried_on_late(share.message, carriers(share), deletion)
+    };
+    // Where it cannot be told whose end is whose, that is a doubt.
+    let is_doubted = |share: &Share<'l>| {
+        ledger.unclear(share.message).is_some()
+            || (share.subscriber.is_none()
+                && Fork::of(evidence, ledger, &hops, share.message).is_some())
+    };
+    let has_early = |share: &Share<'l>| {
+        let mut deletions = share.account.deletions.iter();
+        deletions.any(|one| is_early(share, one)) && !is_doubted(share)
+    };
+    let mut shares: Vec<Share<'l>> = ledger.shares().filter(has_early).collect();
+    // Where the order of the two lost a message, that one tells it: the others came
+    // through by luck.
+    let is_lost = |share: &Share<'_>| share.is_unsettled() && share.account.left().is_empty();
+    if shares.iter().any(is_lost) {
+        shares.retain(|share| {
+            let mut deletions = share.account.deletions.iter();
+            share.is_unsettled()
+                || !deletions.all(|one| is_ended(share, one) || is_carried_late(share, one))
+        });
+    }
+    let mut violations = Vec::new();
+    for share in &shares {
+        let deletions = share.account.deletions.iter();
+        for deletion in deletions.filter(|one| is_early(share, one)) {
+            let before = if is_carried_late(share, deletion) {
+                "the copy that carries its job on was in any queue"
+            } else if share.subscriber.is_some() {
+                "any end of that subscriber was durable"
             } else {
-                "a copy of {} was deleted before any end of its job was durable"
+                "any end of its job was durable"
             };
             violations.push(Violation {
                 invariant: NAME,
-                text: text.replace("{}", message.as_str()),
+                text: format!("a copy of {share} was deleted before {before}"),
                 evidence: vec![deletion.began, deletion.at],
             });
         }
-        violations
-    };
-    // Where the order of the two lost a message, that one tells it: the others came
-    // through by luck.
-    let lost = ledger.accounts.iter().any(|(message, account)| {
-        account.is_unsettled()
-            && account.left().is_empty()
-            && account.deletions.iter().any(|deletion| {
-                !has_ended(account, deletion) && !hops.carried_on(message, deletion)
-            })
-    });
-    let by_luck = |message: &MessageName, account: &Account| {
-        !account.is_unsettled()
-            && account
-                .deletions
-                .iter()
-                .all(|one| has_ended(account, one) || hops.carried_on_late(message, one))
-    };
-    ledger
-        .accounts
-        .iter()
-        .filter(|(message, account)| !(lost && by_luck(message, account)))
-        .flat_map(unfounded)
-        .collect()
+    }
+    violations
 }
 
 /// What ends and what deletes in one transaction is done at once. A copy belongs to the series it was sent in: an end of an earlier one does not allow

@@ -5,8 +5,7 @@
 //! finished jobs is certain where there are more of them than copies that may be of others.
 
 use super::super::totals::last_counted;
-use crate::ids::MessageName;
-use crate::judge::{Account, Evidence, Ledger, Violation};
+use crate::judge::{Evidence, Ledger, Share, Violation};
 use crate::manifest::built_in_totals::DEAD_LETTERS;
 
 pub(super) const NAME: &str = "finished work is no dead letter";
@@ -20,25 +19,23 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let Some((dead, counted)) = dead.and_then(|of| of.get("")).copied() else {
         return Vec::new();
     };
-    let finished: Vec<(&MessageName, &Account)> = ledger
-        .accounts
-        .iter()
-        .filter(|(_, account)| is_finished(account) && !account.left().is_empty())
+    let is_finished = |share: &Share<'_>| {
+        let subscribers = || ledger.shares_of(share.message).skip(1);
+        share.account.is_finished()
+            || (share.is_handed_on && subscribers().all(|it| it.account.is_finished()))
+    };
+    let finished: Vec<Share<'_>> = ledger
+        .shares()
+        .filter(|share| is_finished(share) && !share.account.left().is_empty())
         .collect();
-    let of_finished: usize = finished
-        .iter()
-        .map(|(_, account)| account.left().len())
-        .sum();
+    let of_finished: usize = finished.iter().map(|it| it.account.left().len()).sum();
     let of_finished = i64::try_from(of_finished).unwrap_or(i64::MAX);
     let (_, copies) = ledger.copies_left();
     let certain = (dead - (copies - of_finished)).min(of_finished);
     if certain <= 0 {
         return Vec::new();
     }
-    let names: Vec<&str> = finished
-        .iter()
-        .map(|(message, _)| message.as_str())
-        .collect();
+    let names: Vec<String> = finished.iter().map(Share::to_string).collect();
     let more = names.len().saturating_sub(NAMED);
     let mut shown = names[..names.len().min(NAMED)].join(", ");
     if more > 0 {
@@ -51,7 +48,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     };
     let ends = finished
         .iter()
-        .filter_map(|(_, account)| account.ends.last());
+        .filter_map(|share| share.account.ends.last());
     vec![Violation {
         invariant: NAME,
         text,
@@ -61,11 +58,6 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             .chain([counted])
             .collect(),
     }]
-}
-
-fn is_finished(account: &Account) -> bool {
-    let series = account.series.len().saturating_sub(1);
-    !account.ends_in(series).is_empty()
 }
 
 #[cfg(test)]

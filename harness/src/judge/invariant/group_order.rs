@@ -34,15 +34,17 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         }
     }
     let calls = calls_of_ends(evidence);
-    let first_end = |message: &MessageName| {
-        let ends = ledger.accounts.get(message)?.ends.iter();
+    let first_end = |place: &GroupPosition<'_>| {
+        let mut shares = ledger.shares_of(place.message);
+        let own = shares.find(|it| it.account.sent.get(place.copy).is_some())?;
+        let ends = own.account.ends.iter();
         ends.min_by_key(|(seq, _)| *seq)
     };
     let mut violations = Vec::new();
     for ((queue, group), places) in groups(evidence) {
         let numbers: FxHashMap<&str, usize> = places.iter().map(|it| it.copy).zip(0..).collect();
         for (number, later) in places.iter().enumerate() {
-            let Some((ended, end)) = first_end(later.message) else {
+            let Some((ended, end)) = first_end(later) else {
                 continue;
             };
             let Some((_, call)) = last_receive(&received, later.copy, *ended) else {
@@ -52,7 +54,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let with_it = batches[call].iter().filter_map(|copy| numbers.get(copy));
             let with_it: BTreeSet<usize> = with_it.copied().collect();
             for earlier in with_it.range(..number).map(|number| &places[*number]) {
-                let before = first_end(earlier.message);
+                let before = first_end(earlier);
                 let in_order = before.is_some_and(|(seq, _)| {
                     seq <= ended
                         || calls

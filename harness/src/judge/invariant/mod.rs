@@ -23,7 +23,6 @@ mod pause;
 mod receipts;
 mod received;
 mod redelivery;
-mod subscribers;
 mod told;
 mod two_owners;
 mod write_for_nobody;
@@ -105,7 +104,6 @@ pub fn warnings(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     found_as(evidence, Level::Warn)
         .copied()
         .chain(is_told.then_some(delete_after_end::check as Rule))
-        .chain([subscribers::check as Rule])
         .flat_map(|check| check(evidence, ledger))
         .collect()
 }

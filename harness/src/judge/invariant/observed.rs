@@ -30,8 +30,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             None => String::new(),
         };
         let account = ledger.accounts.get(message);
-        let ended =
-            account.and_then(|account| account.ends.iter().rfind(|(at, _)| *at < entry.seq));
+        let ended = account.and_then(|account| {
+            account
+                .ends
+                .iter()
+                .rfind(|(at, name)| *at < entry.seq && name == end)
+        });
         violations.push(Violation {
             invariant: NAME,
             text: match value {

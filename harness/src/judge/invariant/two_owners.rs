@@ -32,12 +32,18 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     tenures.sort_unstable_by_key(|(message, _)| *message);
     let mut violations = Vec::new();
     for (message, tenures) in tenures {
+        // Subscribers may share a queue for retries or dead letters.
+        let subscriber = |tenure: &Tenure<'_>| {
+            let mut shares = ledger.shares_of(message);
+            shares.position(|it| it.account.delivered.binary_search(&tenure.from).is_ok())
+        };
         let overlaps = tenures.iter().enumerate().find_map(|(place, one)| {
             let other = tenures[place + 1..].iter().find(|other| {
                 one.owner != other.owner
                     && one.queue == other.queue
                     && one.last.is_some_and(|last| last > other.from)
                     && other.last.is_some()
+                    && subscriber(one) == subscriber(other)
             })?;
             Some((one, other))
         });

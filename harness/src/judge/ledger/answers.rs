@@ -6,6 +6,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Copy, Ledger};
 use crate::ids::MessageName;
+use crate::judge::Share;
 
 impl Ledger {
     /// How many copies queues must still hold: at least, and at most.
@@ -36,16 +37,26 @@ impl Ledger {
         deliveries
     }
 
-    /// Messages with this end in their last series.
+    /// Messages with this end in their last series, for the job or for a subscriber.
     pub fn ended(&self, end: &str) -> BTreeSet<&MessageName> {
-        self.accounts
-            .iter()
-            .filter(|(_, account)| {
+        self.shares()
+            .filter(|Share { account, .. }| {
                 account.ends.last().is_some_and(|(seq, last)| {
-                    last == end && account.series_at(*seq) + 1 == account.series.len().max(1)
+                    last == end && account.series_at(*seq) == account.latest()
                 })
             })
-            .map(|(message, _)| message)
+            .map(|share| share.message)
             .collect()
+    }
+
+    /// Messages that lack an end: that of this subscriber, or else any.
+    pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
+        let is_meant = |share: &Share<'_>| {
+            subscriber.is_none() || share.subscriber.is_none() || share.subscriber == subscriber
+        };
+        let shares = self.shares().filter(|it| it.is_unsettled() && is_meant(it));
+        let mut messages: Vec<_> = shares.map(|share| share.message).collect();
+        messages.dedup();
+        messages
     }
 }

@@ -10,7 +10,7 @@ use crate::history::{Entry, Event};
 use crate::ids::{Author, CallId, DependencyName, MessageName, StageName};
 use crate::judge::totals::last_counted;
 use crate::judge::{Evidence, Finding, Ledger};
-use crate::manifest::{Binding, Pattern};
+use crate::manifest::{Binding, Pattern, Terminal};
 use crate::protocol::instead;
 use crate::protocol::redis::KeyPattern;
 use crate::shape::Shape;
@@ -48,17 +48,9 @@ impl<'e> Stages<'e> {
     }
 }
 
-fn unsettled(ledger: &Ledger) -> Vec<&MessageName> {
-    let accounts = ledger.accounts.iter();
-    accounts
-        .filter(|(_, account)| account.is_unsettled())
-        .map(|(message, _)| message)
-        .collect()
-}
-
 /// Ends that were passed by nobody known, while messages have none.
 fn ends_of_nobody(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -> Vec<Finding> {
-    let unsettled = unsettled(ledger);
+    let unsettled = ledger.unsettled(None);
     if unsettled.is_empty() {
         return Vec::new();
     }
@@ -114,7 +106,7 @@ fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
 /// Totals of an end of which the system has exactly as many more than were seen as messages
 /// have no end: some call that no stage names ends messages too.
 fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
-    let unsettled = unsettled(ledger);
+    let unsettled = ledger.unsettled(None);
     let figures = last_counted(evidence);
     let totals = evidence.manifest.totals.iter();
     let doubts = totals.filter_map(|(name, total)| {
@@ -169,9 +161,18 @@ fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
 /// Ends that were never passed by anybody, while somebody who could have passed them
 /// wrote for a message without an end, in a call of the same kind that no stage names.
 fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -> Vec<Finding> {
-    let unsettled: BTreeSet<&MessageName> = unsettled(ledger).into_iter().collect();
-    let mut terminal = evidence.manifest.terminal.values();
-    if unsettled.is_empty() || terminal.any(|end| stages.passed.contains(&end.stage)) {
+    let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
+    let terminal = &evidence.manifest.terminal;
+    // That one subscriber's ends are seen says nothing of another's.
+    let is_unseen = |end: &&Terminal| {
+        let all = terminal.values();
+        let mut alike =
+            all.filter(|it| end.subscriber.is_none() || it.subscriber == end.subscriber);
+        !alike.any(|it| stages.passed.contains(&it.stage))
+    };
+    let unseen = terminal.values().filter(is_unseen);
+    let unseen: Vec<&StageName> = unseen.map(|end| &end.stage).collect();
+    if unsettled.is_empty() || unseen.is_empty() {
         return Vec::new();
     }
     let passes = |entry: &Entry| match entry.event {
@@ -203,7 +204,7 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
                 else {
                     continue;
                 };
-                for stage in could_have_passed(evidence, author, dependency, actions) {
+                for stage in could_have_passed(evidence, &unseen, author, dependency, actions) {
                     found.entry(stage).or_default().push(seq);
                 }
             }
@@ -223,9 +224,10 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
         .collect()
 }
 
-/// Ends of messages that a call of this author would be, were its text another.
+/// Those of these ends that a call of this author would be, were its text another.
 fn could_have_passed<'e>(
-    evidence: Evidence<'e>,
+    evidence: Evidence<'_>,
+    ends: &[&'e StageName],
     author: &Author,
     dependency: &DependencyName,
     actions: &[String],
@@ -233,9 +235,8 @@ fn could_have_passed<'e>(
     let Some(by) = author.incarnation() else {
         return Vec::new();
     };
-    let terminal = evidence.manifest.terminal.values();
-    terminal
-        .map(|end| &end.stage)
+    ends.iter()
+        .copied()
         .filter(|name| {
             evidence.manifest.stages.get(*name).is_some_and(|stage| {
                 stage.roles.contains(&by.role)

@@ -23,7 +23,12 @@ impl Coordinator {
         if manifest.replay.as_ref() == Some(stage) {
             let mut known = self.state();
             for message in passing.iter().flatten() {
-                known.ends.settled.remove(message);
+                for end in manifest.terminal.values() {
+                    known
+                        .ends
+                        .settled
+                        .remove(&(message.clone(), end.subscriber));
+                }
                 for end in manifest.stages.keys() {
                     known.ends.ended.remove(&(end.clone(), message.clone()));
                 }
@@ -67,13 +72,14 @@ impl Coordinator {
         let Some(message) = message.filter(|_| self.0.manifest.is_end(stage)) else {
             return false;
         };
+        let whose = (message.clone(), self.0.manifest.subscriber_ending_at(stage));
         let mut known = self.state();
         let latest = match &subject.settles {
             Some(made) => known
                 .ends
                 .settled
-                .insert(message.clone(), (stage.clone(), made.clone())),
-            None => known.ends.settled.remove(message),
+                .insert(whose, (stage.clone(), made.clone())),
+            None => known.ends.settled.remove(&whose),
         };
         latest.is_some_and(|(end, made)| end == *stage && subject.settles.as_ref() == Some(&made))
     }
@@ -90,7 +96,9 @@ impl Coordinator {
         if few(passing.len()) {
             return passing;
         }
-        let fresh = self.without(&passing, |_| true);
+        let whose = |end: &StageName| self.0.manifest.subscriber_ending_at(end);
+        let own = whose(stage);
+        let fresh = self.without(&passing, |end| whose(end) == own);
         if !few(fresh.len()) {
             self.doubt_once(&format!(
                 "a statement of the stage `{stage}` names {} messages and wrote {rows} rows: \

@@ -99,8 +99,9 @@ pub(super) struct Treated {
 pub(super) struct KnownEnds {
     /// Which messages have passed which ends.
     pub(super) ended: BTreeSet<(StageName, MessageName)>,
-    /// What the latest end of a message made, where doing it again changes nothing.
-    pub(super) settled: BTreeMap<MessageName, (StageName, Arc<str>)>,
+    /// What the latest end of a message made for each subscriber, where doing it again changes
+    /// nothing.
+    pub(super) settled: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
     /// What rests on a count alone, in words.
     pub(super) uncertain: BTreeSet<String>,
 }

@@ -1,0 +1,158 @@
+//! What the ledger keeps where the manifest names subscribers, and nowhere else: where each copy
+//! came from, and the account of each job divided among them.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::Ledger;
+use super::dividing::{Division, divide};
+use crate::history::{Entry, Event, Text};
+use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
+use crate::judge::{Account, Evidence, Share};
+use crate::manifest::Manifest;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Subscribers {
+    /// Their names, as the manifest has them in order.
+    names: Vec<String>,
+    /// Whose each queue is, by its name at the server.
+    queues: FxHashMap<(Option<DependencyName>, Text), Option<usize>>,
+    /// By copy.
+    pub(super) origins: FxHashMap<Text, Origin>,
+    /// Where each job passed an end or came to rest.
+    pub(super) passages: FxHashMap<MessageName, Vec<u64>>,
+    /// Jobs whose account has changed since it was divided.
+    changed: FxHashSet<MessageName>,
+    /// The jobs of which a subscriber has something.
+    divided: FxHashMap<MessageName, Division>,
+}
+
+/// Where a copy came from.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Origin {
+    /// The subscriber in whose queue it was first.
+    pub(super) subscriber: Option<usize>,
+    pub(super) sender: Option<(Incarnation, CallId)>,
+}
+
+impl Subscribers {
+    pub(super) fn begin(&mut self, manifest: &Manifest) {
+        if self.names.is_empty() {
+            let names = manifest.subscribers.iter().map(|it| it.name.clone());
+            self.names = names.collect();
+        }
+    }
+
+    pub(super) fn note_change(&mut self, message: &MessageName) {
+        if !self.names.is_empty() {
+            self.changed.insert(message.clone());
+        }
+    }
+
+    fn of_queue(
+        &mut self,
+        manifest: &Manifest,
+        dependency: Option<&DependencyName>,
+        queue: &Text,
+    ) -> Option<usize> {
+        let known = self.queues.entry((dependency.cloned(), queue.clone()));
+        *known.or_insert_with(|| {
+            let (dependency, queue) = manifest.queue_called(dependency, queue)?;
+            let named = (dependency.clone(), queue.clone());
+            let mut all = manifest.subscribers.iter();
+            all.position(|it| it.queues.contains(&named))
+        })
+    }
+}
+
+impl Ledger {
+    pub(super) fn feed_subscribers(&mut self, evidence: Evidence<'_>, entry: &Entry) {
+        let (manifest, known) = (evidence.manifest, &mut self.subscribers);
+        let (copy, queue, dependency, sender) = match &entry.event {
+            Event::Sent {
+                call,
+                queue,
+                message_id,
+                ..
+            } => match self.calls.began(*call).and_then(|at| evidence.at(at)) {
+                Some(Event::Called {
+                    author, dependency, ..
+                }) => {
+                    let sender = author.incarnation().map(|by| (by.clone(), *call));
+                    (message_id, queue, Some(dependency), sender)
+                }
+                _ => (message_id, queue, None, None),
+            },
+            Event::Delivered {
+                via,
+                queue,
+                message_id,
+                ..
+            } => (message_id, queue, via.as_ref().map(|via| &via.1), None),
+            Event::Stage {
+                stage,
+                message: Some(message),
+                ..
+            } if manifest.is_end(stage) || manifest.resting.contains(stage) => {
+                let passages = known.passages.entry(message.clone()).or_default();
+                passages.push(entry.seq);
+                return;
+            }
+            _ => return,
+        };
+        let subscriber = known.of_queue(manifest, dependency, queue);
+        let origin = known.origins.entry(copy.clone()).or_default();
+        origin.subscriber = origin.subscriber.or(subscriber);
+        origin.sender = origin.sender.take().or(sender);
+    }
+
+    pub(super) fn divide_changed(&mut self, evidence: Evidence<'_>) {
+        let known = &mut self.subscribers;
+        for message in std::mem::take(&mut known.changed) {
+            match divide(evidence, known, &message, &self.accounts[&message]) {
+                Some(division) => known.divided.insert(message, division),
+                None => known.divided.remove(&message),
+            };
+        }
+    }
+
+    /// All that needs an end, job by job.
+    pub fn shares(&self) -> impl Iterator<Item = Share<'_>> {
+        let accounts = self.accounts.iter();
+        accounts.flat_map(|(message, account)| self.shares_in(message, account))
+    }
+
+    /// The shares of one job: first what is no subscriber's.
+    pub fn shares_of<'l>(
+        &'l self,
+        message: &MessageName,
+    ) -> impl Iterator<Item = Share<'l>> + use<'l> {
+        let account = self.accounts.get_key_value(message).into_iter();
+        account.flat_map(|(message, account)| self.shares_in(message, account))
+    }
+
+    fn shares_in<'l>(
+        &'l self,
+        message: &'l MessageName,
+        whole: &'l Account,
+    ) -> impl Iterator<Item = Share<'l>> {
+        let division = self.subscribers.divided.get(message);
+        let rest = Share {
+            message,
+            subscriber: None,
+            account: division.map_or(whole, |it| &it.rest),
+            is_handed_on: division.is_some_and(|it| it.is_handed_on),
+        };
+        let shares = division.map_or(&[][..], |it| &it.shares).iter();
+        std::iter::once(rest).chain(shares.map(move |(place, account)| Share {
+            message,
+            subscriber: Some(&self.subscribers.names[*place]),
+            account,
+            is_handed_on: false,
+        }))
+    }
+
+    /// The first entry of a job that may be of more than one of its shares.
+    pub(in crate::judge) fn unclear(&self, message: &MessageName) -> Option<u64> {
+        self.subscribers.divided.get(message)?.unclear
+    }
+}

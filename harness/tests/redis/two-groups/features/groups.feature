@@ -1,0 +1,27 @@
+Feature: Two groups read one stream
+
+  Scenario: each group ends each job (mended)
+    Given the messages M1 to M3
+    When all messages are submitted
+    Then M1 to M3 ended as billed
+    And M1 to M3 ended as audited
+
+  Scenario Outline: the second subscriber dies before its work (<variant>)
+    Given the variant is <variant>
+    And the messages M1 to M3
+    And the auditor is killed at auditing of M2 once
+    When all messages are submitted
+    Then M1 to M3 ended as billed
+
+    Examples:
+      | variant |
+      | broken  |
+      | mended  |
+
+  Scenario: each makes its end again after a death (mended)
+    Given the messages M1 to M3
+    And the biller is killed at billed of M2 once
+    And the auditor is killed at audited of M2 once
+    When all messages are submitted
+    Then M2 was received 4 times
+    And M2 ended as audited
