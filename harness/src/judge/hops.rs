@@ -5,8 +5,8 @@
 use rustc_hash::FxHashMap;
 
 use super::account::{Account, Deletion};
-use super::{Evidence, Ledger};
-use crate::history::Event;
+use super::{Evidence, Ledger, Share};
+use crate::history::{Event, Text};
 use crate::ids::{Author, CallId, MessageName, RoleName};
 
 /// Where copies were sent and received, by whom.
@@ -87,6 +87,11 @@ impl<'e> Hops<'e> {
         self.sends.get(message).map_or(&[], Vec::as_slice)
     }
 
+    pub(super) fn has_several_queues(&self, message: &MessageName) -> bool {
+        let sends = self.sends(message);
+        sends.iter().any(|send| send.queue != sends[0].queue)
+    }
+
     pub(super) fn receives(&self, copy: &str) -> &[Receive<'e>] {
         self.received.get(copy).map_or(&[], Vec::as_slice)
     }
@@ -113,6 +118,34 @@ impl<'e> Hops<'e> {
     ) -> bool {
         self.onward(message, by, deletion)
             .any(|send| send.at > deletion.began)
+    }
+
+    /// Whether who deleted a copy gave a subscriber its first only afterwards, and had no other
+    /// copy of the `whole` job by then.
+    pub(super) fn served_late(
+        &self,
+        subscriber: Share<'_>,
+        whole: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        let mut sends = self.sends(subscriber.message).iter();
+        let first = sends.find(|send| subscriber.account.sent.get(send.copy).is_some());
+        let (Some(first), Some(by)) = (first, &deletion.by) else {
+            return false;
+        };
+        let is_held = |copy: &Text| {
+            let mut receives = self.receives(copy).iter();
+            Some(copy) != deletion.copy.as_ref()
+                && whole
+                    .deleted
+                    .get(copy)
+                    .is_none_or(|at| *at > deletion.began)
+                && receives.any(|it| it.at < first.at && role(Some(it.by)) == Some(&by.role))
+        };
+        first.at > deletion.began
+            && first.call != deletion.call
+            && role(first.by) == Some(&by.role)
+            && !whole.sent.keys().any(is_held)
     }
 
     /// Copies that were sent on since the deleted one was first received. A copy of the

@@ -21,7 +21,7 @@ use super::placeholders::Placeholders;
 use super::problem::{Defect, Mistake};
 use super::processes::read_processes;
 use super::profiles::read_profiles;
-use super::remarks::{remarks, unbacked_totals};
+use super::remarks::{misplaced_ends, remarks, unbacked_totals};
 use super::settings::read_settings;
 use super::source::Source;
 use super::stages::read_stages;
@@ -140,9 +140,8 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
     let defects = table.optional(cx, "defects", read_defects);
     let limits = table.optional(cx, "limits", read_limits);
     let driver = table.optional(cx, "driver", read_driver);
-    let background = background?;
     let profiles = table.optional(cx, "profiles", read_profiles);
-    let (dependencies, processes) = (dependencies?, processes?);
+    let (dependencies, processes, background) = (dependencies?, processes?, background?);
     let (terminal, subscribers) = terminal.unzip();
     let name_of_file = path.display().to_string();
     let (remarks, unused_settings) = remarks(cx, &table, &dependencies, &processes, &name_of_file);
@@ -181,6 +180,8 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(),
     };
+    let misplaced = misplaced_ends(cx, &table, &manifest);
+    manifest.remarks.extend(misplaced);
     if let Some(why) = manifest.blind_to_quiet() {
         manifest.remarks.push(format!("{name_of_file}: {why}"));
     }

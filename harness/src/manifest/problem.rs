@@ -302,6 +302,9 @@ pub enum Defect {
         "ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`"
     ))]
     OfTwoSubscribers { what: String },
+    #[error("`{name}` is the only subscriber, so its end would answer for the whole job")]
+    #[diagnostic(help("give the ends of the job's other queue an `of` too, or leave `of` out"))]
+    OnlySubscriber { name: String },
     #[error("the query of {title} {fault}")]
     #[diagnostic(help("{}", help.as_deref().unwrap_or(help::OF_QUERY)))]
     Query {

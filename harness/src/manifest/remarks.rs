@@ -4,7 +4,7 @@
 use super::context::Context;
 use super::source::{Span, Spot};
 use super::table::Table;
-use super::{Binding, Dependency, Manifest, Pattern, Process};
+use super::{Binding, Dependency, Manifest, Pattern, Process, Subscriber};
 use crate::ids::{DependencyName, RoleName, StageName};
 use crate::protocol::Receiving;
 use crate::protocol::sqs::SqsConfig;
@@ -108,6 +108,35 @@ pub(super) fn unbacked_totals<'n>(
         ))
     });
     unbacked.collect()
+}
+
+/// Ends whose processes consume the queue of another subscriber, and none of their own.
+pub(super) fn misplaced_ends<'n>(
+    cx: &Context<'n>,
+    table: &Table<'n>,
+    manifest: &Manifest,
+) -> Vec<String> {
+    let misplaced = table.keys_of("terminal").into_iter().filter_map(|(name, span)| {
+        let end = manifest.terminal.get(name)?;
+        let own = &manifest.subscribers[end.subscriber?];
+        let roles = &manifest.stages.get(&end.stage)?.roles;
+        let is_consumed = |subscriber: &Subscriber| {
+            let processes = roles.iter().filter_map(|role| manifest.processes.get(role));
+            let mut consumed = processes.flat_map(|process| &process.consumes);
+            consumed.any(|queue| subscriber.queues.contains(queue))
+        };
+        let other = manifest.subscribers.iter().find(|it| is_consumed(it));
+        let other = other.filter(|_| !is_consumed(own))?;
+        let Spot { line, column, .. } = cx.source.spot(span);
+        Some(format!(
+            "{}:{line}:{column}: the end `{name}` is of `{}`, and whoever passes its stage consumes `{}` \
+             instead: look at its `of`",
+            manifest.path.display(),
+            own.name,
+            other.name
+        ))
+    });
+    misplaced.collect()
 }
 
 /// The queues that nobody consumes and nothing is sent to by the redrive policy of another.

@@ -308,7 +308,15 @@ pub(super) fn read_terminal<'n>(
             ends.insert(name.to_owned(), end);
         }
     }
-    (ends.len() == count).then_some((ends, subscribers))
+    if ends.len() < count {
+        return None;
+    }
+    if let [only] = &subscribers[..] {
+        let name = only.name.clone();
+        cx.report(node.anchor(), Defect::OnlySubscriber { name });
+        return None;
+    }
+    Some((ends, subscribers))
 }
 
 fn read_end<'n>(

@@ -36,10 +36,21 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 });
             }
         } else if !account.is_sent() && accepted < rest.quiet {
+            let mut shown = vec![accepted];
+            if share.subscriber.is_some() {
+                // What the others got, and where the job's own copy went.
+                let mut shares = ledger.shares_of(share.message);
+                let before = shares
+                    .next()
+                    .into_iter()
+                    .flat_map(|it| &it.account.deletions);
+                shown.extend(shares.flat_map(|it| it.account.sent.values()));
+                shown.extend(before.map(|deletion| deletion.at));
+            }
             violations.push(Violation {
                 invariant: NAME,
                 text: never_sent(evidence, ledger, share),
-                evidence: vec![accepted],
+                evidence: shown,
             });
         }
     }

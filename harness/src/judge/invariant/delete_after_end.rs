@@ -28,7 +28,11 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
             || (share.is_handed_on && subscribers().all(|it| has_ended(it.account, deletion)))
     };
     let is_early = |share: &Share<'l>, deletion: &Deletion| {
-        !is_ended(share, deletion) && !hops.carried_on(share.message, carriers(share), deletion)
+        let mut subscribers = ledger.shares_of(share.message).skip(1);
+        !is_ended(share, deletion)
+            && (!hops.carried_on(share.message, carriers(share), deletion)
+                || share.is_handed_on
+                    && subscribers.any(|it| hops.served_late(it, carriers(share), deletion)))
     };
     let is_carried_late = |share: &Share<'l>, deletion: &Deletion| {
         hops.carried_on_late(share.message, carriers(share), deletion)

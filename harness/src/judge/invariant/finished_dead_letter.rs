@@ -21,8 +21,16 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     };
     let is_finished = |share: &Share<'_>| {
         let subscribers = || ledger.shares_of(share.message).skip(1);
+        let has_got_it = |name: &str| subscribers().any(|it| it.subscriber == Some(name));
+        let mut owed = evidence
+            .manifest
+            .subscribers
+            .iter()
+            .filter(|it| it.every_job);
         share.account.is_finished()
-            || (share.is_handed_on && subscribers().all(|it| it.account.is_finished()))
+            || (share.is_handed_on
+                && subscribers().all(|it| it.account.is_finished())
+                && owed.all(|it| has_got_it(&it.name)))
     };
     let finished: Vec<Share<'_>> = ledger
         .shares()

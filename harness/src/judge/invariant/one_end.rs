@@ -25,9 +25,14 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let ends = account.ends_in(series);
             if ends.len() > 1 && !is_doubted() {
                 let names: Vec<&str> = ends.iter().map(|(_, end)| end.as_str()).collect();
+                let mut text = format!("{share} ended {} times: {}", ends.len(), names.join(", "));
+                let differ = names.iter().any(|name| *name != names[0]);
+                if differ && share.subscriber.is_none() && hops.has_several_queues(share.message) {
+                    text += " (where each queue has work of its own, `of` gives each an end: docs/queues.md)";
+                }
                 violations.push(Violation {
                     invariant: NAME,
-                    text: format!("{share} ended {} times: {}", ends.len(), names.join(", ")),
+                    text,
                     evidence: ends.iter().map(|(seq, _)| *seq).collect(),
                 });
             }

@@ -240,12 +240,17 @@ impl<'a> Divider<'a> {
         self.division
     }
 
-    /// Whether a subscriber may rightly lack the job: it ended before them, or whoever gives it
-    /// to them has not done with its own copy.
+    /// Whether a subscriber may rightly lack the job: whoever gives it to them has ended it halfway,
+    /// or has not done with its own copy. An end before the first of them got it stopped nothing.
     fn may_go_no_further(&self) -> bool {
-        let rest = &self.division.rest;
+        let (rest, whole) = (&self.division.rest, self.whole);
+        let shares = self.division.shares.iter();
+        let given = shares.flat_map(|(_, account)| account.sent.values());
+        let first = given
+            .filter(|at| whole.series_at(**at) == whole.latest())
+            .min();
         let mut received = self.hands.values().flatten();
-        rest.is_finished()
+        rest.is_finished() && rest.ends.iter().any(|(at, _)| Some(at) > first)
             || received.any(|held| held.whose.is_none() && rest.deleted.get(held.copy).is_none())
     }
 }

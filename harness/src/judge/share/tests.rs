@@ -10,6 +10,8 @@ use crate::judge::{Evidence, Judgement, Ledger, Verdict, judge};
 use crate::manifest::built_in_totals::DEAD_LETTERS;
 use crate::manifest::{Manifest, ManifestError};
 
+mod relay;
+
 type Altered<'a> = &'a [(&'a str, &'a str)];
 
 const NO_SUBSCRIBERS: Altered<'_> = &[(", of: queue/orders", ""), (", of: queue/audit", "")];
@@ -226,21 +228,6 @@ fn a_job_that_one_subscriber_never_got_is_lost_unless_it_gets_only_some() {
 }
 
 #[test]
-fn a_relay_hands_a_job_on_to_subscribers_or_ends_it_before_them() {
-    let taken = accepted().sent_by(&one("door"), "intake", "M1", "intake");
-    right(&[], taken.clone().does("shop", "intake", "put-aside"));
-    let half = taken.takes("shop", "intake").sends("shop", &["orders"]);
-    right(&[], half.clone().packs());
-    assert_eq!(told(&[], half.clone().deletes("shop", "intake")).len(), 1);
-    let whole = half.sends("shop", &["audit"]).deletes("shop", "intake");
-    let done = whole.packs().audits();
-    right(
-        &[],
-        done.sends("door", &["intake 2"]).drops("shop", "intake 2"),
-    );
-}
-
-#[test]
 fn retries_through_one_queue_stay_with_their_subscribers() {
     let retries = |story: Story, role, copy, next| {
         story
@@ -332,8 +319,20 @@ fn a_subscriber_without_an_end_is_neither_innocent_nor_guilty() {
         let says = "under `terminal`, like `NAME: { stage: STAGE, of: queue/";
         doubted(ONE_END, given().packs().drops("auditor", "audit"), says);
         doubted(ONE_END, given().audits().packs(), says);
-        doubted(&ONE_END[1..], given().packs().audits(), "of: queue/audit");
-        doubted(&ONE_END[..1], given().packs().audits(), "of: queue/orders");
+        let third = (
+            "stage: put-aside",
+            "stage: put-aside, of: queue/dead, every_job: false",
+        );
+        doubted(
+            &[ONE_END[1], third],
+            given().packs().audits(),
+            "of: queue/audit",
+        );
+        doubted(
+            &[ONE_END[0], third],
+            given().packs().audits(),
+            "of: queue/orders",
+        );
     }
     doubted(ONE_END, by_one_call().audits(), "of: queue/audit");
     let both = by_one_call().packs().audits();
@@ -358,8 +357,12 @@ fn a_doubt_about_subscribers_undoes_no_second_end_of_one() {
 #[test]
 fn without_subscribers_a_job_in_two_queues_is_one_line_of_work() {
     let astray = by_two_calls().packs().audits();
-    let twice = ["M1 ended 2 times: shipped, audited"];
-    assert_eq!(told(NO_SUBSCRIBERS, astray), twice);
+    let found = told(NO_SUBSCRIBERS, astray);
+    let twice = "M1 ended 2 times: shipped, audited (where each queue has work of its own, `of`";
+    assert!(
+        matches!(&found[..], [it] if it.starts_with(twice)),
+        "{found:?}"
+    );
     let in_steps = accepted()
         .sends("shop", &["audit"])
         .takes("auditor", "audit")
@@ -381,8 +384,20 @@ fn no_queue_and_no_stage_is_of_two_subscribers() {
             "stage `shipped` is named for two subscribers",
         ),
         (("of: queue/audit", "every_job: false"), "an end with `of`"),
+        (ONE_END[0], "`queue/audit` is the only subscriber"),
     ] {
         let told = manifest(&[altered]).unwrap_err().plain();
         assert!(told.contains(says), "{told}");
     }
+}
+
+#[test]
+fn an_end_of_a_queue_that_its_process_does_not_consume_is_remarked() {
+    let remarks = |altered| manifest(altered).unwrap().remarks.join("\n");
+    assert!(!remarks(&[]).contains("`of`"));
+    let swapped = [
+        ("shipped, of: queue/orders", "shipped, of: queue/audit"),
+        ("audited, of: queue/audit", "audited, of: queue/orders"),
+    ];
+    assert!(remarks(&swapped).contains("`shipped` is of `queue/audit`"));
 }
