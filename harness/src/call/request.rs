@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::{Concerns, Reply};
 use crate::history::Said;
+use crate::redact::Redactor;
 
 /// A request of any protocol.
 #[derive(Clone, Debug)]
@@ -39,6 +40,9 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
 
     /// Its body, parameters, or statements with their values.
     fn said(&self) -> Said;
+
+    /// Registers the values of its sensitive headers and columns.
+    fn register_sensitive(&self, _redactor: &Redactor) {}
 
     /// The deliveries that it names.
     fn receipts(&self) -> Vec<String> {

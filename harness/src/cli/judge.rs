@@ -11,6 +11,7 @@ use crate::history::{self, Entry, Event};
 use crate::judge::{self, Evidence, Finding, Judgement, Verdict};
 use crate::manifest::Manifest;
 use crate::model::Model;
+use crate::redact::printable;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct JudgeArguments {
@@ -58,7 +59,7 @@ pub(super) fn judge(
     }
     surroundings
         .out
-        .write_all(told(&entries, &judgement, &unfinished).as_bytes())
+        .write_all(printable(&told(&entries, &judgement, &unfinished)).as_bytes())
         .map_err(|error| Halt::output(&error))?;
     Ok(match judgement.verdict {
         Verdict::Passed => Exit::Passed,

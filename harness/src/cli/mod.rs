@@ -327,7 +327,7 @@ pub fn main<A: Application>(
                 surroundings.say_err(&text);
                 Exit::Invalid
             } else {
-                surroundings.say(&text);
+                surroundings.say_styled(&text);
                 Exit::Passed
             };
         }

@@ -115,7 +115,9 @@ impl Application for Rehearsals {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build();
-        let (runtime, directory) = match (runtime, tempfile::tempdir()) {
+        let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        let directory = tempfile::Builder::new().permissions(private).tempdir();
+        let (runtime, directory) = match (runtime, directory) {
             (Ok(runtime), Ok(directory)) => (runtime, directory),
             (Err(error), _) | (_, Err(error)) => return refused(&error),
         };

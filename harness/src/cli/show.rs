@@ -12,6 +12,7 @@ use crate::history::{self, Entry, Event};
 use crate::ids::MessageName;
 use crate::judge::{self, Evidence};
 use crate::manifest::{Manifest, nearest};
+use crate::redact::printable;
 use crate::report::Recorded;
 use crate::report::terminal::paint::Paint;
 use crate::timeline::{self, Line, Mark, Weight};
@@ -116,7 +117,7 @@ fn of_run(
             let _ = writeln!(text, "    all of it: rehearse show {folder}");
         }
     }
-    Ok(text)
+    Ok(printable(&text))
 }
 
 /// The course of one history.
@@ -142,14 +143,17 @@ fn course(
     }) = entries.first().map(|entry| &entry.event)
     {
         let count = format!("{} of {} entries", chosen.len(), lines.len());
-        let _ = writeln!(text, "{scenario} ({place}), run {run}, {count}");
+        text += &printable(&format!("{scenario} ({place}), run {run}, {count}\n"));
     }
-    let painted = |mark, line: &str| match mark {
-        Mark::Cited => paint.bold(&paint.failure(line)),
-        Mark::Grave => paint.failure(line),
-        Mark::Step => paint.bold(line),
-        Mark::Notable => line.to_owned(),
-        Mark::Dim => paint.dim(line),
+    let painted = |mark, line: &str| {
+        let line = printable(line);
+        match mark {
+            Mark::Cited => paint.bold(&paint.failure(&line)),
+            Mark::Grave => paint.failure(&line),
+            Mark::Step => paint.bold(&line),
+            Mark::Notable => line,
+            Mark::Dim => paint.dim(&line),
+        }
     };
     let fits = |line: String| match surroundings.width {
         Some(width) => console::truncate_str(&line, width, "…").into_owned(),
@@ -160,7 +164,7 @@ fn course(
         text.push('\n');
     }
     if let Some(why) = broken_off {
-        let _ = writeln!(text, "it breaks off here: {why}");
+        text += &printable(&format!("it breaks off here: {why}\n"));
     }
     Ok(text)
 }

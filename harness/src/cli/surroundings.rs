@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _, Write};
 use miette::Report;
 
 use crate::gherkin::Interrupt;
+use crate::redact::printable;
 use crate::report::Ci;
 use crate::report::diagnostic::diagnostic;
 
@@ -81,8 +82,13 @@ impl Surroundings {
         self.colour.unwrap_or(self.err_is_terminal)
     }
 
-    /// Writes results. If nobody reads them, nobody misses them.
+    /// Writes results, masked and escaped. Write errors are ignored.
     pub(super) fn say(&mut self, text: &str) {
+        self.say_styled(&printable(text));
+    }
+
+    /// Writes the harness's own text, which may contain colors.
+    pub(super) fn say_styled(&mut self, text: &str) {
         let _ = self
             .out
             .write_all(text.as_bytes())

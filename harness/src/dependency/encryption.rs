@@ -153,11 +153,6 @@ impl Encryption {
             .map(|(name, file)| (name.into(), file.into()))
             .collect()
     }
-
-    pub(crate) fn secrets(&self) -> impl Iterator<Item = String> {
-        let signers = self.secured.values().filter_map(|it| it.signer.as_deref());
-        signers.flat_map(Signer::secrets)
-    }
 }
 
 impl Secured {

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::deployment::{Child, Logs, procfs};
+use crate::deployment::{Child, Logs, flush_log, procfs};
 
 /// How long a server in a container may take to start.
 pub(super) const CONTAINER_START: Duration = Duration::from_mins(1);
@@ -119,6 +119,7 @@ pub enum VisitorLog {
 
 /// The whole text of a server's log.
 pub(super) fn read_log(path: &Path) -> Result<String, String> {
+    flush_log(path);
     let log = std::fs::read(path).map_err(|error| error.to_string())?;
     Ok(String::from_utf8_lossy(&log).into_owned())
 }

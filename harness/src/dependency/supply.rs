@@ -15,6 +15,7 @@ use super::server::{ManagedServer, Server};
 use super::stub::Stub;
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
+use crate::redact::redactor;
 
 /// The servers that all rehearsals of a run share, and the means to start others.
 pub(crate) struct Supply {
@@ -53,10 +54,12 @@ impl Supply {
         let dependencies = means.manifest.dependencies.iter();
         let providers =
             dependencies.map(|(name, it)| (name.clone(), it.protocol.provider(&*it.config)));
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        redactor().add_password(&password);
         Self {
             providers: providers.collect(),
             means,
-            password: uuid::Uuid::new_v4().simple().to_string(),
+            password,
             shared: BTreeMap::new(),
             started: Vec::new(),
             templates: Vec::new(),
@@ -196,15 +199,6 @@ impl Supply {
 
     pub(crate) fn versions(&self) -> impl Iterator<Item = (String, String)> {
         self.started.iter().filter_map(|server| server.version())
-    }
-
-    /// What no history and no report may show.
-    pub(crate) fn secrets(&self) -> impl Iterator<Item = String> {
-        let passwords = self.shared.values().filter_map(|it| it.login().password);
-        let containers = self.means.engine.iter().map(|_| self.password.clone());
-        passwords
-            .chain(containers)
-            .chain(self.means.encryption.secrets())
     }
 
     /// Removes the templates and ends the servers that the run started. What stays of

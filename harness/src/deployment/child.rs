@@ -18,6 +18,7 @@ use super::process::spawn::Account;
 use super::procfs::StartTime;
 use super::registry::RegistryError;
 use super::variables::Variables;
+use crate::redact::redactor;
 
 /// What to start and where.
 #[derive(Clone, Debug)]
@@ -43,6 +44,18 @@ pub struct Start {
     /// every signal that it does not handle; never do this to a process under
     /// rehearsal.
     pub namespace: bool,
+}
+
+impl Start {
+    /// Registers the secrets in the environment and arguments before the process can print them.
+    pub(super) fn register_secrets(&self) {
+        for (name, value) in &self.environment {
+            redactor().observe_variable(&name.to_string_lossy(), &value.to_string_lossy());
+        }
+        for argument in &self.arguments {
+            redactor().add_url_passwords(&argument.to_string_lossy());
+        }
+    }
 }
 
 /// What a process is doing.

@@ -1,7 +1,7 @@
 //! A bound on what is kept of a process's output: the oldest and the newest, and between
 //! them a line that tells of the cut.
 //!
-//! The process writes its log itself and must not wait for anybody. So what lies in the
+//! The log is open for appending, and the process must not wait for it. So what lies in the
 //! middle is given back to the file system from under it (a hole; offsets stay), and the
 //! hole is closed once the run is over and nobody writes any more.
 

@@ -14,6 +14,7 @@
 //!    └─ sweep: does the same at the next start, when the watchdog was killed too
 //! ```
 
+mod capture;
 mod child;
 #[cfg(feature = "containers")]
 pub mod container;
@@ -39,6 +40,7 @@ mod sweep;
 mod variables;
 mod watchdog;
 
+pub use capture::flush_log;
 pub use child::{Child, ProcessState, SignalError, Start, StartError};
 pub use driver::{Driver, DriverError, Opened, Opening, Placement, PlacementError, Port, Room};
 pub use drivers::DriverKind;

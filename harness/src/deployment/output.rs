@@ -1,10 +1,13 @@
-//! A process's output: appended to files by the process itself, so that nothing is
-//! lost when the harness dies, and read from there.
+//! The log files of a process. Secrets are masked before they are written.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use super::capture::{LogWriter, RawOutput, flush_log, lock};
+use crate::private_dir::create_output_dir;
+use crate::redact::redactor;
 
 /// How much of a log's end is searched for its last lines.
 const TAIL: u64 = 16 * 1024;
@@ -13,12 +16,13 @@ const TAIL: u64 = 16 * 1024;
 const TICK: Duration = Duration::from_millis(5);
 
 /// Where one incarnation's output goes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Logs {
     /// Standard output.
     pub stdout: PathBuf,
     /// Standard error; may be the same file.
     pub stderr: PathBuf,
+    raw_stdout: Option<RawOutput>,
 }
 
 impl Logs {
@@ -28,7 +32,24 @@ impl Logs {
         Self {
             stderr: stdout.clone(),
             stdout,
+            raw_stdout: None,
         }
+    }
+
+    /// Logs `<base>.out` and `<base>.err` for a command whose output is its result.
+    pub fn capturing(base: &Path) -> Self {
+        Self {
+            stdout: base.with_extension("out"),
+            stderr: base.with_extension("err"),
+            raw_stdout: Some(RawOutput::default()),
+        }
+    }
+
+    /// The unmasked standard output so far. Empty unless created by [`Logs::capturing`].
+    pub fn captured(&self) -> Vec<u8> {
+        flush_log(&self.stdout);
+        let raw = self.raw_stdout.as_ref();
+        raw.map(|raw| lock(raw).clone()).unwrap_or_default()
     }
 
     /// The files, each once.
@@ -37,15 +58,18 @@ impl Logs {
         std::iter::once(self.stdout.as_path()).chain(other)
     }
 
-    pub(crate) fn open(&self) -> Result<(File, File), (PathBuf, io::Error)> {
+    pub(crate) fn open(&self) -> Result<(LogWriter, LogWriter), (PathBuf, io::Error)> {
         let open = |path: &Path| {
             if let Some(parent) = path.parent() {
-                std::fs::create_dir_all(parent)?;
+                create_output_dir(parent)?;
             }
             OpenOptions::new().create(true).append(true).open(path)
         };
         let open = |path: &Path| open(path).map_err(|error| (path.to_owned(), error));
-        Ok((open(&self.stdout)?, open(&self.stderr)?))
+        Ok((
+            LogWriter::new(open(&self.stdout)?, self.raw_stdout.clone()),
+            LogWriter::new(open(&self.stderr)?, None),
+        ))
     }
 
     /// The last `count` lines of either file, standard output's first.
@@ -60,6 +84,7 @@ impl Logs {
     /// # Errors
     /// When a log cannot be read.
     pub async fn line_containing(&self, text: &str) -> io::Result<String> {
+        let text = &*redactor().text(text);
         if self.stdout == self.stderr {
             return line_containing(&self.stdout, text).await;
         }
@@ -71,6 +96,7 @@ impl Logs {
 }
 
 fn last_lines(path: &Path, count: usize) -> io::Result<Vec<String>> {
+    flush_log(path);
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(TAIL)))?;

@@ -20,6 +20,7 @@ use super::log_bound::CutLogs;
 use super::procfs::StartTime;
 use super::variables::Variables;
 use crate::ids::RunId;
+use crate::private_dir::{PrivateDir, PrivateDirError};
 
 /// The file whose lock says that a run is alive.
 pub(crate) const HARNESS: &str = "harness";
@@ -54,7 +55,7 @@ pub enum Leftover {
         /// The engine's address: `unix:///var/run/docker.sock`.
         host: String,
     },
-    /// A directory with all that is in it. Its name must contain the run's id.
+    /// A directory with all that is in it. Its name must start with `rehearse-<run>-`.
     Directory { path: PathBuf },
 }
 
@@ -67,8 +68,11 @@ pub enum RegistryError {
     /// A directory cannot be made.
     #[error("the directory {} cannot be made: {source}", path.display())]
     Directory { path: PathBuf, source: io::Error },
+    /// Another user could replace the directory.
+    #[error(transparent)]
+    NotPrivate(#[from] PrivateDirError),
     /// Removing it could destroy what is not the run's.
-    #[error("{} is not recorded for removal: the last part of its path must contain the run's id `{run}`", path.display())]
+    #[error("{} is not recorded for removal: its name must start with `rehearse-{run}-`", path.display())]
     NotOurs { path: PathBuf, run: RunId },
 }
 
@@ -169,6 +173,7 @@ impl Registry {
             path: path.clone(),
             source,
         })?;
+        PrivateDir::open(&path)?;
         Ok(path)
     }
 }
@@ -178,5 +183,5 @@ pub(crate) fn is_ours(path: &Path, run: &RunId) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     path.is_absolute()
         && !run.as_str().is_empty()
-        && name.is_some_and(|name| name.contains(run.as_str()))
+        && name.is_some_and(|name| name.starts_with(&format!("rehearse-{run}-")))
 }

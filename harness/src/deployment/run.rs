@@ -3,6 +3,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::Pid;
@@ -14,6 +15,7 @@ use super::sweep::{self, SweptRun};
 use super::variables::Variables;
 use super::watchdog::{Reexecute, Watchdog};
 use crate::ids::RunId;
+use crate::private_dir::{PrivateDir, PrivateDirError};
 
 /// What a run needs to know of the machine.
 #[derive(Clone, Debug)]
@@ -43,6 +45,9 @@ pub enum RunError {
         path: PathBuf,
         source: io::Error,
     },
+    /// The state directory is not private.
+    #[error(transparent)]
+    StateDirectory(#[from] PrivateDirError),
     /// Another run has that id.
     #[error("run `{run}` cannot begin: {} exists already; choose another run id", path.display())]
     Taken { run: RunId, path: PathBuf },
@@ -121,10 +126,11 @@ impl RunGuard {
                 source,
             },
         };
-        fs::create_dir_all(&state_root).map_err(failed)?;
+        PrivateDir::create(&state_root)?;
         // Without it a sweep could find the folder before its lock is taken.
         let root_lock = sweep::lock_root(&state_root).map_err(failed)?;
-        fs::create_dir(&directory).map_err(failed)?;
+        let created = fs::DirBuilder::new().mode(0o700).create(&directory);
+        created.map_err(failed)?;
         let harness = record_harness(&directory).map_err(failed)?;
         drop(root_lock);
         let registry =

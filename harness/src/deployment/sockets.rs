@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use nix::unistd::Pid;
+use nix::unistd::{Pid, Uid};
 
 use super::procfs;
 
@@ -18,6 +18,7 @@ pub type Ends = (SocketAddr, SocketAddr);
 struct Socket {
     ends: Ends,
     listens: bool,
+    owner: u32,
     inode: u64,
 }
 
@@ -32,14 +33,35 @@ pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
 
 /// The connections in the network namespace of a process, each with its inode.
 pub(super) fn connections(pid: Pid) -> BTreeMap<Ends, u64> {
-    // A socket of IPv6 may speak IPv4.
-    let plain = |at: SocketAddr| SocketAddr::new(at.ip().to_canonical(), at.port());
     // The kernel gives its table out in pieces, and may skip a line if it changes in between.
     table(pid)
         .chain(table(pid))
         .filter(|socket| !socket.listens && socket.inode != 0)
         .map(|socket| ((plain(socket.ends.0), plain(socket.ends.1)), socket.inode))
         .collect()
+}
+
+/// Whether a client belongs to the current user, to a descendant of this process, or to a
+/// container. Blocks.
+pub fn is_trusted(client: Ends) -> bool {
+    // An address that cannot be bound here is in the network namespace of a container.
+    let bound = UdpSocket::bind((client.0.ip(), 0));
+    if bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable) {
+        return true;
+    }
+    let this = Pid::this();
+    // The kernel may skip a line of its table. A closed socket has no inode and no owner.
+    let mut sockets = (0..3).flat_map(|_| table(this));
+    let found = sockets.find(|it| it.inode != 0 && (plain(it.ends.0), plain(it.ends.1)) == client);
+    found.is_some_and(|socket| {
+        let holds = |pid| held_by(pid).contains(&socket.inode);
+        socket.owner == Uid::effective().as_raw() || procfs::tree(this).into_iter().any(holds)
+    })
+}
+
+/// An IPv6 socket may carry IPv4.
+fn plain(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// The inodes of the sockets that a process has open.
@@ -73,7 +95,8 @@ fn socket(line: &str) -> Option<Socket> {
     Some(Socket {
         ends: (address(fields.next()?)?, address(fields.next()?)?),
         listens: fields.next()? == LISTENS,
-        inode: fields.nth(5)?.parse().ok()?,
+        owner: fields.nth(3)?.parse().ok()?,
+        inode: fields.nth(1)?.parse().ok()?,
     })
 }
 

@@ -17,6 +17,7 @@ use super::registry::{HARNESS, LEFTOVERS, Leftover, is_ours};
 use super::run::Harness;
 use super::variables::{RUN_ID_VARIABLE, Variables};
 use crate::ids::RunId;
+use crate::private_dir::PrivateDir;
 
 /// How long processes may take to die of SIGKILL.
 const DEATH: Duration = Duration::from_secs(5);
@@ -57,17 +58,20 @@ impl SweptRun {
 /// not touched. Blocks.
 ///
 /// # Errors
-/// When the state root cannot be read. A root that does not exist is clean.
+/// When the state root is not private or cannot be read. A root that does not exist is clean.
 pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
     let mut report = SweepReport::default();
-    if !state_root.exists() {
+    if PrivateDir::open(state_root)
+        .map_err(io::Error::other)?
+        .is_none()
+    {
         return Ok(report);
     }
     let root_lock = lock_root(state_root)?;
     let mut dead = Vec::new();
     for entry in fs::read_dir(state_root)? {
         let directory = entry?.path();
-        if !directory.is_dir() {
+        if !matches!(PrivateDir::open(&directory), Ok(Some(_))) {
             continue;
         }
         match claim(&directory)? {
@@ -148,7 +152,7 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
     }
     for leftover in &leftovers {
         if let Leftover::Directory { path } = leftover {
-            remove(path, &mut swept);
+            remove(path, directory, &mut swept);
         }
     }
     if swept.problems.is_empty()
@@ -334,10 +338,29 @@ fn remove_shared_memory(data: &Path) {
     }
 }
 
-fn remove(path: &Path, swept: &mut SweptRun) {
-    if !is_ours(path, &swept.run) {
+/// Whether `path` is in a place where the harness creates directories, and belongs to this user.
+fn is_removable(path: &Path, record: &Path) -> bool {
+    let temporary = std::env::temp_dir();
+    // The watchdog has no TMPDIR, but the state root is in the temporary directory.
+    let bases = [
+        Some(record),
+        record.ancestors().nth(2),
+        Some(temporary.as_path()),
+        Some(Path::new("/dev/shm")),
+    ];
+    let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
+    let mut bases = bases.into_iter().flatten();
+    bases.any(|base| base.canonicalize().is_ok_and(|base| Some(base) == parent))
+        && PrivateDir::open(path).is_ok()
+}
+
+fn remove(path: &Path, record: &Path, swept: &mut SweptRun) {
+    if fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        return;
+    }
+    if !is_ours(path, &swept.run) || !is_removable(path, record) {
         swept.problems.push(format!(
-            "{} does not bear the run's id and is left alone",
+            "{} is not a directory of this run and was not removed",
             path.display()
         ));
         return;

@@ -12,6 +12,7 @@ use super::process::spawn::{Launch, Ties, reap};
 use super::registry::HARNESS;
 use super::sweep::{self, SweptRun};
 use super::variables::Variables;
+use crate::private_dir::PrivateDir;
 
 /// How to start the watchdog: the harness's own program with a hidden subcommand that
 /// calls [`guard`]. The run's folder is added as the last argument.
@@ -29,6 +30,7 @@ pub struct Reexecute {
 /// When the run's lock cannot be taken.
 pub fn guard(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<SweptRun>> {
     io::copy(&mut harness, &mut io::sink())?;
+    PrivateDir::open(run_directory).map_err(io::Error::other)?;
     let lock = match File::open(run_directory.join(HARNESS)) {
         Ok(lock) => lock,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -11,6 +11,8 @@ use super::difference::{Difference, DurableAt};
 use super::point::Point;
 use super::results::Outcome;
 use crate::gherkin::{Exit, RunResult};
+use crate::private_dir::create_output_dir;
+use crate::redact::redactor;
 
 /// What should be durable at a place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,12 +75,11 @@ pub fn write<'o>(
     directory: &Path,
     outcomes: impl IntoIterator<Item = &'o Outcome>,
 ) -> std::io::Result<Vec<PathBuf>> {
-    fs::create_dir_all(directory)?;
+    create_output_dir(directory)?;
     let mut files = Vec::new();
     for (number, outcome) in outcomes.into_iter().enumerate() {
-        let slug: String = outcome
-            .point
-            .key()
+        let slug: String = redactor()
+            .text(&outcome.point.key())
             .chars()
             .map(|c| {
                 if c.is_ascii_alphanumeric() {
@@ -91,7 +92,7 @@ pub fn write<'o>(
         let words: Vec<&str> = slug.split('-').filter(|word| !word.is_empty()).collect();
         let slug: String = words.join("-").chars().take(60).collect();
         let file = directory.join(format!("{:02}-{slug}.feature", number + 1));
-        fs::write(&file, feature(outcome))?;
+        fs::write(&file, &*redactor().text(&feature(outcome)))?;
         files.push(file);
     }
     Ok(files)

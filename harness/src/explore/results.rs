@@ -13,6 +13,8 @@ use super::counterexample::{Expected, Proven};
 use super::mark::Mark;
 use super::point::{Plan, Point};
 use crate::ids::MessageName;
+use crate::private_dir::create_output_dir;
+use crate::redact::{printable, redactor};
 
 const PLAN: &str = "plan.json";
 const PROVEN: &str = "counterexamples.json";
@@ -114,10 +116,11 @@ impl Results {
     /// # Errors
     /// When it cannot be written to.
     pub fn begin(directory: &Path, plan: &Plan) -> Result<Self, ResultsError> {
-        fs::create_dir_all(directory).map_err(|source| failed("make", directory, source))?;
+        create_output_dir(directory).map_err(|source| failed("make", directory, source))?;
         let planned = directory.join(PLAN);
         let text = serde_json::to_string_pretty(plan).expect("a plan is plain data");
-        fs::write(&planned, text).map_err(|source| failed("write", &planned, source))?;
+        fs::write(&planned, &*redactor().json(&text))
+            .map_err(|source| failed("write", &planned, source))?;
         let path = directory.join(POINTS);
         let file = File::create(&path).map_err(|source| failed("write", &path, source))?;
         Ok(Self { path, file })
@@ -130,7 +133,7 @@ impl Results {
     pub fn keep(&mut self, outcome: &Outcome) -> Result<(), ResultsError> {
         let mut line = serde_json::to_string(outcome).expect("an outcome is plain data");
         line.push('\n');
-        let written = self.file.write_all(line.as_bytes());
+        let written = self.file.write_all(redactor().json(&line).as_bytes());
         written.map_err(|source| failed("write", &self.path, source))
     }
 }
@@ -146,10 +149,10 @@ pub fn keep_report(
 ) -> Result<PathBuf, ResultsError> {
     let path = directory.join(PROVEN);
     let text = serde_json::to_string_pretty(proven).map_err(std::io::Error::other);
-    text.and_then(|text| fs::write(&path, text))
+    text.and_then(|text| fs::write(&path, &*redactor().json(&text)))
         .map_err(|source| failed("write", &path, source))?;
     let path = directory.join(REPORT);
-    fs::write(&path, report).map_err(|source| failed("write", &path, source))?;
+    fs::write(&path, printable(report)).map_err(|source| failed("write", &path, source))?;
     Ok(path)
 }
 

@@ -252,7 +252,7 @@ mod tests {
     #[test]
     fn a_history_from_which_entries_were_taken_out_is_refused_though_it_was_numbered_anew() {
         let directory = tempfile::tempdir().unwrap();
-        let history = crate::history::History::begin(directory.path(), Vec::new()).unwrap();
+        let history = crate::history::History::begin(directory.path()).unwrap();
         history.append(serde_json::from_str::<Entry>(BEGAN).unwrap().event);
         history.append(Event::Quiet);
         history.append(Event::Lingers);

@@ -1,5 +1,6 @@
 //! Appends entries to the file, and keeps of them what is needed while things go on.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -13,10 +14,11 @@ use tokio::sync::watch;
 
 use super::blob::hex;
 use super::kinds::Kinds;
-use super::masking::Masking;
 use super::shelf::Shelf;
 use super::thin::Thinning;
 use super::{Blob, Content, Entry, Event, Tally, Text, Words, naming};
+use crate::private_dir::create_output_dir;
+use crate::redact::redactor;
 
 /// So many entries may come before memory looks for those that are over.
 const LOOK: usize = 100_000;
@@ -27,6 +29,35 @@ const RECENT: u64 = 5_000;
 
 /// Room for most lines, in bytes.
 const LINE: usize = 512;
+
+/// The members of an entry that the checker compares. They are never stored as digests, so that
+/// a history file gets the same verdict as its run.
+const IDENTIFIERS: &[&str] = &[
+    "author",
+    "captured",
+    "dependency",
+    "end",
+    "group",
+    "id",
+    "ids",
+    "in_hand",
+    "incarnation",
+    "job",
+    "label",
+    "message",
+    "message_id",
+    "messages",
+    "others",
+    "parent",
+    "queue",
+    "receipt",
+    "receipts",
+    "request",
+    "route",
+    "sequence",
+    "stage",
+    "value",
+];
 
 /// A history could not be begun.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +71,6 @@ pub struct HistoryError {
 pub struct History {
     began: Instant,
     path: PathBuf,
-    masking: Masking,
     shelf: Shelf,
     inner: Mutex<Inner>,
     last: watch::Sender<u64>,
@@ -111,9 +141,9 @@ impl History {
     ///
     /// # Errors
     /// When the directory or the file cannot be made.
-    pub fn begin(directory: &Path, secrets: Vec<String>) -> Result<Self, HistoryError> {
+    pub fn begin(directory: &Path) -> Result<Self, HistoryError> {
         let path = directory.join("history.jsonl");
-        let begun = fs::create_dir_all(directory)
+        let begun = create_output_dir(directory)
             .and_then(|()| Ok((File::create(&path)?, Shelf::new(&directory.join("blobs"))?)));
         let (file, shelf) = begun.map_err(|source| HistoryError {
             path: path.clone(),
@@ -122,7 +152,6 @@ impl History {
         Ok(Self {
             began: Instant::now(),
             path,
-            masking: Masking::of(secrets),
             shelf,
             inner: Mutex::new(Inner {
                 file,
@@ -190,6 +219,7 @@ impl History {
         } else {
             said.whole()
         };
+        let content = redactor().content(&content);
         if let Event::Called { content: own, .. } = &mut call {
             *own = self.shelve(&mut inner, Blob::of_call(&content), &content);
         }
@@ -212,7 +242,10 @@ impl History {
         let mut line = Vec::with_capacity(LINE);
         serde_json::to_writer(&mut line, &entry).expect("an event always serialises");
         let line = String::from_utf8(line).expect("JSON is text");
-        let mut line = self.masking.line(line);
+        let mut line = match redactor().json_except(&line, IDENTIFIERS) {
+            Cow::Owned(redacted) => redacted,
+            Cow::Borrowed(_) => line,
+        };
         line.push('\n');
         inner.digest.update(line.as_bytes());
         if let Err(error) = inner.file.write_all(line.as_bytes()) {
@@ -243,15 +276,25 @@ impl History {
 
     /// Describes content for an entry; what is not inline is kept in a file by its hash.
     pub fn blob(&self, content: &[u8]) -> Blob {
-        let blob = Blob::of(content);
+        let redacted = redactor().content(content);
+        let mut blob = Blob::of(&redacted);
+        // The checker compares length and hash, so they must describe the real content. A plain
+        // hash would let a reader guess a short secret inside it.
+        blob.len = content.len() as u64;
+        if redactor().has_digests() {
+            blob.sha256 = redactor().keyed_hash(content);
+        } else if matches!(redacted, Cow::Owned(_)) {
+            blob.sha256 = hex(&Sha256::digest(content));
+        }
         if !blob.is_inline() {
-            self.shelve(&mut self.inner(), Some(Box::new(blob.clone())), content);
+            self.shelve(&mut self.inner(), Some(Box::new(blob.clone())), &redacted);
         }
         blob
     }
 
     /// Like [`History::blob`], for what is said in a call or a reply.
     pub fn content(&self, content: &[u8]) -> Content {
+        let content = &*redactor().content(content);
         let blob = Blob::of_call(content)?;
         if blob.is_inline() {
             return Some(blob);
@@ -259,18 +302,12 @@ impl History {
         self.shelve(&mut self.inner(), Some(blob), content)
     }
 
-    /// Text from elsewhere, with its secrets masked.
-    pub fn without_secrets(&self, text: &str) -> String {
-        self.masking.line(text.to_owned())
-    }
-
     fn shelve(&self, inner: &mut Inner, blob: Content, content: &[u8]) -> Content {
         let long = blob.as_ref().filter(|blob| !blob.is_inline());
         if let Some(long) = long
             && inner.shelved.insert(long.sha256.clone())
         {
-            self.shelf
-                .put(long.sha256.clone(), self.masking.content(content));
+            self.shelf.put(long.sha256.clone(), content.to_vec());
         }
         blob
     }

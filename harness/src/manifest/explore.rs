@@ -44,7 +44,7 @@ pub(super) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
     })
 }
 
-fn read_texts<'n>(
+pub(super) fn read_texts<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     key: &'static str,

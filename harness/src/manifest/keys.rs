@@ -49,7 +49,7 @@ tables! {
         attempts: "attempts", operator: "{command}", observations: "{observation}",
         background: "background|[background]", consumption: "consumption", findings: "findings",
         explore: "explore", defects: "defects", limits: "limits", driver: "=processes|=containers",
-        profiles: "{profile}",
+        profiles: "{profile}", secrets: "secrets",
     }
     COMMAND "command" { command: "text|[scalar]", environment: "{scalar}" }
     DEPENDENCY "dependency" {
@@ -163,6 +163,9 @@ tables! {
     DEFECT "defect" {
         what: "text", rules: "[scalar]", environment: "{scalar}", build: "[text|[scalar]|command]",
         prepares: "flag", scenarios: "[text]",
+    }
+    SECRETS "secrets" {
+        environment: "[text]", columns: "[text]", headers: "[text]", members: "[text]",
     }
     LIMITS "limits" {
         step: "duration", scenario: "duration", quiet: "duration", linger: "duration",

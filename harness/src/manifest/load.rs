@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::Manifest;
 use super::attempts::read_attempts;
 use super::background::read_background;
 use super::command::read_commands;
@@ -22,15 +23,15 @@ use super::problem::{Defect, Mistake};
 use super::processes::read_processes;
 use super::profiles::read_profiles;
 use super::remarks::{misplaced_ends, remarks, unbacked_totals};
+use super::secrets::read_secrets;
 use super::settings::read_settings;
 use super::source::Source;
 use super::stages::read_stages;
 use super::table::Table;
 use super::totals::{read_order, read_resting, read_stage_name, read_terminal, read_totals};
 use super::value::{choice, text, wrong_type};
-use super::{Manifest, Provide};
 use crate::deployment::DriverKind;
-use crate::url::{decode, encode};
+use crate::redact::Redactor;
 
 /// The version of the manifest that is read here.
 const VERSION: &str = "1";
@@ -80,29 +81,9 @@ impl Manifest {
         }
     }
 
-    /// The values in the manifest that no report may show: passwords in addresses.
-    pub fn secrets(&self) -> Vec<String> {
-        let mut secrets = Vec::new();
-        for dependency in self.dependencies.values() {
-            let Provide::External { url } = &dependency.provide else {
-                continue;
-            };
-            let Ok(url) = reqwest::Url::parse(url) else {
-                continue;
-            };
-            secrets.extend(url.password().map(str::to_owned));
-            secrets.extend(url.password().map(decode));
-            secrets.extend(url.password().map(|it| encode(&decode(it))));
-            for (name, value) in url.query_pairs() {
-                if name.eq_ignore_ascii_case("password") {
-                    secrets.push(value.into_owned());
-                }
-            }
-        }
-        secrets.retain(|secret| !secret.is_empty());
-        secrets.sort_unstable();
-        secrets.dedup();
-        secrets
+    /// Registers the passwords and the `secrets` of this manifest.
+    pub fn register_secrets(&self, redactor: &Redactor) {
+        self.secrets.register(self, redactor);
     }
 }
 
@@ -138,6 +119,7 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
     let findings = table.optional(cx, "findings", read_findings);
     let explore = table.optional(cx, "explore", read_explore);
     let defects = table.optional(cx, "defects", read_defects);
+    let secrets = table.optional(cx, "secrets", read_secrets);
     let limits = table.optional(cx, "limits", read_limits);
     let driver = table.optional(cx, "driver", read_driver);
     let profiles = table.optional(cx, "profiles", read_profiles);
@@ -171,6 +153,7 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
         findings: findings?,
         explore: explore?,
         defects: defects?,
+        secrets: secrets?,
         limits: limits?,
         driver: driver?,
         profiles: profiles?,

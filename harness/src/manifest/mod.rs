@@ -47,6 +47,7 @@ mod reference;
 mod remarks;
 mod route;
 mod schema;
+mod secrets;
 mod settings;
 mod source;
 mod stages;
@@ -186,6 +187,8 @@ pub struct Manifest {
     pub remarks: Vec<String>,
     /// What can run and cannot be vouched for, each with its place: `check` refuses it.
     pub objections: Vec<String>,
+    /// The names of the values that logs and reports must not contain.
+    secrets: secrets::Secrets,
     /// All queries, for a database to look at.
     queries: Vec<Query>,
     /// The file's text, safe to show.

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::found::Seen;
 use super::page;
 use super::variant::{Mark, Variant, VariantKind};
+use crate::private_dir::create_output_dir;
+use crate::redact::{printable, redactor};
 
 pub(super) const FILE: &str = "prove.json";
 const PAGE: &str = "report.html";
@@ -86,12 +88,12 @@ impl Results {
     /// # Errors
     /// When they cannot be written.
     pub fn write(&self, directory: &Path) -> std::io::Result<PathBuf> {
-        fs::create_dir_all(directory)?;
+        create_output_dir(directory)?;
         let path = directory.join(FILE);
         let mut text = serde_json::to_string_pretty(self).map_err(std::io::Error::other)?;
         text.push('\n');
-        fs::write(&path, text)?;
-        fs::write(directory.join(PAGE), page::page(self))?;
+        fs::write(&path, &*redactor().json(&text))?;
+        fs::write(directory.join(PAGE), printable(&page::page(self)))?;
         Ok(path)
     }
 }

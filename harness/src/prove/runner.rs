@@ -15,6 +15,7 @@ use crate::gherkin::{
     Scenario, ScenarioOutcome, Selection, Selector, new_run_id,
 };
 use crate::manifest::{Command, Manifest, Template};
+use crate::private_dir::create_output_dir;
 use crate::steps::ScenarioWorld;
 use crate::suite::Suite;
 
@@ -44,7 +45,7 @@ impl Runner<'_> {
         let broken = |error: std::io::Error| ProveError::Broken {
             reason: format!("cannot write {}: {error}", directory.display()),
         };
-        fs::create_dir_all(&directory).map_err(broken)?;
+        create_output_dir(&directory).map_err(broken)?;
         let file = directory.join("wire.feature");
         fs::write(&file, wire::PLAIN).map_err(broken)?;
         let selection = Selection {
@@ -153,7 +154,7 @@ impl Runner<'_> {
         let broken = |error: std::io::Error| ProveError::Broken {
             reason: format!("cannot make {}: {error}", directory.display()),
         };
-        fs::create_dir_all(&directory).map_err(broken)?;
+        create_output_dir(&directory).map_err(broken)?;
         let info = Arc::new(RunInfo {
             id: new_run_id(),
             directory,

@@ -13,6 +13,7 @@ use crate::deployment::{Child, Logs, Start};
 use crate::ids::RoleName;
 use crate::manifest::{Backlog, Command, PathStep};
 use crate::place;
+use crate::redact::redactor;
 
 /// How long an answer of a process may take.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -86,10 +87,7 @@ impl Rehearsal {
         let shown = rendered.words.join(" ");
         let mut words = rendered.words.into_iter();
         let base = self.directory.join("processes").join("backlog");
-        let logs = Logs {
-            stdout: base.with_extension("out"),
-            stderr: base.with_extension("err"),
-        };
+        let logs = Logs::capturing(&base);
         // Output is appended, and this is another answer.
         let _ = fs::remove_file(&logs.stdout);
         let _ = fs::remove_file(&logs.stderr);
@@ -112,7 +110,7 @@ impl Rehearsal {
             .map_err(ProcessError::from)?;
         let within = self.manifest.limits.quiet;
         let ended = tokio::time::timeout(within, child.exited()).await;
-        let printed = fs::read_to_string(&logs.stdout).unwrap_or_default();
+        let printed = String::from_utf8_lossy(&logs.captured()).into_owned();
         let Ok(outcome) = ended else {
             child.kill().await;
             return Err(BacklogError::Late {
@@ -173,6 +171,6 @@ impl Rehearsal {
 fn number(asked: &str, seen: &str) -> Result<i64, BacklogError> {
     seen.trim().parse().map_err(|_| BacklogError::NotANumber {
         asked: asked.to_owned(),
-        seen: seen.trim().chars().take(200).collect(),
+        seen: redactor().text(seen.trim()).chars().take(200).collect(),
     })
 }

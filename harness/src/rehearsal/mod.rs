@@ -177,7 +177,7 @@ impl Rehearsal {
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
-        let history = Arc::new(History::begin(&directory, environment.secrets())?);
+        let history = Arc::new(History::begin(&directory)?);
         history.append(Event::Began {
             system: manifest.name.clone(),
             schema: SCHEMA,

@@ -104,10 +104,7 @@ impl Rehearsal {
             .directory
             .join("processes")
             .join(incarnation.to_string());
-        let logs = Logs {
-            stdout: base.with_extension("out"),
-            stderr: base.with_extension("err"),
-        };
+        let logs = Logs::capturing(&base);
         let start = around.start(&self.manifest, &incarnation, &command, logs.clone())?;
         let shown = std::iter::once(start.program.display().to_string())
             .chain(
@@ -119,7 +116,7 @@ impl Rehearsal {
             .collect::<Vec<_>>()
             .join(" ");
         let (outcome, code) = self.run_once(&incarnation, start, around).await?;
-        let output = fs::read(&logs.stdout).unwrap_or_default();
+        let output = logs.captured();
         let errors = fs::read_to_string(&logs.stderr).unwrap_or_default();
         let history = self.coordinator.history();
         history.append(Event::Operator {

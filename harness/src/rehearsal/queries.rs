@@ -8,6 +8,7 @@ use sqlx::postgres::PgPool;
 use super::dependencies::{Dependencies, DependencyError};
 use crate::dependency::postgres::{Database, as_json};
 use crate::ids::DependencyName;
+use crate::redact::{Source, redactor};
 
 /// Quoted names of all tables that are the system's own.
 const TABLES: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
@@ -74,12 +75,13 @@ impl Dependencies {
         for quoted in named {
             let rows = format!("select row_to_json(r)::text from {quoted} r");
             let rows = self.texts(dependency, rows).await?;
-            let rows = rows
+            let rows: Vec<_> = rows
                 .iter()
                 .filter_map(|row| serde_json::from_str(row).ok())
                 .collect();
             let name = quoted.replace('"', "");
             let name = name.strip_prefix("public.").unwrap_or(&name);
+            register_sensitive(name, &rows);
             tables.push((name.to_owned(), rows));
         }
         Ok(tables)
@@ -171,5 +173,18 @@ impl Dependencies {
                 Value::String(text) => Some(text),
                 other => Some(other.to_string()),
             }))
+    }
+}
+
+/// Registers the values of sensitive columns, including those that the database computed itself.
+fn register_sensitive(table: &str, rows: &[Map<String, Value>]) {
+    for name in redactor().names(Source::Column) {
+        let (of, column) = name.rsplit_once('.').unwrap_or((table, &name));
+        if of.rsplit('.').next() != table.rsplit('.').next() {
+            continue;
+        }
+        for value in rows.iter().filter_map(|row| row.get(column)?.as_str()) {
+            redactor().add_digested(value);
+        }
     }
 }

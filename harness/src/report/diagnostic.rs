@@ -7,8 +7,24 @@ use miette::{
     Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, Report, Severity, SourceCode,
 };
 
+use crate::redact::printable;
+
+/// A width at which no line wraps.
+const UNWRAPPED: usize = 1 << 20;
+
 /// An error as a person reads it: what, where, how to mend it.
 pub(crate) fn diagnostic(report: &Report, colour: bool, width: Option<usize>) -> String {
+    // Check without wrapping, which could split a secret across lines.
+    let unwrapped = rendered(report, false, Some(UNWRAPPED)).replace("\r\n", "\n");
+    let safe = printable(&unwrapped);
+    if safe == unwrapped {
+        rendered(report, colour, width)
+    } else {
+        safe
+    }
+}
+
+fn rendered(report: &Report, colour: bool, width: Option<usize>) -> String {
     let theme = if colour {
         GraphicalTheme::unicode()
     } else {

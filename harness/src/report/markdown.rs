@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{Destination, Repeat, Report, ReportError, counts};
+use crate::escape::{html, markdown_block, markdown_line};
 use crate::gherkin::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// Writes the summary.
@@ -56,7 +57,7 @@ impl Markdown {
                 page,
                 "> **{}**: {}\n",
                 evidence.verdict,
-                quoted(&evidence.message)
+                markdown_line(&evidence.message)
             );
         }
         let failed: Vec<_> = result
@@ -79,15 +80,15 @@ impl Markdown {
             page,
             "<details><summary><b>{}</b> {} <code>{}</code></summary>\n",
             outcome.verdict,
-            escaped(&scenario.name),
-            escaped(&scenario.selector())
+            html(&scenario.name),
+            html(&scenario.selector())
         );
         for evidence in &outcome.evidence {
             if let Some(step) = evidence.step.and_then(|step| outcome.steps.get(step)) {
-                let _ = writeln!(page, "In *{}*:\n", quoted(&step.text));
+                let _ = writeln!(page, "In *{}*:\n", markdown_line(&step.text));
             }
             let lines: Vec<&str> = evidence.message.lines().take(LINES).collect();
-            let _ = writeln!(page, "{}\n", fenced(&lines.join("\n")));
+            let _ = writeln!(page, "{}\n", markdown_block(&lines.join("\n")));
             if !evidence.rows.is_empty() {
                 page.push_str("| total | expected | seen | |\n|---|--:|--:|---|\n");
                 for row in &evidence.rows {
@@ -104,12 +105,12 @@ impl Markdown {
             }
         }
         if !outcome.excerpt.is_empty() {
-            let _ = writeln!(page, "{}\n", fenced(&outcome.excerpt.join("\n")));
+            let _ = writeln!(page, "{}\n", markdown_block(&outcome.excerpt.join("\n")));
         }
         let _ = writeln!(
             page,
             "Repeat: {}\n\n</details>\n",
-            fenced(&self.repeat.of(scenario)).replacen("```", "\n\n```", 1)
+            markdown_block(&self.repeat.of(scenario)).replacen("```", "\n\n```", 1)
         );
     }
 }
@@ -125,8 +126,8 @@ fn warnings(page: &mut String, result: &RunResult) {
         let _ = writeln!(
             page,
             "> **warning**: {} (<code>{}</code>)\n",
-            quoted(&warning.message),
-            escaped(&scenario.selector())
+            markdown_line(&warning.message),
+            html(&scenario.selector())
         );
     }
     if count > TOLD {
@@ -140,38 +141,8 @@ fn capital(text: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// Text in a block that shows it as it is, whatever stands in it.
-fn fenced(text: &str) -> String {
-    let longest = text
-        .split(|c| c != '`')
-        .map(str::len)
-        .max()
-        .unwrap_or_default();
-    let fence = "`".repeat(3.max(longest + 1));
-    format!("{fence}text\n{text}\n{fence}")
-}
-
-/// Text in a line, with what Markdown and HTML would read as their own made harmless.
-fn quoted(text: &str) -> String {
-    let first = text.lines().next().unwrap_or_default();
-    let mut quoted = String::with_capacity(first.len());
-    for c in escaped(first).chars() {
-        if "\\`*_[]|".contains(c) {
-            quoted.push('\\');
-        }
-        quoted.push(c);
-    }
-    quoted
-}
-
 fn cell(text: &str) -> String {
-    quoted(&text.replace('\n', " "))
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
+    markdown_line(&text.replace('\n', " "))
 }
 
 impl Report for Markdown {
@@ -194,9 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_leaves_its_place() {
-        assert_eq!(fenced("a ```` b"), "`````text\na ```` b\n`````");
-        assert_eq!(quoted("a|b <i> *c*\nsecond"), "a\\|b &lt;i&gt; \\*c\\*");
+    fn a_sentence_is_capitalized() {
         assert_eq!(capital("the system"), "The system");
     }
 }

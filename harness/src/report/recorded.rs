@@ -12,6 +12,7 @@ use crate::gherkin::{
     from_seconds,
 };
 use crate::ids::RunId;
+use crate::redact::printable;
 
 /// A folder holds no run that can be read.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
@@ -111,10 +112,13 @@ impl Recorded {
         Ok(Self::of(directory, whole))
     }
 
-    fn of(directory: &Path, whole: RecordedRun) -> Self {
+    fn of(directory: &Path, mut whole: RecordedRun) -> Self {
+        // The file may come from another machine.
+        whole.evidence.iter_mut().for_each(Evidence::sanitize);
         let (mut scenarios, mut repeat) = (Vec::new(), Vec::new());
         for entry in whole.scenarios {
-            let outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::left_out);
+            let mut outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::left_out);
+            outcome.sanitize();
             scenarios.push((Arc::new(entry.info), Arc::new(outcome)));
             repeat.push(entry.repeat);
         }
@@ -130,7 +134,7 @@ impl Recorded {
         let result = RunResult {
             exit: whole.exit.unwrap_or(Exit::Interrupted),
             evidence: whole.evidence,
-            remarks: whole.remarks,
+            remarks: whole.remarks.iter().map(|it| printable(it)).collect(),
             scenarios,
             took: whole.took,
             directory: directory.to_owned(),

@@ -2,7 +2,7 @@
 //! moment. Small enough to be kept of every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::io::{self, BufWriter, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
 use flate2::Compression;
@@ -16,6 +16,7 @@ use super::spans::{self, Span};
 use crate::history::Event;
 use crate::ids::MessageName;
 use crate::judge::{Evidence, Ledger};
+use crate::redact::{printable, redactor};
 
 /// The name of a record's file beside its history.
 pub const RECORD: &str = "timeline.json.gz";
@@ -246,7 +247,7 @@ impl Record {
 
     /// With what each incarnation wrote last, from the files of its output.
     #[must_use]
-    pub fn with_output(mut self, processes: &Path, mask: impl Fn(&str) -> String) -> Self {
+    pub fn with_output(mut self, processes: &Path) -> Self {
         const LINES: usize = 15;
         let logged: HashSet<String> = self.logs.iter().map(|log| log.process.clone()).collect();
         let mut ended: HashMap<&str, u64> = HashMap::new();
@@ -262,7 +263,7 @@ impl Record {
                 continue;
             }
             let output = String::from_utf8_lossy(&output);
-            let mut lines: Vec<String> = output.lines().rev().take(LINES).map(&mask).collect();
+            let mut lines: Vec<String> = output.lines().rev().take(LINES).map(printable).collect();
             lines.reverse();
             self.logs.push(Log {
                 seq: ended.get(lane.name.as_str()).copied().unwrap_or(0),
@@ -279,9 +280,10 @@ impl Record {
     /// # Errors
     /// When it cannot be written down.
     pub fn compressed(&self) -> io::Result<Vec<u8>> {
-        let mut json = BufWriter::new(GzEncoder::new(Vec::new(), Compression::default()));
-        serde_json::to_writer(&mut json, self)?;
-        json.into_inner()?.finish()
+        let json = serde_json::to_string(self)?;
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(redactor().json(&json).as_bytes())?;
+        encoder.finish()
     }
 
     /// Reads it back from its file.

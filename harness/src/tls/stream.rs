@@ -55,6 +55,10 @@ impl Stream {
         self.socket.local_addr()
     }
 
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.peer_addr()
+    }
+
     /// Turns the close that follows into a reset.
     pub(crate) fn set_zero_linger(&self) -> io::Result<()> {
         self.socket.set_zero_linger()

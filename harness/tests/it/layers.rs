@@ -7,8 +7,11 @@ use regex::Regex;
 
 /// Modules that may use these other modules and no more.
 const ONLY: &[(&str, &[&str])] = &[
-    ("gherkin", &["ids", "text"]),
-    ("report", &["gherkin", "ids", "text", "timeline"]),
+    ("gherkin", &["ids", "private_dir", "redact", "text"]),
+    (
+        "report",
+        &["escape", "gherkin", "ids", "redact", "text", "timeline"],
+    ),
 ];
 
 /// What starts and drives rehearsals, or shows them.

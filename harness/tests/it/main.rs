@@ -51,6 +51,7 @@ mod record;
 mod redis_servers;
 mod redis_systems;
 mod reports;
+mod security;
 mod show;
 mod stub;
 mod table_systems;

@@ -191,7 +191,6 @@ fn what_is_left_out_takes_its_default() {
     assert_eq!(manifest.limits.step, Duration::from_secs(30));
     assert_eq!(manifest.limits.build, Duration::from_mins(15));
     assert_eq!(manifest.root, Path::new("tests/manifests"));
-    assert!(manifest.secrets().is_empty());
 }
 
 #[test]
@@ -234,7 +233,12 @@ fn processes_keep_what_was_written() {
 #[test]
 fn dependencies_keep_what_was_written() {
     let manifest = load(WHOLE);
-    assert_eq!(manifest.secrets(), ["other", "p%40ss", "p@ss"]);
+    let redactor = rehearsal::redact::Redactor::default();
+    manifest.register_secrets(&redactor);
+    assert_eq!(
+        redactor.text("password=other p%40ss password=p@ss"),
+        "password=*** *** password=***"
+    );
     let Some(SqsConfig { queues }) = manifest.dependencies[&DependencyName::new("queue")]
         .config
         .get()

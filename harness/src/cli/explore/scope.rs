@@ -14,6 +14,7 @@ use crate::explore::{Request, Strike, read_outcomes};
 use crate::gherkin::RunOptions;
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::{Manifest, nearest};
+use crate::private_dir::create_output_dir;
 
 const FILE: &str = "options.json";
 
@@ -70,7 +71,7 @@ enum Often {
 impl Scope {
     pub(super) fn keep(&self, run: &Path) -> Result<(), Halt> {
         let text = serde_json::to_string(self).expect("options are plain data");
-        fs::create_dir_all(run)
+        create_output_dir(run)
             .and_then(|()| fs::write(run.join(FILE), text))
             .map_err(|error| {
                 Halt::broken(miette::miette!(

@@ -24,6 +24,7 @@ use crate::protocol::amqp::{
     AmqpAccess, AmqpQueue, Broker, MANAGEMENT_PORT, Management, open_before,
 };
 use crate::protocol::redis::Expiry;
+use crate::redact::redactor;
 use crate::tap::{Tap, TapContext};
 
 pub(crate) struct Brokers {
@@ -58,6 +59,7 @@ impl Provider for Brokers {
             (site.tell)("starting RabbitMQ");
             let (path, registry) = (site.means.search.path.as_deref(), &site.means.registry);
             let access = AmqpAccess::own(&uuid::Uuid::new_v4().simple().to_string());
+            redactor().add_password(&access.password);
             let shared = site.rehearsal.is_none();
             let started = RabbitServer::start(path, site.log("rabbitmq"), registry, access, shared);
             Ok(Arc::new(started.await.map_err(|error| site.failed(error))?) as _)

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -199,12 +200,18 @@ impl Setup {
             ),
         };
         // Erlang terms: the newer format takes seconds to translate at each start.
+        // The bundled syslog client opens a UDP socket even if it is not used.
         let config = format!(
             r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
-                {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}}{management}]."#,
+                {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}},
+                {{syslog, [{{protocol, {{rfc3164, udp, [{{ip, {{127,0,0,1}}}}]}}}}]}}{management}]."#,
             self.port
         );
         fs::write(self.home.join("rabbitmq.config"), config)?;
+        // The cookie grants code execution, and the one that Erlang generates can be guessed.
+        let cookie = self.home.join(".erlang.cookie");
+        fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
+        fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
         fs::write(self.home.join("plugins"), plugins)
     }
 

@@ -1,7 +1,7 @@
 //! Copies a data directory.
 
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, chown};
+use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::Path;
 
 use super::error::DatabaseError;
@@ -18,19 +18,21 @@ pub(super) fn make_private(path: &Path, owner: Option<Account>) -> Result<(), Da
 
 /// Copies all that is in `from` to `to`, which does not exist yet.
 pub(super) fn tree(from: &Path, to: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
-    make_private(to, owner)?;
+    make_private(to, None)?;
     let read = || DatabaseError::file("read", from);
     for entry in fs::read_dir(from).map_err(read())? {
         let entry = entry.map_err(read())?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
-        if entry.file_type().map_err(read())?.is_dir() {
+        let kind = entry.file_type().map_err(read())?;
+        if kind.is_dir() {
             tree(&source, &target, owner)?;
-        } else {
+        } else if kind.is_file() {
             fs::copy(&source, &target).map_err(DatabaseError::file("write", &target))?;
             own(&target, owner)?;
         }
     }
-    Ok(())
+    // Last, so that the new owner cannot plant links while the copy is written.
+    own(to, owner)
 }
 
 /// Gives a file to the server's account.
@@ -38,6 +40,6 @@ pub(super) fn own(path: &Path, owner: Option<Account>) -> Result<(), DatabaseErr
     let Some(Account { user, group }) = owner else {
         return Ok(());
     };
-    chown(path, Some(user.as_raw()), Some(group.as_raw()))
+    lchown(path, Some(user.as_raw()), Some(group.as_raw()))
         .map_err(DatabaseError::file("give away", path))
 }

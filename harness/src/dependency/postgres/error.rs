@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::installation::{MINIMUM, Origin};
 use crate::deployment::readiness::NotReady;
 use crate::deployment::{ExitOutcome, RegistryError, StartError};
+use crate::private_dir::PrivateDirError;
 
 /// The embedded database cannot be had, or does not do as told.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +63,12 @@ pub enum DatabaseError {
         /// What is wrong.
         reason: String,
     },
+    /// A cache directory is not private.
+    #[error(transparent)]
+    NotPrivate(#[from] PrivateDirError),
+    /// The password of a new server cannot be changed.
+    #[error("cannot set the password of the database server: {0}")]
+    Password(#[source] sqlx::Error),
     /// The server cannot be started.
     #[error(transparent)]
     Start(#[from] StartError),

@@ -42,7 +42,6 @@ pub(super) fn fetch(
     tell: &dyn Fn(&str),
 ) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("{} cannot be written: {error}", cache.display());
-    fs::create_dir_all(cache).map_err(failed)?;
     let lock = OpenOptions::new()
         .create(true)
         .truncate(false)

@@ -1,8 +1,7 @@
 //! Where one server's data stands, and whether it stays there.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,6 +14,7 @@ use super::installation::Installation;
 use super::server::blocking;
 use super::template::PASSWORD_FILE;
 use crate::deployment::{Account, Registry};
+use crate::private_dir::PrivateDir;
 
 /// What the servers and databases of a run may need together.
 const ROOM: u64 = 1 << 30;
@@ -64,17 +64,7 @@ impl Home {
         account: Option<Account>,
         registry: &Registry,
     ) -> Result<Self, DatabaseError> {
-        static NUMBER: AtomicU32 = AtomicU32::new(1);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let base = base
-            .canonicalize()
-            .map_err(DatabaseError::file("find", base))?;
-        let directory = registry.make_directory(&base, &format!("database-{number}"))?;
-        if account.is_some() {
-            // The server's account must pass through.
-            let opened = fs::set_permissions(&directory, Permissions::from_mode(0o711));
-            opened.map_err(DatabaseError::file("open", &directory))?;
-        }
+        let directory = server_directory(base, account, registry)?;
         let data = directory.join("data");
         let target = data.clone();
         blocking(move || copy::tree(&template, &target, account)).await?;
@@ -148,6 +138,24 @@ impl Home {
             _lock: Some(Arc::new(lock)),
         })
     }
+}
+
+/// Creates a directory below `base` that the server's account can enter. The run removes it.
+pub(super) fn server_directory(
+    base: &Path,
+    account: Option<Account>,
+    registry: &Registry,
+) -> Result<PathBuf, DatabaseError> {
+    static NUMBER: AtomicU32 = AtomicU32::new(1);
+    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+    let base = base
+        .canonicalize()
+        .map_err(DatabaseError::file("find", base))?;
+    let directory = registry.make_directory(&base, &format!("database-{number}"))?;
+    if account.is_some() {
+        PrivateDir::create_searchable(&directory)?;
+    }
+    Ok(directory)
 }
 
 fn is_empty(directory: &Path) -> io::Result<bool> {

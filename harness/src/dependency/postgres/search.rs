@@ -9,6 +9,7 @@ use super::error::DatabaseError;
 use super::fetch;
 use super::installation::{Installation, Origin};
 use crate::deployment::{Account, Variables};
+use crate::private_dir::PrivateDir;
 
 /// Directories in which distributions keep one folder per version, with the start of
 /// the folders' names.
@@ -103,8 +104,20 @@ impl Search {
         if let Some(installation) = found {
             return Ok(installation);
         }
+        // The programs in the cache are executed, so another user must not be able to plant them.
+        let cache = if self.fetch.is_none() {
+            PrivateDir::open(&self.cache)?
+        } else if account.is_some() {
+            Some(PrivateDir::create_searchable(&self.cache)?)
+        } else {
+            Some(PrivateDir::create(&self.cache)?)
+        };
         let fetched = fetch::programs(&self.cache);
-        match Installation::at(&fetched, Origin::Cache, account) {
+        let cached = match cache {
+            Some(_) => Installation::at(&fetched, Origin::Cache, account),
+            None => Err("no `postgres` in it".to_owned()),
+        };
+        match cached {
             Ok(installation) => return Ok(installation),
             Err(reason) => {
                 looked_at.push(format!("fetched earlier, {}: {reason}", fetched.display()));

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::fs;
+use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -15,12 +16,13 @@ use super::home::{Home, usual_base};
 use super::installation::{Installation, Version};
 use super::search::Search;
 use super::template::{self, PASSWORD_FILE, USER};
-use super::{Tell, account};
+use super::{Tell, account, copy};
 use crate::deployment::readiness::{Condition, at_most, ready};
 use crate::deployment::{
     Account, Child, ExitOutcome, Leftover, Logs, Pid, ProcessState, Registry, Signal, Start,
     Variables, end_server, procfs,
 };
+use crate::redact::redactor;
 
 /// What logs and errors call it.
 const NAME: &str = "postgres";
@@ -100,22 +102,21 @@ impl PostgresServer {
         let installation = blocking(move || search.find(&*tell)).await?;
         let account = account::for_server()?;
         let template = template::template(&installation, &base, account, registry).await?;
+        let template_password = read_password(&template.path)?;
         let copied = template.path.clone();
         let home = match data {
             Some(data) => Home::kept(data, copied, &installation, account).await?,
             None => Home::throwaway(&base, copied, account, registry).await?,
         };
         drop(template);
-        let password_file = home.data.join(PASSWORD_FILE);
-        let password = fs::read_to_string(&password_file)
-            .map_err(DatabaseError::file("read", &password_file))?;
+        let password = read_password(&home.data)?;
         let program = installation.postgres();
         registry.register(&Leftover::Server {
             name: NAME.to_owned(),
             program,
             directory: home.data.clone(),
         })?;
-        let ground = Ground {
+        let mut ground = Ground {
             installation,
             account,
             registry: registry.clone(),
@@ -124,6 +125,13 @@ impl PostgresServer {
             log,
         };
         let (port, child) = ground.start(port).await?;
+        if ground.password == template_password
+            && let Err(error) = ground.replace_password(port).await
+        {
+            child.kill().await;
+            ground.end_sessions().await;
+            return Err(error);
+        }
         Ok(Self {
             ground,
             port,
@@ -296,14 +304,7 @@ impl Ground {
                 .await?
             }
         };
-        let options = PgConnectOptions::new_without_pgpass()
-            .host("127.0.0.1")
-            .port(port)
-            .username(USER)
-            .password(&self.password)
-            .database("postgres")
-            .application_name("rehearse")
-            .ssl_mode(PgSslMode::Disable);
+        let options = self.connect_options(port);
         let condition = Condition::new(
             format!("an answer to a query at 127.0.0.1:{port}"),
             |seen| async move {
@@ -325,11 +326,49 @@ impl Ground {
         Ok(child)
     }
 
+    fn connect_options(&self, port: u16) -> PgConnectOptions {
+        PgConnectOptions::new_without_pgpass()
+            .host("127.0.0.1")
+            .port(port)
+            .username(USER)
+            .password(&self.password)
+            .database("postgres")
+            .application_name("rehearse")
+            .ssl_mode(PgSslMode::Disable)
+    }
+
+    /// Gives a fresh copy of the template a password of its own.
+    async fn replace_password(&mut self, port: u16) -> Result<(), DatabaseError> {
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        redactor().add_password(&password);
+        let options = self.connect_options(port);
+        let statement = format!("ALTER ROLE {USER} PASSWORD '{password}'");
+        let altered = async {
+            let mut connection = PgConnection::connect_with(&options).await?;
+            connection.execute(sqlx::AssertSqlSafe(statement)).await?;
+            connection.close().await
+        };
+        altered.await.map_err(DatabaseError::Password)?;
+        let path = self.home.data.join(PASSWORD_FILE);
+        // The directory belongs to the server's account, so never write through an existing name.
+        fs::remove_file(&path)
+            .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
+            .map_err(DatabaseError::file("write", &path))?;
+        copy::own(&path, self.account)?;
+        self.password = password;
+        Ok(())
+    }
+
     /// Sessions leave their server's group; without a namespace they outlive it.
     async fn end_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.home.data.clone());
         blocking(move || end_server(&program, &data)).await;
     }
+}
+
+fn read_password(data: &Path) -> Result<String, DatabaseError> {
+    let path = data.join(PASSWORD_FILE);
+    fs::read_to_string(&path).map_err(DatabaseError::file("read", &path))
 }
 
 async fn answer(options: &PgConnectOptions) -> Result<(), sqlx::Error> {

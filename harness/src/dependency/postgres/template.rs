@@ -4,20 +4,22 @@
 use std::fs::{self, File, OpenOptions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::Uid;
 
-use super::copy::{make_private, own};
+use super::copy::{self, make_private, own};
 use super::error::DatabaseError;
+use super::home::server_directory;
 use super::installation::Installation;
 use super::server::blocking;
 use super::settings;
 use crate::deployment::{Account, Child, Logs, Registry, Start, Variables};
+use crate::private_dir::PrivateDir;
 
 /// Raised whenever what a template holds changes.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 /// What the file is called that is locked for a template, and a copy that is being made.
 const LOCK: &str = "lock";
@@ -44,8 +46,8 @@ pub(super) async fn template(
     registry: &Registry,
 ) -> Result<Template, DatabaseError> {
     loop {
-        let root = root(base, account)?;
-        let path = root.join(name(installation, account));
+        let root = PrivateDir::create(&root_path(base))?;
+        let path = root.path().join(name(installation, account));
         // Readers share the lock; a maker and a remover have it for themselves. Others may
         // come first whenever it is taken anew.
         if let Some(lock) = locked(&path, File::lock_shared).await?
@@ -63,8 +65,14 @@ pub(super) async fn template(
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(DatabaseError::file("remove", &unfinished))?;
         }
-        make_private(&unfinished, account)?;
-        let made = make(installation, &unfinished, account, registry).await;
+        // `initdb` runs as the server's account, which cannot enter the cache.
+        let staging = server_directory(base, account, registry)?;
+        let (data, target) = (staging.join("data"), unfinished.clone());
+        let mut made = make(installation, &data, account, registry).await;
+        if made.is_ok() {
+            made = blocking(move || copy::tree(&data, &target, None)).await;
+        }
+        let _ = fs::remove_dir_all(&staging);
         if made.is_err() {
             let _ = fs::remove_dir_all(&unfinished);
         }
@@ -110,8 +118,7 @@ fn is_still(file: &File, path: &Path) -> bool {
 /// When one cannot be removed.
 pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     let root = root_path(base);
-    let owned = fs::symlink_metadata(&root).is_ok_and(|metadata| is_own(&metadata));
-    if !owned {
+    if PrivateDir::open(&root)?.is_none() {
         return Ok(Vec::new());
     }
     let all: Vec<PathBuf> = fs::read_dir(&root)
@@ -152,28 +159,6 @@ fn root_path(base: &Path) -> PathBuf {
     base.join(format!("rehearse-templates-{}", Uid::effective()))
 }
 
-fn is_own(metadata: &fs::Metadata) -> bool {
-    metadata.uid() == Uid::effective().as_raw() && metadata.is_dir()
-}
-
-/// A directory of this user's own: `base` may be open to all.
-fn root(base: &Path, account: Option<Account>) -> Result<PathBuf, DatabaseError> {
-    let path = root_path(base);
-    // The server's account must pass through.
-    let mode = if account.is_some() { 0o711 } else { 0o700 };
-    let created = fs::DirBuilder::new()
-        .recursive(true)
-        .mode(mode)
-        .create(&path);
-    created.map_err(DatabaseError::file("make", &path))?;
-    let metadata = fs::symlink_metadata(&path).map_err(DatabaseError::file("read", &path))?;
-    if is_own(&metadata) {
-        return Ok(path);
-    }
-    let reason = "it belongs to another user".to_owned();
-    Err(DatabaseError::Data { path, reason })
-}
-
 fn name(installation: &Installation, account: Option<Account>) -> String {
     let mut hasher = DefaultHasher::new();
     // Two builds of one version need not be able to read each other's files.
@@ -205,12 +190,11 @@ async fn make(
     // Beside the data directory, which must be empty; in a directory that only the
     // account can enter.
     let outside = data.with_extension("password");
-    let _ = fs::remove_dir_all(&outside);
+    make_private(data, account)?;
     make_private(&outside, account)?;
     let password_file = outside.join(PASSWORD_FILE);
     write(&password_file, &uuid::Uuid::new_v4().simple().to_string())?;
     let log = data.with_extension("log");
-    let _ = fs::remove_file(&log);
 
     // Names beyond ASCII need a ctype; not every system has this one.
     let mut initialised = initdb(
@@ -243,8 +227,6 @@ async fn make(
     write(&data.join("pg_hba.conf"), settings::HBA)?;
     let kept = data.join(PASSWORD_FILE);
     fs::rename(&password_file, &kept).map_err(DatabaseError::file("write", &kept))?;
-    let _ = fs::remove_dir_all(&outside);
-    let _ = fs::remove_file(&log);
     Ok(())
 }
 

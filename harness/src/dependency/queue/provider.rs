@@ -38,7 +38,13 @@ impl Provider for QueueServices {
         let own = site.rehearsal.map(|_| site.means.logs.join(site.label()));
         let launcher = Launcher {
             program: site.means.program.clone(),
-            journal: own.as_ref().map(|own| own.join("journal")),
+            // The journal holds unmasked bodies, so it stays out of the reports.
+            journal: own.is_some().then(|| {
+                site.means
+                    .registry
+                    .directory()
+                    .join(format!("journal-{}", site.label()))
+            }),
             directory: own.unwrap_or_else(|| site.means.logs.clone()),
             registry: site.means.registry.clone(),
         };

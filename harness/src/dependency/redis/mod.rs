@@ -13,8 +13,8 @@ use indexmap::IndexMap;
 use self::server::RedisServer;
 use super::server::read_log;
 use super::{
-    ContainerSpec, Lease, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure, Queues,
-    Server, Site, Tenancy, VisitorLog, Visitors,
+    ContainerSpec, Lease, Login, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure,
+    Queues, Server, Site, Tenancy, VisitorLog, Visitors,
 };
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
@@ -44,9 +44,13 @@ impl Provider for RedisServices {
         })
     }
 
-    fn container(&self, _: &Site<'_>, _: &str) -> ContainerSpec {
+    fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
         ContainerSpec {
-            arguments: server::container_arguments(),
+            arguments: server::container_arguments(password),
+            login: Login {
+                password: Some(password.to_owned()),
+                ..Login::default()
+            },
             ..ContainerSpec::default()
         }
     }
@@ -110,7 +114,11 @@ impl Lease for RedisService {
         _: &dyn Protocol,
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
-        Box::pin(open_before(context, Arc::clone(&self.view)))
+        Box::pin(open_before(
+            context,
+            Arc::clone(&self.view),
+            self.generated_password(),
+        ))
     }
 }
 

@@ -10,9 +10,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use nix::unistd::Pid;
 
-use crate::dependency::server::{ManagedServer, Server, VisitorLog, living};
+use crate::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
 use crate::deployment::readiness::{self, NotReady};
-use crate::deployment::{Child, Logs, Registry, Start, StartError, Variables, free_port};
+use crate::deployment::{
+    Child, Logs, Registry, RegistryError, Start, StartError, Variables, free_port,
+};
+use crate::redact::redactor;
 
 /// Programs that serve, the preferred first.
 const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
@@ -23,6 +26,7 @@ const PLACES: [&str; 4] = [
     "/usr/local/bin",
     "/opt/homebrew/bin",
 ];
+const CONFIG: &str = "redis.conf";
 /// How long it may take to start, with what it kept.
 const START: Duration = Duration::from_secs(30);
 /// What it says once it serves.
@@ -42,6 +46,12 @@ pub(super) enum ServerError {
     /// No port can be had.
     #[error("no port for it: {0}")]
     Port(#[source] std::io::Error),
+    /// Its directory cannot be created.
+    #[error(transparent)]
+    Directory(#[from] RegistryError),
+    /// Its configuration cannot be written.
+    #[error("cannot write its configuration: {0}")]
+    Config(#[source] std::io::Error),
     /// It cannot be started.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -52,8 +62,11 @@ pub(super) enum ServerError {
 
 pub(super) struct RedisServer {
     program: PathBuf,
-    /// Its log and what it keeps stand here.
+    /// Holds the log.
     directory: PathBuf,
+    /// Holds the configuration and the data, which must stay out of the reports.
+    data: PathBuf,
+    password: String,
     registry: Registry,
     port: u16,
     child: Mutex<Child>,
@@ -68,10 +81,19 @@ impl RedisServer {
     ) -> Result<Self, ServerError> {
         let program = find(path).ok_or(ServerError::NoProgram)?;
         let port = free_port().map_err(ServerError::Port)?;
-        let child = launch(&program, &directory, &registry, port).await?;
+        let label = format!("redis-{}", uuid::Uuid::new_v4().simple());
+        let data = registry.make_directory(registry.directory(), &label)?;
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        redactor().add_password(&password);
+        // Other users can read command-line arguments.
+        std::fs::write(data.join(CONFIG), format!("requirepass {password}\n"))
+            .map_err(ServerError::Config)?;
+        let child = launch(&program, &directory, &data, &registry, port).await?;
         Ok(Self {
             program,
             directory,
+            data,
+            password,
             registry,
             port,
             child: Mutex::new(child),
@@ -91,6 +113,13 @@ impl Server for RedisServer {
         (Ipv4Addr::LOCALHOST, self.port).into()
     }
 
+    fn login(&self) -> Login {
+        Login {
+            password: Some(self.password.clone()),
+            ..Login::default()
+        }
+    }
+
     fn visitor_log(&self) -> VisitorLog {
         VisitorLog::File(self.child().logs().stdout.clone())
     }
@@ -98,7 +127,7 @@ impl Server for RedisServer {
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
             self.child().kill().await;
-            let _ = std::fs::remove_dir_all(self.directory.join("data"));
+            let _ = std::fs::remove_dir_all(&self.data);
             Ok(())
         })
     }
@@ -119,7 +148,14 @@ impl ManagedServer for RedisServer {
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            let again = launch(&self.program, &self.directory, &self.registry, self.port).await;
+            let again = launch(
+                &self.program,
+                &self.directory,
+                &self.data,
+                &self.registry,
+                self.port,
+            )
+            .await;
             let again = again.map_err(|error| error.to_string())?;
             *self.child.lock().unwrap_or_else(PoisonError::into_inner) = again;
             Ok(())
@@ -149,17 +185,16 @@ fn find(path: Option<&OsStr>) -> Option<PathBuf> {
 async fn launch(
     program: &Path,
     directory: &Path,
+    data: &Path,
     registry: &Registry,
     port: u16,
 ) -> Result<Child, ServerError> {
-    let data = directory.join("data");
-    std::fs::create_dir_all(&data).ok();
     let start = Start {
         name: "Redis".to_owned(),
         program: program.to_owned(),
         arguments: arguments(port),
         environment: Variables::default(),
-        directory: data,
+        directory: data.to_owned(),
         logs: Logs::together(directory.join("redis.log")),
         account: None,
         memory: None,
@@ -193,11 +228,14 @@ fn arguments(port: u16) -> Vec<OsString> {
     let words = settings
         .iter()
         .flat_map(|(name, value)| [OsStr::new(name), value]);
-    words.map(OsStr::to_owned).collect()
+    std::iter::once(OsStr::new(CONFIG))
+        .chain(words)
+        .map(OsStr::to_owned)
+        .collect()
 }
 
 /// What an image of Redis or Valkey is started with.
-pub(super) fn container_arguments() -> Vec<String> {
+pub(super) fn container_arguments(password: &str) -> Vec<String> {
     [
         "--appendonly",
         "yes",
@@ -210,6 +248,8 @@ pub(super) fn container_arguments() -> Vec<String> {
         // Taps come from outside the container.
         "--protected-mode",
         "no",
+        "--requirepass",
+        password,
     ]
     .map(str::to_owned)
     .to_vec()

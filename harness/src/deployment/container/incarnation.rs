@@ -64,6 +64,7 @@ pub(super) async fn start(
         name: start.name.clone(),
         source: Box::new(source),
     };
+    start.register_secrets();
     let (stdout, stderr) = start
         .logs
         .open()

@@ -1,6 +1,5 @@
 //! Copies the output of a container into logs.
 
-use std::fs::File;
 use std::io::Write as _;
 
 use futures::StreamExt as _;
@@ -10,6 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::engine::Engine;
 use crate::deployment::Logs;
+use crate::deployment::capture::LogWriter;
 
 /// How many bytes of a container's output were copied.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,8 +30,8 @@ fn fresh<'p>(piece: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
 pub(super) fn pump(
     engine: &Engine,
     id: &str,
-    mut stdout: File,
-    mut stderr: File,
+    mut stdout: LogWriter,
+    mut stderr: LogWriter,
     copied: Copied,
 ) -> JoinHandle<Copied> {
     let options = LogsOptionsBuilder::new()

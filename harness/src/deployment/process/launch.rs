@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use super::mark::Mark;
 use super::spawn::{Launch, Ties, reap};
+use crate::deployment::capture::LogPipe;
 use crate::deployment::child::{Child, Control, ProcessState, Shared, Start, StartError};
 use crate::deployment::procfs::{self, StartTime};
 use crate::deployment::{Leftover, Logs, Registry, deaths, variables};
@@ -53,10 +54,9 @@ impl Child {
             &start.environment,
             registry.run(),
         );
-        let (stdout, stderr) = start
-            .logs
-            .open()
-            .map_err(|(path, source)| StartError::Log {
+        start.register_secrets();
+        let (pipes, stdout, stderr) =
+            open_pipes(&start.logs).map_err(|(path, source)| StartError::Log {
                 name: start.name.clone(),
                 path,
                 source,
@@ -80,7 +80,7 @@ impl Child {
             mark: Some(mark),
             ties,
         };
-        let child = launch_watched(launch, start.name.clone(), start.logs)
+        let child = launch_watched(launch, start.name.clone(), start.logs, pipes)
             .await
             .map_err(failed)?;
         let record = Leftover::Process {
@@ -102,7 +102,7 @@ impl Child {
 
 impl Shared {
     /// Publishes every change of the process's state until its end.
-    fn watch(&self, mark: Option<Mark>) {
+    fn watch(&self, mark: Option<Mark>, pipes: &[Arc<LogPipe>]) {
         let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
         let look = WaitPidFlag::WEXITED
             | WaitPidFlag::WSTOPPED
@@ -130,6 +130,9 @@ impl Shared {
             }
         }
         self.end_offspring(mark);
+        for pipe in pipes {
+            pipe.finish();
+        }
         let mut reaped = self.reaped.lock().unwrap_or_else(PoisonError::into_inner);
         let outcome = reap(self.pid);
         *reaped = true;
@@ -151,8 +154,29 @@ impl Shared {
     }
 }
 
+type Pipes = Vec<Arc<LogPipe>>;
+
+/// Returns the pipes to the logs, and the standard output and error for the process.
+fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> {
+    let failed = |error| (logs.stdout.clone(), error);
+    let (out_writer, err_writer) = logs.open()?;
+    let (out_pipe, stdout) = LogPipe::open(&logs.stdout, out_writer).map_err(failed)?;
+    if logs.stdout == logs.stderr {
+        // One pipe keeps the order of the two streams.
+        let stderr = stdout.try_clone().map_err(failed)?;
+        return Ok((vec![out_pipe], stdout, stderr));
+    }
+    let (err_pipe, stderr) = LogPipe::open(&logs.stderr, err_writer).map_err(failed)?;
+    Ok((vec![out_pipe, err_pipe], stdout, stderr))
+}
+
 /// Starts a process from a thread of its own, which then watches it to its end.
-async fn launch_watched(launch: Launch, name: String, logs: Logs) -> io::Result<Child> {
+async fn launch_watched(
+    launch: Launch,
+    name: String,
+    logs: Logs,
+    pipes: Pipes,
+) -> io::Result<Child> {
     let (tell, told) = oneshot::channel();
     let mark = launch.mark;
     thread::Builder::new()
@@ -171,7 +195,7 @@ async fn launch_watched(launch: Launch, name: String, logs: Logs) -> io::Result<
             let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
             // A caller that gave up drops the handle, which kills the process.
             let _ = tell.send(Ok(Child::of(&shared)));
-            shared.watch(mark);
+            shared.watch(mark, &pipes);
         })?;
     told.await
         .unwrap_or_else(|_| Err(io::Error::other("the thread that starts it ended")))

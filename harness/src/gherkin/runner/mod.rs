@@ -34,6 +34,7 @@ use self::plan::Plan;
 use self::project::{Limits, Project, Shared};
 use self::world::{Context, Notes, RunInfo};
 use crate::gherkin::Exit;
+use crate::private_dir::create_output_dir;
 
 pub use self::guard::keep_places_of_panics;
 
@@ -98,6 +99,8 @@ pub fn rehearse<P: Project>(
     listener: &mut dyn Listener,
 ) -> RunResult {
     keep_places_of_panics();
+    // The first report that cannot be written shows the error with its path.
+    let _ = create_output_dir(&run.directory);
     let (to, messages) = channel();
     let mut course = Dispatcher {
         begun: Instant::now(),
@@ -156,7 +159,14 @@ struct Dispatcher<'a> {
 
 impl Dispatcher<'_> {
     fn tell(&mut self, event: &RunEvent) {
-        self.listener.event(event);
+        let mut event = event.clone();
+        if let RunEvent::RunNote { text }
+        | RunEvent::ScenarioNote { text, .. }
+        | RunEvent::StepStarted { text, .. } = &mut event
+        {
+            outcome::sanitize(text);
+        }
+        self.listener.event(&event);
     }
 
     /// The next message, or nothing if none came for a moment.
@@ -377,7 +387,8 @@ impl Dispatcher<'_> {
         self.fail_fast.is_some_and(|most| bad >= most.get())
     }
 
-    fn ended(&mut self, scenario: ScenarioId, outcome: ScenarioOutcome) {
+    fn ended(&mut self, scenario: ScenarioId, mut outcome: ScenarioOutcome) {
+        outcome.sanitize();
         let outcome = Arc::new(outcome);
         self.outcomes[scenario.0] = Some(Arc::clone(&outcome));
         self.tell(&RunEvent::ScenarioEnded { scenario, outcome });
@@ -405,6 +416,8 @@ impl Dispatcher<'_> {
         } else {
             worst
         };
+        self.evidence.iter_mut().for_each(Evidence::sanitize);
+        self.remarks.iter_mut().for_each(outcome::sanitize);
         let result = RunResult {
             exit,
             evidence: std::mem::take(&mut self.evidence),

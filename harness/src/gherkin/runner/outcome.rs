@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::gherkin::{Exit, Row, StepError, chain};
+use crate::redact::printable;
 
 /// One thing that speaks against a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +69,14 @@ impl Evidence {
     pub fn with_rule(mut self, rule: impl Into<String>) -> Self {
         self.rule = Some(rule.into());
         self
+    }
+
+    /// Masks secrets and escapes control characters.
+    pub(crate) fn sanitize(&mut self) {
+        let rows = self.rows.iter_mut();
+        let cells = rows.flat_map(|row| [&mut row.name, &mut row.expected, &mut row.seen]);
+        let texts = cells.chain([&mut self.message]).chain(&mut self.help);
+        texts.for_each(sanitize);
     }
 
     pub(crate) fn at(mut self, step: Option<usize>) -> Self {
@@ -227,6 +236,17 @@ impl ScenarioOutcome {
         }
     }
 
+    /// Masks secrets and escapes control characters.
+    pub(crate) fn sanitize(&mut self) {
+        self.evidence.iter_mut().for_each(Evidence::sanitize);
+        let warnings = self.warnings.iter_mut().map(|it| &mut it.message);
+        let steps = self.steps.iter_mut().map(|it| &mut it.text);
+        let figures = self.figures.iter_mut();
+        let figures = figures.flat_map(|it| [&mut it.name, &mut it.value]);
+        let texts = warnings.chain(steps).chain(figures);
+        texts.chain(&mut self.excerpt).for_each(sanitize);
+    }
+
     /// The gravest evidence.
     pub fn cause(&self) -> Option<&Evidence> {
         self.evidence
@@ -307,6 +327,10 @@ impl Closing {
         self.history = Some(path.into());
         self
     }
+}
+
+pub(super) fn sanitize(text: &mut String) {
+    *text = printable(text);
 }
 
 /// Durations as they stand in reports.

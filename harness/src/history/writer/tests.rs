@@ -8,7 +8,8 @@ use crate::shape::{Asked, Shape};
 #[test]
 fn entries_are_numbered_written_and_masked() {
     let directory = tempfile::tempdir().unwrap();
-    let history = History::begin(directory.path(), vec!["s3cret".to_owned()]).unwrap();
+    redactor().add_password("s3cret");
+    let history = History::begin(directory.path()).unwrap();
     assert_eq!(history.append(Event::Quiet), 1);
     assert_eq!(
         history.append(Event::Step {
@@ -31,8 +32,8 @@ fn entries_are_numbered_written_and_masked() {
 fn a_secret_is_masked_however_it_is_written() {
     let directory = tempfile::tempdir().unwrap();
     let secret = "pa\"ss\\word";
-    let secrets = vec!["pa".to_owned(), secret.to_owned(), String::new()];
-    let history = History::begin(directory.path(), secrets).unwrap();
+    redactor().add_password(secret);
+    let history = History::begin(directory.path()).unwrap();
     let body = serde_json::json!({ "url": format!("postgres://u:{secret}@h/d") }).to_string();
     let long = body.clone() + &"x".repeat(1_000);
     history.append(Event::Operator {
@@ -53,7 +54,7 @@ fn a_secret_is_masked_however_it_is_written() {
 #[test]
 fn long_content_is_kept_once_by_its_hash() {
     let directory = tempfile::tempdir().unwrap();
-    let history = History::begin(directory.path(), Vec::new()).unwrap();
+    let history = History::begin(directory.path()).unwrap();
     let content = vec![b'x'; 10_000];
     let blob = history.blob(&content);
     assert_eq!(history.blob(&content), blob);
@@ -91,7 +92,7 @@ fn call(number: u64, statement: &str, values: &str) -> (Event, Said) {
 #[test]
 fn what_calls_have_in_common_is_written_once_and_read_back_with_each() {
     let directory = tempfile::tempdir().unwrap();
-    let history = History::begin(directory.path(), Vec::new()).unwrap();
+    let history = History::begin(directory.path()).unwrap();
     history.append(Event::Began {
         schema: SCHEMA,
         system: String::new(),

@@ -6,6 +6,7 @@ use super::method::{self, CONSUME, PUBLISH};
 use super::refusal::is_error;
 use crate::call::{Answers, Asks, Item, QueueEffect};
 use crate::history::Said;
+use crate::redact::Redactor;
 use crate::tap::{Reply, Request};
 
 /// How much of a content is kept for people.
@@ -97,6 +98,16 @@ impl Asks for AmqpRequest {
 
     fn actions(&self) -> Vec<String> {
         vec![self.method.to_owned()]
+    }
+
+    fn register_sensitive(&self, redactor: &Redactor) {
+        let items = self.operations.iter().filter_map(|one| one.item.as_ref());
+        for (name, value) in items.flat_map(|item| &item.fields) {
+            redactor.observe_header(
+                &String::from_utf8_lossy(name),
+                &String::from_utf8_lossy(value),
+            );
+        }
     }
 
     fn said(&self) -> Said {

@@ -6,6 +6,7 @@ use super::HeaderList;
 use crate::call::{Answers, Asks};
 use crate::history::Said;
 use crate::protocol::ORDERED;
+use crate::redact::Redactor;
 use crate::tap::{Reply, Request};
 use crate::url::match_path;
 
@@ -43,6 +44,12 @@ impl Asks for HttpRequest {
 
     fn actions(&self) -> Vec<String> {
         vec![self.method.clone()]
+    }
+
+    fn register_sensitive(&self, redactor: &Redactor) {
+        for (name, value) in self.headers.iter() {
+            redactor.observe_header(name, value);
+        }
     }
 
     fn said(&self) -> Said {

@@ -8,6 +8,7 @@ use super::Statements;
 use crate::call::{Answers, Asks, QueueEffect};
 use crate::history::Said;
 use crate::protocol::{ORDERED, shortened};
+use crate::redact::{Redactor, Source};
 use crate::sql::{Lexer, Sql, Token};
 use crate::tap::{Reply, Request};
 
@@ -145,6 +146,16 @@ impl Asks for PgRequest {
         let mut actions: Vec<String> = self.statements.iter().map(of).collect();
         actions.dedup();
         actions
+    }
+
+    fn register_sensitive(&self, redactor: &Redactor) {
+        for column in redactor.names(Source::Column) {
+            for statement in &self.statements {
+                for value in super::sensitive::values(statement, &column) {
+                    redactor.add_digested(&value);
+                }
+            }
+        }
     }
 
     fn said(&self) -> Said {

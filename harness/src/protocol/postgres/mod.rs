@@ -62,6 +62,7 @@ mod queued;
 mod round_trip;
 mod scram;
 mod segment;
+mod sensitive;
 mod settled;
 mod shape;
 mod shared;

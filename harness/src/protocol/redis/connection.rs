@@ -5,11 +5,13 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::call::{RedisReply, RedisRequest};
-use super::command::Commands;
+use super::client::written;
+use super::command::{Command, Commands};
 use super::script::Script;
 use super::session::{Class, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
 use super::view::View;
+use crate::deployment::sockets;
 use crate::tap::wire::{self, BufferedSocket, Stopped, ended};
 use crate::tap::{
     After, Before, Call, ConnectionContext, Director, Discard, Extent, Reply, Request,
@@ -61,10 +63,24 @@ pub(super) struct RedisConnection {
     pub(super) script: Option<Script>,
     pub(super) view: Arc<View>,
     commands: Commands,
+    /// The password with which the proxy logs in for this client.
+    password: Option<Arc<str>>,
 }
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
-pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<View>) -> String {
+pub(super) async fn serve(
+    client: Stream,
+    context: ConnectionContext,
+    view: Arc<View>,
+    password: Option<Arc<str>>,
+) -> String {
+    let password = match (password, client.peer_addr(), client.local_addr()) {
+        (Some(password), Ok(peer), Ok(local)) => {
+            let trusted = tokio::task::spawn_blocking(move || sockets::is_trusted((peer, local)));
+            trusted.await.unwrap_or(false).then_some(password)
+        }
+        _ => None,
+    };
     let mut client = BufferedSocket::new(client);
     if context.tap.gate.is_closed() {
         tokio::select! {
@@ -96,6 +112,7 @@ pub(super) async fn serve(client: Stream, context: ConnectionContext, view: Arc<
         script: None,
         view,
         commands: Commands::default(),
+        password,
     };
     match connection.run().await {
         Ok(never) => match never {},
@@ -109,6 +126,7 @@ impl RedisConnection {
     }
 
     async fn run(&mut self) -> Result<std::convert::Infallible, RedisEnding> {
+        self.log_in().await?;
         loop {
             loop {
                 let next = self.commands.next(&mut self.client.buffer);
@@ -130,9 +148,13 @@ impl RedisConnection {
                         done?;
                     }
                     Some(Class::Aside(command)) => {
-                        self.forward(&sent).await?;
+                        let replaced = self.with_password(&command);
+                        self.forward(replaced.as_deref().unwrap_or(&sent)).await?;
                         let (frame, value) = self.answer().await?;
                         self.session.answered(&command, &sent, &value);
+                        if command.name == "RESET" {
+                            self.log_in().await?;
+                        }
                         self.deliver(&frame).await?;
                     }
                     Some(Class::Subscription(command)) => {
@@ -162,6 +184,35 @@ impl RedisConnection {
                 () = self.context.closing.cancelled() => return Err(RedisEnding::Closing),
             }
         }
+    }
+
+    async fn log_in(&mut self) -> Result<(), RedisEnding> {
+        if let Some(password) = self.password.clone() {
+            self.forward(&written(&[b"AUTH", password.as_bytes()]))
+                .await?;
+            self.answer().await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the password in a login as the default user. To its clients, the server looks
+    /// like one without a password, which accepts any.
+    fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
+        let password = self.password.as_ref()?;
+        let mut words = vec![command.name.as_bytes()];
+        words.extend(command.arguments.iter().map(|word| &word[..]));
+        let position = match words[..] {
+            [b"AUTH", b"default", _] => 2,
+            [b"AUTH", _] => 1,
+            [b"HELLO", ..] => {
+                let is_login =
+                    |it: &[&[u8]]| it[0].eq_ignore_ascii_case(b"AUTH") && it[1] == b"default";
+                words.windows(3).position(is_login)? + 2
+            }
+            _ => return None,
+        };
+        words[position] = password.as_bytes();
+        Some(written(&words))
     }
 
     async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), RedisEnding> {

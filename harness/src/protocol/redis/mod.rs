@@ -71,16 +71,21 @@ use crate::tap::{Tap, TapContext};
 /// # Errors
 /// When no port can be had.
 pub async fn open(context: TapContext) -> io::Result<Tap> {
-    open_before(context, Arc::default()).await
+    open_before(context, Arc::default(), None).await
 }
 
-/// Opens a tap that tells what becomes of the elements of queues.
+/// Opens a tap that tells what becomes of the elements of queues. With a `password`, the proxy
+/// logs in on behalf of clients that belong to the run.
 ///
 /// # Errors
 /// When no port can be had.
-pub(crate) async fn open_before(context: TapContext, view: Arc<View>) -> io::Result<Tap> {
+pub(crate) async fn open_before(
+    context: TapContext,
+    view: Arc<View>,
+    password: Option<Arc<str>>,
+) -> io::Result<Tap> {
     Tap::open(context, move |client, connection| {
-        connection::serve(client, connection, Arc::clone(&view))
+        connection::serve(client, connection, Arc::clone(&view), password.clone())
     })
     .await
 }

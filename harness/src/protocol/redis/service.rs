@@ -118,6 +118,13 @@ impl RedisService {
         Ok(())
     }
 
+    /// The password of a server that the harness started. The proxy logs in with it, so that
+    /// processes need only a host and a port.
+    pub(crate) fn generated_password(&self) -> Option<Arc<str>> {
+        let password = self.access.password.as_deref();
+        password.filter(|_| !self.claimed).map(Arc::from)
+    }
+
     /// Its URL for one who reaches it at `at`.
     pub(crate) fn url(&self, at: SocketAddr) -> String {
         let RedisAccess {
@@ -125,7 +132,7 @@ impl RedisService {
             password,
             database,
         } = &self.access;
-        let login = match password {
+        let login = match password.as_ref().filter(|_| self.claimed) {
             Some(password) => format!(
                 "{}:{}@",
                 encode(user.as_deref().unwrap_or_default()),

@@ -97,7 +97,7 @@ impl Bench {
             gate: gate.clone(),
             tls: Tls::default(),
         };
-        let tap = open_before(context, Arc::default()).await.unwrap();
+        let tap = open_before(context, Arc::default(), None).await.unwrap();
         Some(Self {
             recorder,
             gate,

@@ -6,6 +6,7 @@ use serde_json::Value;
 use crate::call::{Answers, Asks};
 use crate::history::Said;
 use crate::protocol::ORDERED;
+use crate::redact::Redactor;
 use crate::tap::Reply;
 
 /// One SQS action.
@@ -62,6 +63,18 @@ impl Asks for SqsRequest {
 
     fn actions(&self) -> Vec<String> {
         vec![self.action.clone()]
+    }
+
+    fn register_sensitive(&self, redactor: &Redactor) {
+        let entries = self.body.get("Entries").and_then(Value::as_array);
+        let messages = std::iter::once(&self.body).chain(entries.into_iter().flatten());
+        let attributes = messages.filter_map(|it| it.get("MessageAttributes")?.as_object());
+        for (name, attribute) in attributes.flatten() {
+            let value = attribute
+                .get("StringValue")
+                .or(attribute.get("BinaryValue"));
+            redactor.observe_header(name, value.and_then(Value::as_str).unwrap_or_default());
+        }
     }
 
     fn said(&self) -> Said {

@@ -42,6 +42,7 @@ use super::http::connection::serve;
 use super::http::dialect::{Dialect, Plain, Refusal};
 use super::http::message::{RequestMessage, ResponseMessage};
 use crate::dependency::queue::admin::DELETIONS;
+use crate::redact::redactor;
 use crate::tap::{Call, Reply, Request, Tap, TapContext};
 
 /// Opens a tap in front of a queue server.
@@ -163,8 +164,9 @@ impl Dialect for SqsDialect {
     }
 
     fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
-        if let Some(signer) = self.signer.as_ref().filter(|_| message.status >= 300) {
-            message.body = signer.mask(&message.body);
+        // AWS quotes the request, with its credentials, when it rejects a signature.
+        if self.signer.is_some() && message.status >= 300 {
+            message.body = redactor().content(&message.body).into_owned().into();
         }
         let Some(request) = call.request.get::<SqsRequest>() else {
             return Plain.reply(call, message);

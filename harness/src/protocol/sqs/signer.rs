@@ -7,11 +7,10 @@ use std::time::SystemTime;
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
-use bytes::Bytes;
 
 use crate::deployment::Variables;
-use crate::history::Masking;
 use crate::protocol::http::message::RequestMessage;
+use crate::redact::redactor;
 
 /// What the system's own signature consists of.
 const STALE: [&str; 4] = [
@@ -46,25 +45,15 @@ impl Signer {
             None,
             "environment",
         );
+        let keys = [credentials.access_key_id(), credentials.secret_access_key()];
+        for secret in keys.into_iter().chain(credentials.session_token()) {
+            redactor().add_password(secret);
+        }
         let region = region.to_owned();
         Ok(Self {
             credentials,
             region,
         })
-    }
-
-    pub(crate) fn secrets(&self) -> Vec<String> {
-        let own = &self.credentials;
-        let keys = [own.access_key_id(), own.secret_access_key()];
-        keys.into_iter()
-            .chain(own.session_token())
-            .map(str::to_owned)
-            .collect()
-    }
-
-    /// An error without the credentials: AWS quotes the request whose signature it refuses.
-    pub(super) fn mask(&self, body: &[u8]) -> Bytes {
-        Masking::of(self.secrets()).content(body).into()
     }
 
     /// Replaces the signature of a request that already names its real host.

@@ -13,12 +13,16 @@ use crate::manifest::Ready;
 use crate::model::Delivery;
 use crate::protocol::Receiving;
 use crate::protocol::http::{HttpReply, HttpRequest};
+use crate::redact::redactor;
 use crate::shape::Shape;
 use crate::tap::{Call, Reply, Side};
 
 impl Coordinator {
     pub(super) fn record_call(&self, call: &Call, shape: &Shared<Shape>) -> BTreeSet<MessageName> {
         let asks = call.request.asks();
+        if redactor().has_digests() {
+            asks.register_sensitive(redactor());
+        }
         let summary = asks.describe();
         let (messages, attribution) = self.attribute(call);
         self.note_readiness(call);

@@ -21,6 +21,8 @@ use crate::deployment::{
 };
 use crate::ids::{RunId, StageName};
 use crate::manifest::{Manifest, Provide};
+use crate::private_dir::create_output_dir;
+use crate::redact::redactor;
 use crate::tap::Tap;
 
 /// What a run needs to know of its surroundings.
@@ -72,6 +74,9 @@ impl Environment {
         options: EnvironmentOptions,
         tell: Tell,
     ) -> Result<Self, EnvironmentError> {
+        manifest.register_secrets(redactor());
+        // The first log that cannot be written reports the error with its path.
+        let _ = create_output_dir(&options.directory);
         let kind = options.driver.unwrap_or(manifest.driver);
         let mut provisions = manifest.dependencies.values().map(|it| &it.provide);
         let needs_engine =
@@ -212,12 +217,6 @@ impl Environment {
     /// How processes are run.
     pub fn driver(&self) -> &Arc<dyn Driver> {
         &self.driver
-    }
-
-    /// What no history and no report may show.
-    pub(super) fn secrets(&self) -> Vec<String> {
-        let written = self.manifest.secrets().into_iter();
-        written.chain(self.supply.secrets()).collect()
     }
 
     /// Stops the servers and removes all that the run made; tells what should not have

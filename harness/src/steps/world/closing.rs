@@ -2,6 +2,7 @@
 
 use super::ScenarioWorld;
 use super::findings::{convicting, evidence_of, warnings_of};
+use crate::deployment::flush_log;
 use crate::gherkin::{Closing, Evidence, Exit, ScenarioOutcome};
 use crate::rehearsal::Rehearsal;
 use crate::timeline::{RECORD, Record};
@@ -24,8 +25,12 @@ impl ScenarioWorld {
         });
         if !passed {
             let processes = self.directory.join("processes");
-            let history = rehearsal.history();
-            record = record.with_output(&processes, |line| history.without_secrets(line));
+            let logs = std::fs::read_dir(&processes)
+                .into_iter()
+                .flatten()
+                .flatten();
+            logs.for_each(|log| flush_log(&log.path()));
+            record = record.with_output(&processes);
         }
         std::fs::write(self.directory.join(RECORD), record.compressed()?)
     }

@@ -140,7 +140,7 @@ impl Bench {
         change(&mut manifest);
         let manifest = Arc::new(manifest);
         let directory = tempfile::tempdir().unwrap();
-        let history = Arc::new(History::begin(directory.path(), Vec::new()).unwrap());
+        let history = Arc::new(History::begin(directory.path()).unwrap());
         let queues =
             BTreeMap::from([(("queue".into(), "orders".to_owned()), "orders-7".to_owned())]);
         let coordinator = Coordinator::new(manifest, history, queues);

@@ -1,0 +1,108 @@
+//! Escapes untrusted text before it reaches a terminal, a CI log or Markdown.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+/// CI runners act on these wherever they appear in a line.
+const CI_MARKERS: [&str; 3] = ["##[", "##vso[", "##teamcity["];
+
+/// Makes text inert for terminals and CI runners. Escaping the result again does not change it.
+///
+/// Control characters and bidirectional overrides become `\u{1b}`. Newlines and tabs stay.
+/// Workflow commands get a backslash: `:\:error::`, `#\#[error]`.
+pub fn terminal(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_unsafe) && !text.contains("::") && !text.contains("##") {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    // Whether the current line has only whitespace so far, and whether it ends with whitespace.
+    let (mut line_start, mut word_start) = (true, true);
+    for (at, character) in text.char_indices() {
+        let rest = &text[at..];
+        if rest.starts_with("\r\n") {
+            continue;
+        }
+        if is_unsafe(character) {
+            let _ = write!(escaped, "{}", character.escape_unicode());
+        } else {
+            escaped.push(character);
+        }
+        // Word wrapping can move any word to the start of a line.
+        let is_command = word_start
+            && rest.strip_prefix("::").is_some_and(|after| {
+                line_start || after.lines().next().is_some_and(|line| line.contains("::"))
+            });
+        if is_command || CI_MARKERS.iter().any(|marker| rest.starts_with(marker)) {
+            escaped.push('\\');
+        }
+        word_start = character.is_whitespace();
+        line_start = character == '\n' || (line_start && word_start);
+    }
+    Cow::Owned(escaped)
+}
+
+fn is_unsafe(character: char) -> bool {
+    (character.is_control() && !matches!(character, '\n' | '\t'))
+        || matches!(
+            character,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}'
+        )
+}
+
+/// Escapes text for an HTML element inside Markdown, on one line.
+pub fn html(text: &str) -> String {
+    terminal(text)
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('\n', " ")
+}
+
+/// Escapes the first line of `text` for a Markdown paragraph or table cell.
+pub fn markdown_line(text: &str) -> String {
+    let first = text.lines().next().unwrap_or_default();
+    let mut escaped = String::with_capacity(first.len());
+    for character in html(first).chars() {
+        if "\\`*_[]|~".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
+}
+
+/// Puts text in a Markdown code block that it cannot close.
+pub fn markdown_block(text: &str) -> String {
+    let longest = text.split(|c| c != '`').map(str::len).max();
+    let fence = "`".repeat(3.max(longest.unwrap_or_default() + 1));
+    format!("{fence}text\n{}\n{fence}", terminal(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminal_controls_and_workflow_commands_are_inert() {
+        for (text, expected) in [
+            ("\x1b[2J\u{9b}\u{202e}", r"\u{1b}[2J\u{9b}\u{202e}"),
+            ("a\r\n\tb\rc", "a\n\tb\\u{d}c"),
+            ("a\n  ::error::x", "a\n  :\\:error::x"),
+            ("a ::add-mask::x", r"a :\:add-mask::x"),
+            ("a ##[error]x", r"a #\#[error]x"),
+            ("$1::int, [::1], ## a", "$1::int, [::1], ## a"),
+        ] {
+            assert_eq!(terminal(text), expected);
+            assert_eq!(terminal(expected), expected);
+        }
+    }
+
+    #[test]
+    fn text_cannot_leave_its_markdown_element() {
+        assert_eq!(markdown_block("a ```` b"), "`````text\na ```` b\n`````");
+        assert_eq!(
+            markdown_line("a|b <i> *c*\nsecond"),
+            "a\\|b &lt;i&gt; \\*c\\*"
+        );
+    }
+}

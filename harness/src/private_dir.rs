@@ -1,0 +1,204 @@
+//! Directories that other local users cannot change.
+//!
+//! The harness acts on what it finds in its state, template and download directories: it kills
+//! processes, removes directories and runs programs. [`PrivateDir`] checks such a directory
+//! before its contents are read.
+
+use std::fs::{self, DirBuilder, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use nix::unistd::{Gid, Group, Uid, User};
+
+const PRIVATE: u32 = 0o700;
+const SEARCHABLE: u32 = 0o711;
+const STICKY: u32 = 0o1000;
+const GROUP_WRITE: u32 = 0o020;
+const OTHER_WRITE: u32 = 0o002;
+/// The kernel's limit on symbolic links in one path.
+const MAX_LINKS: usize = 40;
+
+/// A directory that belongs to the current user, is not a symbolic link, and cannot be written
+/// to or replaced by another user.
+#[derive(Clone, Debug)]
+pub struct PrivateDir(PathBuf);
+
+/// A directory cannot be trusted or created.
+#[derive(Debug, thiserror::Error)]
+pub enum PrivateDirError {
+    #[error(
+        "refusing to use {}: it is a symbolic link or not a directory; remove it and run again",
+        path.display()
+    )]
+    NotADirectory { path: PathBuf },
+    #[error(
+        "refusing to use {}: it belongs to another user (uid {owner}); remove it and run again",
+        path.display()
+    )]
+    Owner { path: PathBuf, owner: u32 },
+    #[error(
+        "refusing to use {}: other users can write to it (mode {mode:o}); remove it and run again",
+        path.display()
+    )]
+    Writable { path: PathBuf, mode: u32 },
+    #[error(
+        "refusing to use {}: another user can replace it through {}; make that directory yours \
+         and run `chmod go-w` on it, or choose another location with TMPDIR or XDG_CACHE_HOME",
+        path.display(),
+        ancestor.display()
+    )]
+    Ancestor { path: PathBuf, ancestor: PathBuf },
+    #[error("cannot use the directory {}: {source}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+}
+
+impl PrivateDir {
+    /// Checks the directory, and creates it with mode 0700 if it is missing.
+    pub fn create(path: &Path) -> Result<Self, PrivateDirError> {
+        Self::create_with(path, PRIVATE)
+    }
+
+    /// Like [`create`](Self::create), but with mode 0711, so that a server that runs as
+    /// another user can reach the files inside.
+    pub fn create_searchable(path: &Path) -> Result<Self, PrivateDirError> {
+        Self::create_with(path, SEARCHABLE)
+    }
+
+    /// Checks the directory without changing it. Returns `None` if it does not exist.
+    pub fn open(path: &Path) -> Result<Option<Self>, PrivateDirError> {
+        let metadata = match fs::symlink_metadata(path) {
+            Ok(metadata) => metadata,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(io_error(path)(error)),
+        };
+        let absolute = std::path::absolute(path).map_err(io_error(path))?;
+        let parent = absolute.parent().unwrap_or(&absolute);
+        let ancestor = unsafe_ancestor(parent, MAX_LINKS).map_err(io_error(path))?;
+        let path = path.to_owned();
+        if let Some(ancestor) = ancestor {
+            Err(PrivateDirError::Ancestor { path, ancestor })
+        } else if !metadata.is_dir() {
+            Err(PrivateDirError::NotADirectory { path })
+        } else if metadata.uid() != Uid::effective().as_raw() {
+            let owner = metadata.uid();
+            Err(PrivateDirError::Owner { path, owner })
+        } else if is_writable_by_others(&metadata) {
+            let mode = metadata.mode() & 0o7777;
+            Err(PrivateDirError::Writable { path, mode })
+        } else {
+            Ok(Some(Self(path)))
+        }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    fn create_with(path: &Path, mode: u32) -> Result<Self, PrivateDirError> {
+        let created = DirBuilder::new().recursive(true).mode(mode).create(path);
+        // The check explains an existing file or link better than the error of `mkdir` does.
+        let Some(directory) = Self::open(path)? else {
+            let error = created.err();
+            return Err(io_error(path)(
+                error.unwrap_or_else(|| io::ErrorKind::NotFound.into()),
+            ));
+        };
+        fs::set_permissions(path, Permissions::from_mode(mode)).map_err(io_error(path))?;
+        Ok(directory)
+    }
+}
+
+/// Creates a directory for output, and its missing parents, with mode 0700. The user chooses
+/// its location, so an existing directory is used as it is.
+pub fn create_output_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(PRIVATE).create(path)
+}
+
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> PrivateDirError {
+    let path = path.to_owned();
+    move |source| PrivateDirError::Io { path, source }
+}
+
+/// Finds a directory or link on the way to `path` that another user controls.
+fn unsafe_ancestor(path: &Path, links_left: usize) -> io::Result<Option<PathBuf>> {
+    for ancestor in path.ancestors() {
+        let metadata = fs::symlink_metadata(ancestor)?;
+        let trusted_owner = [0, Uid::effective().as_raw()].contains(&metadata.uid());
+        // In a sticky directory such as /tmp, only the owner of an entry can rename it.
+        let open =
+            metadata.is_dir() && metadata.mode() & STICKY == 0 && is_writable_by_others(&metadata);
+        if !trusted_owner || open || links_left == 0 {
+            return Ok(Some(ancestor.to_owned()));
+        }
+        if metadata.is_symlink() {
+            let parent = ancestor.parent().unwrap_or(ancestor);
+            // Collecting drops a trailing slash, which would make `lstat` follow a link.
+            let target: PathBuf = parent.join(fs::read_link(ancestor)?).components().collect();
+            if let Some(found) = unsafe_ancestor(&target, links_left - 1)? {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn is_writable_by_others(metadata: &Metadata) -> bool {
+    metadata.mode() & OTHER_WRITE != 0
+        || (metadata.mode() & GROUP_WRITE != 0 && !is_personal_group(metadata.gid()))
+}
+
+/// Many distributions give each user a group of the same name, and a umask of 002.
+fn is_personal_group(gid: u32) -> bool {
+    let user = User::from_uid(Uid::effective()).ok().flatten();
+    let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();
+    user.zip(group).is_some_and(|(user, group)| {
+        user.name == group.name && group.mem.iter().all(|member| *member == user.name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_mode(path: PathBuf, mode: u32) -> PathBuf {
+        fs::create_dir(&path).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+        path
+    }
+
+    #[test]
+    fn new_and_readable_directories_become_private() {
+        let root = tempfile::tempdir().unwrap();
+        let readable = with_mode(root.path().join("readable"), 0o755);
+        for path in [root.path().join("new/nested"), readable] {
+            PrivateDir::create(&path).unwrap();
+            assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o700);
+        }
+    }
+
+    #[test]
+    fn links_and_writable_directories_are_rejected() {
+        let root = tempfile::tempdir().unwrap();
+        let link = root.path().join("link");
+        std::os::unix::fs::symlink(root.path(), &link).unwrap();
+        let error = PrivateDir::create(&link).unwrap_err();
+        assert!(matches!(error, PrivateDirError::NotADirectory { .. }));
+        let error = PrivateDir::create(&with_mode(root.path().join("open"), 0o1777)).unwrap_err();
+        assert!(matches!(error, PrivateDirError::Writable { .. }));
+    }
+
+    #[test]
+    fn a_writable_ancestor_must_be_sticky_even_behind_a_link() {
+        let root = tempfile::tempdir().unwrap();
+        let sticky = with_mode(root.path().join("sticky"), 0o1777);
+        PrivateDir::create(&sticky.join("state")).unwrap();
+        let open = with_mode(root.path().join("open"), 0o777);
+        let link = root.path().join("link");
+        std::os::unix::fs::symlink(with_mode(open.join("inner"), 0o700), &link).unwrap();
+        for parent in [open, link] {
+            let error = PrivateDir::create(&parent.join("state")).unwrap_err();
+            assert!(matches!(error, PrivateDirError::Ancestor { .. }), "{error}");
+        }
+    }
+}

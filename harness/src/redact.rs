@@ -1,0 +1,714 @@
+//! Masks secrets in text before it is printed or written to a file.
+//!
+//! A [`Redactor`] replaces three things:
+//!
+//! - Registered secrets and the password of any URL become `***`.
+//! - Values of registered JSON members become digests.
+//! - Values that were seen in a registered member, column or header become digests wherever they
+//!   appear later.
+//!
+//! A digest is keyed with a random key that is never stored. Equal values have equal digests
+//! within one process, and a short value cannot be found by trying all candidates.
+//!
+//! Only output is redacted. Traffic, correlation and the checker use the real values.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::{LazyLock, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use base64::Engine as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use ring::hmac;
+
+const MASK: &str = "***";
+const DIGEST_PREFIX: &str = "digest:";
+/// Marks the place where text was shortened.
+const ELLIPSIS: &[u8] = "…".as_bytes();
+/// The filter hashes this many bytes, so no pattern is shorter.
+const MIN_PATTERN_LEN: usize = 3;
+/// The shortest value, or truncated part of one, that is masked without any context.
+const MIN_BARE_LEN: usize = 6;
+/// A lowercase word or a number of this length is not expected to occur by chance.
+const MIN_BARE_WORD_LEN: usize = 12;
+/// A stream holds back at most this many bytes while it waits for the rest of a match.
+const MAX_PENDING: usize = 64 * 1024;
+const FILTER_BITS: usize = 1 << 16;
+const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// The redactor of this process. Secrets are process-wide, like the terminal that they must not
+/// reach.
+pub fn redactor() -> &'static Redactor {
+    static GLOBAL: LazyLock<Redactor> = LazyLock::new(Redactor::default);
+    &GLOBAL
+}
+
+/// Masks secrets in `text` and escapes it for a terminal.
+pub fn printable(text: &str) -> String {
+    crate::escape::terminal(&redactor().text(text)).into_owned()
+}
+
+/// Where a sensitive value is found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    /// An environment variable. Its value is masked.
+    Variable,
+    /// A database column, as `table.column`. Its values become digests.
+    Column,
+    /// An HTTP header or a message attribute. Its values become digests.
+    Header,
+    /// A JSON member at any depth. Its values become digests.
+    Member,
+}
+
+/// A set of secrets, and the functions that mask them.
+#[derive(Default)]
+pub struct Redactor {
+    state: RwLock<State>,
+    key: OnceLock<hmac::Key>,
+}
+
+struct State {
+    patterns: BTreeMap<Vec<u8>, Rule>,
+    /// A bit for the hash of the first bytes of each pattern. Most positions fail this test.
+    filter: Vec<u64>,
+    names: BTreeMap<Source, BTreeSet<String>>,
+}
+
+enum Rule {
+    Secret(String),
+    Digest(String),
+    /// The pattern is `://`.
+    Url,
+    /// The pattern is a quoted member name.
+    Member,
+}
+
+/// What follows the scanned bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Complete,
+    /// The input may have been cut in the middle of a secret.
+    Truncated,
+    /// More input may arrive.
+    Open,
+}
+
+enum Match<'s> {
+    None,
+    /// The answer depends on bytes that have not arrived yet.
+    Incomplete,
+    /// Replace this range.
+    Replace(usize, usize, &'s str),
+    /// Replace this range, the value of a JSON member, with its digest.
+    Value(usize, usize),
+}
+
+impl Redactor {
+    /// Masks a password from now on.
+    pub fn add_password(&self, value: &str) {
+        for name in ["password", "Password", "PASSWORD"] {
+            self.add_secret(name, value);
+        }
+    }
+
+    /// Masks the passwords of the URLs in `text` from now on, also outside of a URL.
+    pub fn add_url_passwords(&self, text: &str) {
+        for (at, _) in text.match_indices("://") {
+            let url = &text[at..];
+            let in_authority = match url_password(url.as_bytes(), End::Complete) {
+                Match::Replace(start, end, _) => Some(&url[start..end]),
+                _ => None,
+            };
+            let parameters = url.split(['?', '&', ' ']);
+            let in_query = parameters.filter_map(|parameter| parameter.strip_prefix("password="));
+            for password in in_authority.into_iter().chain(in_query) {
+                self.add_password(password);
+                self.add_password(&percent_decode_str(password).decode_utf8_lossy());
+            }
+        }
+    }
+
+    /// Declares that the values of a variable, column, header or member are sensitive.
+    pub fn add_name(&self, source: Source, name: &str) {
+        let mut state = self.write();
+        let member = match source {
+            Source::Member => Some(name),
+            // Reports show rows as JSON.
+            Source::Column => name.rsplit('.').next(),
+            Source::Variable | Source::Header => None,
+        };
+        if let Some(member) = member {
+            for quote in ["\"", "'", "\\\"", "\\\\\\\""] {
+                state.insert(format!("{quote}{member}{quote}"), Rule::Member);
+            }
+        }
+        let names = state.names.entry(source).or_default();
+        names.insert(name.to_owned());
+    }
+
+    /// The names that were declared for `source`.
+    pub fn names(&self, source: Source) -> BTreeSet<String> {
+        self.read().names.get(&source).cloned().unwrap_or_default()
+    }
+
+    /// Whether any column, header or member is stored as a digest.
+    pub fn has_digests(&self) -> bool {
+        let state = self.read();
+        state.names.keys().any(|source| *source != Source::Variable)
+    }
+
+    /// Registers the secrets in an environment variable.
+    pub fn observe_variable(&self, name: &str, value: &str) {
+        self.add_url_passwords(value);
+        if self.names(Source::Variable).contains(name) {
+            self.add_secret(name, value);
+            // Programs often print a key or a certificate line by line.
+            for line in value.lines().filter(|line| is_distinctive(line.trim())) {
+                self.add_secret(name, line.trim());
+            }
+        }
+    }
+
+    /// Registers the value of a header if its name was declared.
+    pub fn observe_header(&self, name: &str, value: &str) {
+        let declared = self.names(Source::Header);
+        if declared.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+            self.add_digested(value);
+            // The credential of `Bearer abc` and the values of `a=b; c=d` also appear alone.
+            let parts = value.split([' ', ';', '=']).skip(1);
+            for part in parts.filter(|part| is_distinctive(part)) {
+                self.add_digested(part);
+            }
+        }
+    }
+
+    /// Replaces `value` with its digest from now on. A value that could be an ordinary word or
+    /// number is replaced only between quotes.
+    pub fn add_digested(&self, value: &str) {
+        if value.is_empty() || value.starts_with(DIGEST_PREFIX) {
+            return;
+        }
+        let digest = self.digest(value.as_bytes());
+        let quotes: &[&str] = if is_distinctive(value) {
+            &[""]
+        } else {
+            &["\"", "'", "\\\""]
+        };
+        let forms = encodings(value);
+        let mut state = self.write();
+        for form in forms {
+            for quote in quotes {
+                let replacement = Rule::Digest(format!("{quote}{digest}{quote}"));
+                state.insert(format!("{quote}{form}{quote}"), replacement);
+            }
+        }
+    }
+
+    /// The keyed hash of `content`, in hex.
+    pub fn keyed_hash(&self, content: &[u8]) -> String {
+        let key = self.key.get_or_init(|| {
+            let random = ring::rand::SystemRandom::new();
+            hmac::Key::generate(hmac::HMAC_SHA256, &random).expect("the system has randomness")
+        });
+        let tag = hmac::sign(key, content);
+        tag.as_ref().iter().fold(String::new(), |mut hex, byte| {
+            let _ = write!(hex, "{byte:02x}");
+            hex
+        })
+    }
+
+    /// Redacts text.
+    pub fn text<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        self.string(text, true)
+    }
+
+    /// Redacts the content of a call, which may be binary and may have been truncated.
+    pub fn content<'c>(&self, content: &'c [u8]) -> Cow<'c, [u8]> {
+        self.scan(content, End::Truncated, true).0
+    }
+
+    /// Redacts the strings of a JSON document. Its structure and numbers do not change.
+    pub fn json<'j>(&self, json: &'j str) -> Cow<'j, str> {
+        self.json_except(json, &[])
+    }
+
+    /// Like [`json`](Self::json), but values of the top-level members in `identifiers` do not
+    /// become digests. Digests are learned over time, and an ID must be the same throughout a file.
+    pub fn json_except<'j>(&self, json: &'j str, identifiers: &[&str]) -> Cow<'j, str> {
+        let bytes = json.as_bytes();
+        if !self.read().may_match(bytes) {
+            return Cow::Borrowed(json);
+        }
+        let mut redacted = String::with_capacity(json.len());
+        let (mut copied, mut at, mut depth, mut digests) = (0, 0, 0_usize, true);
+        while let Some(byte) = bytes.get(at) {
+            at += 1;
+            match byte {
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' => depth = depth.saturating_sub(1),
+                b'"' => {
+                    let start = at - 1;
+                    let Some(length) = closing_quote(&bytes[at..], b"\"") else {
+                        break;
+                    };
+                    at += length + 1;
+                    let Ok(value) = serde_json::from_str::<String>(&json[start..at]) else {
+                        continue;
+                    };
+                    if depth == 1 && bytes.get(at) == Some(&b':') {
+                        digests = !identifiers.contains(&value.as_str());
+                    }
+                    if let Cow::Owned(masked) = self.string(&value, digests) {
+                        redacted.push_str(&json[copied..start]);
+                        redacted.push_str(&serde_json::Value::from(masked).to_string());
+                        copied = at;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Cow::Owned(redacted + &json[copied..])
+    }
+
+    /// Redacts the part of a stream that has arrived, and removes it from `pending`. Bytes that
+    /// may be the start of a secret stay in `pending` until `finished` is true.
+    pub fn drain(&self, pending: &mut Vec<u8>, finished: bool) -> Vec<u8> {
+        let end = if finished { End::Truncated } else { End::Open };
+        let (redacted, consumed) = self.scan(pending, end, true);
+        let redacted = redacted.into_owned();
+        pending.drain(..consumed);
+        redacted
+    }
+
+    /// A secret such as `postgres` would match ordinary text, so it is masked only after its name.
+    fn add_secret(&self, name: &str, value: &str) {
+        if value.is_empty() {
+            return;
+        }
+        let mut prefixes = vec![String::new()];
+        if !is_distinctive(value) {
+            let separators = ["=", ": ", "='", "=\"", "\":\"", "\": \"", "': '"];
+            prefixes = separators.map(|it| format!("{name}{it}")).into();
+        }
+        let forms = encodings(value);
+        let mut state = self.write();
+        for form in forms {
+            for prefix in &prefixes {
+                let replacement = Rule::Secret(format!("{prefix}{MASK}"));
+                state.insert(format!("{prefix}{form}"), replacement);
+            }
+        }
+    }
+
+    fn digest(&self, value: &[u8]) -> String {
+        format!("{DIGEST_PREFIX}{}", &self.keyed_hash(value)[..16])
+    }
+
+    fn string<'t>(&self, text: &'t str, digests: bool) -> Cow<'t, str> {
+        match self.scan(text.as_bytes(), End::Complete, digests).0 {
+            Cow::Borrowed(_) => Cow::Borrowed(text),
+            Cow::Owned(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
+        }
+    }
+
+    /// Returns the redacted bytes and the number of input bytes that they replace.
+    fn scan<'i>(&self, input: &'i [u8], end: End, digests: bool) -> (Cow<'i, [u8]>, usize) {
+        let mut values = Vec::new();
+        let scanned = self.scan_once(input, end, digests, &mut values);
+        if values.is_empty() {
+            return scanned;
+        }
+        for value in values.iter().filter(|value| is_distinctive(value)) {
+            self.add_digested(value);
+        }
+        // The same input may hold the new values outside of their members.
+        self.scan_once(input, end, digests, &mut values)
+    }
+
+    fn scan_once<'i>(
+        &self,
+        input: &'i [u8],
+        end: End,
+        digests: bool,
+        values: &mut Vec<String>,
+    ) -> (Cow<'i, [u8]>, usize) {
+        let state = self.read();
+        let mut output = Vec::new();
+        let (mut copied, mut at) = (0, 0);
+        while at < input.len() {
+            let rest = &input[at..];
+            if rest.len() >= MIN_PATTERN_LEN && !state.passes_filter(rest) {
+                at += 1;
+                continue;
+            }
+            let end = match end {
+                End::Open if rest.len() > MAX_PENDING => End::Truncated,
+                end => end,
+            };
+            let (start, stop, replacement) = match state.find(rest, end, digests) {
+                Match::None => {
+                    at += 1;
+                    continue;
+                }
+                Match::Incomplete => break,
+                Match::Replace(start, stop, replacement) => (start, stop, replacement.to_owned()),
+                Match::Value(start, stop) => {
+                    let value = unescape(&String::from_utf8_lossy(&rest[start..stop]));
+                    let mut digest = self.digest(value.as_bytes());
+                    if !matches!(rest[start - 1], b'"' | b'\'') {
+                        // A number or an object becomes a string, quoted like the member's name.
+                        let quote = String::from_utf8_lossy(opening_quote(rest));
+                        digest = format!("{quote}{digest}{quote}");
+                    }
+                    values.push(value);
+                    (start, stop, digest)
+                }
+            };
+            output.extend_from_slice(&input[copied..at + start]);
+            output.extend_from_slice(replacement.as_bytes());
+            at += stop;
+            copied = at;
+        }
+        if copied == 0 {
+            return (Cow::Borrowed(&input[..at]), at);
+        }
+        output.extend_from_slice(&input[copied..at]);
+        (Cow::Owned(output), at)
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Default for State {
+    fn default() -> Self {
+        let mut state = Self {
+            patterns: BTreeMap::new(),
+            filter: vec![0; FILTER_BITS / 64],
+            names: BTreeMap::new(),
+        };
+        state.insert("://".to_owned(), Rule::Url);
+        state
+    }
+}
+
+impl State {
+    fn insert(&mut self, pattern: String, rule: Rule) {
+        let pattern = pattern.into_bytes();
+        let bit = filter_bit(&pattern);
+        self.filter[bit / 64] |= 1 << (bit % 64);
+        // A value that happens to equal a member name or a password must not replace its rule.
+        if !matches!(rule, Rule::Digest(_)) || !self.patterns.contains_key(&pattern) {
+            self.patterns.insert(pattern, rule);
+        }
+    }
+
+    fn passes_filter(&self, bytes: &[u8]) -> bool {
+        let bit = filter_bit(bytes);
+        self.filter[bit / 64] & (1 << (bit % 64)) != 0
+    }
+
+    fn may_match(&self, bytes: &[u8]) -> bool {
+        let mut windows = bytes.windows(MIN_PATTERN_LEN);
+        windows.any(|window| self.passes_filter(window))
+    }
+
+    /// Matches the start of `rest`.
+    fn find(&self, rest: &[u8], end: End, digests: bool) -> Match<'_> {
+        let applies = |rule: &Rule| digests || matches!(rule, Rule::Secret(_) | Rule::Url);
+        let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));
+        let after = after.take(2).find(|(pattern, _)| pattern[..] != *rest);
+        if end == End::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
+            return Match::Incomplete;
+        }
+        // The patterns that share the longest prefix with `rest` are its neighbors in the map.
+        for (pattern, rule) in after.into_iter().chain(self.at_or_before(rest)) {
+            let shared = common_prefix(pattern, rest);
+            let is_cut = rest[shared..].starts_with(ELLIPSIS)
+                || (end == End::Truncated && shared == rest.len());
+            let is_value = matches!(rule, Rule::Secret(_) | Rule::Digest(_)) && applies(rule);
+            if is_cut && is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
+                return Match::Replace(0, shared, MASK);
+            }
+        }
+        let mut prefix = rest;
+        while let Some((pattern, rule)) = self.at_or_before(prefix) {
+            let shared = common_prefix(pattern, prefix);
+            if shared == pattern.len() && applies(rule) {
+                return match rule {
+                    Rule::Secret(text) | Rule::Digest(text) => Match::Replace(0, shared, text),
+                    Rule::Url => url_password(rest, end),
+                    Rule::Member => member_value(rest, shared, end),
+                };
+            }
+            prefix = &rest[..shared.min(pattern.len() - 1)];
+        }
+        Match::None
+    }
+
+    fn at_or_before(&self, bytes: &[u8]) -> Option<(&Vec<u8>, &Rule)> {
+        let mut before = self.patterns.range::<[u8], _>((Unbounded, Included(bytes)));
+        before.next_back()
+    }
+}
+
+fn filter_bit(bytes: &[u8]) -> usize {
+    let word = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
+    (word.wrapping_mul(0x9e37_79b1) >> 16) as usize
+}
+
+fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+    one.iter().zip(other).take_while(|(a, b)| a == b).count()
+}
+
+/// Whether `value` is unlikely to occur in text that has nothing to do with it.
+fn is_distinctive(value: &str) -> bool {
+    let is_word = value
+        .bytes()
+        .all(|b| matches!(b, b'a'..=b'z' | b'_' | b'-'));
+    let is_number = value.bytes().all(|b| b.is_ascii_digit());
+    let shortest = if is_word || is_number {
+        MIN_BARE_WORD_LEN
+    } else {
+        MIN_BARE_LEN
+    };
+    value.len() >= shortest
+}
+
+/// The ways in which programs and the harness write a value.
+fn encodings(value: &str) -> BTreeSet<String> {
+    let unquoted = |quoted: String| quoted[1..quoted.len() - 1].to_owned();
+    let json = |text: &str| unquoted(serde_json::Value::from(text).to_string());
+    let percent = utf8_percent_encode(value, URL_RESERVED).to_string();
+    let mut ascii = String::new();
+    for unit in json(value).encode_utf16() {
+        let _ = match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => ascii.write_char(byte.into()),
+            _ => write!(ascii, "\\u{unit:04x}"),
+        };
+    }
+    let mut forms = BTreeSet::from([
+        value.to_owned(),
+        unquoted(format!("{value:?}")),
+        json(value),
+        json(value).replace('/', "\\/"),
+        ascii,
+        value.replace('\'', "''"),
+        value.replace('\\', "\\\\").replace('\'', "\\'"),
+        percent.replace("%20", "+"),
+        percent.replace("%2F", "/"),
+        percent,
+    ]);
+    // A body inside an SQS request is JSON inside JSON.
+    forms.extend(forms.clone().iter().map(|form| json(form)));
+    if is_distinctive(value) {
+        forms.insert(base64::engine::general_purpose::STANDARD_NO_PAD.encode(value));
+    }
+    forms
+}
+
+/// Finds the password in `://user:password@host`.
+fn url_password(rest: &[u8], end: End) -> Match<'static> {
+    const START: usize = "://".len();
+    let ends = |byte: &u8| byte.is_ascii_whitespace() || b"/?#\"'`<>\\".contains(byte);
+    let length = rest[START..].iter().position(ends);
+    if length.is_none() && end == End::Open {
+        return Match::Incomplete;
+    }
+    let authority = &rest[..length.map_or(rest.len(), |length| START + length)];
+    let Some(colon) = authority[START..].iter().position(|byte| *byte == b':') else {
+        return Match::None;
+    };
+    let start = START + colon + 1;
+    let after = &authority[start..];
+    let password = match after.iter().rposition(|byte| *byte == b'@') {
+        Some(at) => &after[..at],
+        // The URL was shortened before its `@`. Digits are a port.
+        None => after
+            .strip_suffix(ELLIPSIS)
+            .filter(|cut| !cut.iter().all(u8::is_ascii_digit))
+            .unwrap_or_default(),
+    };
+    let is_placeholder = password.starts_with(b"${") && password.ends_with(b"}");
+    if is_placeholder || password.iter().all(|byte| *byte == b'*') {
+        return Match::None;
+    }
+    Match::Replace(start, start + password.len(), MASK)
+}
+
+/// Finds the value in `"name": value`. The name ends at `name_end`.
+fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
+    let skip_space = |at: usize| rest.len() - rest[at..].trim_ascii_start().len();
+    let unfinished = |start: usize| match end {
+        End::Open => Match::Incomplete,
+        _ if start >= rest.len() => Match::None,
+        _ => Match::Value(start, rest.len()),
+    };
+    let colon = skip_space(name_end);
+    match rest.get(colon) {
+        Some(b':') => {}
+        Some(_) => return Match::None,
+        None => return unfinished(colon),
+    }
+    let at = skip_space(colon + 1);
+    let quote = opening_quote(&rest[at..]);
+    let start = at + quote.len();
+    let value = &rest[start..];
+    let length = if quote.is_empty() {
+        unquoted_length(value)
+    } else {
+        closing_quote(value, quote)
+    };
+    match length.map(|length| &value[..length]) {
+        None => unfinished(start),
+        Some(b"" | b"null") => Match::None,
+        Some(value) if value.starts_with(DIGEST_PREFIX.as_bytes()) => Match::None,
+        Some(value) => Match::Value(start, start + value.len()),
+    }
+}
+
+/// The quote at the start of `bytes`, with the backslashes that escape it in nested JSON.
+fn opening_quote(bytes: &[u8]) -> &[u8] {
+    let backslashes = bytes.iter().take_while(|byte| **byte == b'\\').count();
+    match bytes.get(backslashes) {
+        Some(b'"' | b'\'') => &bytes[..=backslashes],
+        _ => &[],
+    }
+}
+
+/// The length of a string's content, up to the `quote` that closes it.
+fn closing_quote(bytes: &[u8], quote: &[u8]) -> Option<usize> {
+    let (mark, escapes) = quote.split_last()?;
+    let mut backslashes = 0;
+    for (at, byte) in bytes.iter().enumerate() {
+        // Each level of nesting doubles the backslashes of the content.
+        if byte == mark && backslashes % (2 * quote.len()) == escapes.len() {
+            return Some(at - escapes.len());
+        }
+        backslashes = if *byte == b'\\' { backslashes + 1 } else { 0 };
+    }
+    None
+}
+
+/// The length of a number, literal, array or object.
+fn unquoted_length(bytes: &[u8]) -> Option<usize> {
+    let (mut at, mut depth) = (0, 0_usize);
+    loop {
+        let quote = opening_quote(&bytes[at..]);
+        if depth > 0 && !quote.is_empty() {
+            at += 2 * quote.len() + closing_quote(&bytes[at + quote.len()..], quote)?;
+            continue;
+        }
+        match bytes.get(at)? {
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' if depth > 0 => depth -= 1,
+            b'}' | b']' | b',' | b' ' | b'\n' | b'"' if depth == 0 => return Some(at),
+            _ => {}
+        }
+        at += 1;
+    }
+}
+
+/// Removes all levels of JSON escaping.
+fn unescape(text: &str) -> String {
+    let mut text = text.to_owned();
+    while text.contains('\\')
+        && let Ok(decoded) = serde_json::from_str(&format!("\"{text}\""))
+    {
+        text = decoded;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_password(password: &str) -> Redactor {
+        let redactor = Redactor::default();
+        redactor.add_password(password);
+        redactor
+    }
+
+    #[test]
+    fn a_url_password_is_masked_in_every_encoding() {
+        let redactor = Redactor::default();
+        redactor.add_url_passwords("redis://:p%40ss%22w0rd@host/0");
+        for form in ["p%40ss%22w0rd", "p@ss\"w0rd", r#"p@ss\"w0rd"#, "p@ss\"w"] {
+            assert_eq!(redactor.text(&format!("a {form}… b")), "a ***… b");
+        }
+        assert_eq!(redactor.text("a://u:unknown@h:1/"), "a://u:***@h:1/");
+        let harmless = "http://h:80/a@b amqp://u:${q.password}@h";
+        assert_eq!(redactor.text(harmless), harmless);
+    }
+
+    #[test]
+    fn a_common_password_is_masked_only_as_a_password() {
+        assert_eq!(
+            with_password("postgres").text("postgres://postgres:postgres@h PGPASSWORD=postgres"),
+            "postgres://postgres:***@h PGPASSWORD=***"
+        );
+    }
+
+    #[test]
+    fn json_stays_valid() {
+        let redactor = with_password("n0t-this");
+        redactor.add_password("123456789012");
+        assert_eq!(
+            redactor.json(r#"{"a":"\n0t-this","b":123456789012,"c":["\"n0t-this"]}"#),
+            r#"{"a":"\n0t-this","b":123456789012,"c":["\"***"]}"#
+        );
+    }
+
+    #[test]
+    fn a_stream_is_masked_wherever_it_is_split() {
+        let redactor = with_password("s3cret\nvalue");
+        redactor.add_name(Source::Member, "pin");
+        let text = "a s3cret\nvalue b://u:pw@h {\"pin\": 12} s3c.";
+        let expected = redactor.text(text);
+        assert!(expected.starts_with("a *** b://u:***@h {\"pin\": \"digest:"));
+        for size in 1..text.len() {
+            let (mut pending, mut output) = (Vec::new(), Vec::new());
+            for chunk in text.as_bytes().chunks(size) {
+                pending.extend(chunk);
+                output.extend(redactor.drain(&mut pending, false));
+            }
+            assert_eq!(String::from_utf8(output).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn digests_are_keyed_and_equal_for_equal_values() {
+        let redactor = Redactor::default();
+        redactor.add_name(Source::Member, "card");
+        let body = r#"{"copy":"4111\"X1","card":"4111\"X1","id":1}"#;
+        let digest = redactor.digest(b"4111\"X1");
+        let expected = format!(r#"{{"copy":"{digest}","card":"{digest}","id":1}}"#);
+        let nested = |text: &str| serde_json::Value::from(text).to_string();
+        assert_eq!(redactor.text(&nested(body)), nested(&expected));
+        assert_eq!(redactor.text(body), expected);
+        assert_eq!(redactor.text(&expected), expected);
+        assert_ne!(Redactor::default().digest(b"4111\"X1"), digest);
+        let object = redactor.text(r#"{"card":{"a":["}"]},"id":1}"#);
+        assert!(object.starts_with(r#"{"card":"digest:"#) && object.ends_with(r#"","id":1}"#));
+    }
+
+    #[test]
+    fn identifiers_do_not_become_digests() {
+        let redactor = Redactor::default();
+        redactor.add_digested("job-17");
+        let line = redactor.json_except(r#"{"job":"job-17","text":"job-17"}"#, &["job"]);
+        assert!(line.starts_with(r#"{"job":"job-17","text":"digest:"#));
+    }
+}

@@ -1,0 +1,20 @@
+Feature: Secrets stay out of reports
+
+  Scenario: A passing scenario keeps a compressed history
+    Given the message M1
+    When all messages are submitted
+    Then everything is quiet
+
+  Scenario: A failed comparison shows a row
+    Given the message M1
+    When all messages are submitted
+    And the operator runs inspect
+    Then everything is quiet
+    And this is durable
+      | table parcels | {"note":"x","token":"y"} |
+
+  Scenario: A crashed worker is shown with its output
+    Given the message M1
+    And the worker is refused with 40001 at "insert into parcels" of M1 once
+    When all messages are submitted
+    Then everything is quiet
