@@ -233,7 +233,7 @@ impl Redactor {
         self.scan(content, End::Truncated, true).0
     }
 
-    /// Redacts the strings of a JSON document. Its structure and numbers do not change.
+    /// Redacts the strings in JSON text. Its structure and numbers do not change.
     pub fn json<'j>(&self, json: &'j str) -> Cow<'j, str> {
         self.json_except(json, &[])
     }

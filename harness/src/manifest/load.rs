@@ -163,13 +163,20 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(),
     };
-    let misplaced = misplaced_ends(cx, &table, &manifest);
+    add_warnings(cx, &table, &mut manifest);
+    Some(manifest)
+}
+
+/// Adds the warnings that depend on the whole manifest.
+fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Manifest) {
+    let misplaced = misplaced_ends(cx, table, manifest);
     manifest.remarks.extend(misplaced);
     if let Some(why) = manifest.blind_to_quiet() {
-        manifest.remarks.push(format!("{name_of_file}: {why}"));
+        manifest
+            .remarks
+            .push(format!("{}: {why}", manifest.path.display()));
     }
-    manifest.objections = unbacked_totals(cx, &table, &manifest);
-    Some(manifest)
+    manifest.objections = unbacked_totals(cx, table, manifest);
 }
 
 /// The keys of the file, if it is of this version.

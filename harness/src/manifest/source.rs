@@ -1,5 +1,7 @@
 //! The text of a manifest, and places in it.
 
+use super::keys::SECRETS;
+
 /// A stretch of the file, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
@@ -91,10 +93,53 @@ impl<'t> Source<'t> {
         }
     }
 
+    /// Finds the values of the variables that the `secrets` section names. It searches the text,
+    /// because a file with a syntax error has no tree.
+    fn secret_variables(&self) -> Vec<Span> {
+        let mut lines = self.text.lines();
+        let heading = lines.find_map(|line| line.strip_prefix("secrets:"));
+        let body = lines.take_while(|line| !line.starts_with(char::is_alphabetic));
+        let names: Vec<&str> = (heading.into_iter().chain(body))
+            .flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'))
+            .filter(|word| !word.is_empty() && !SECRETS.names.contains(word))
+            .collect();
+        let mut spans = Vec::new();
+        // The indentation of the key whose block scalar is being read.
+        let mut block = None;
+        for (line, start) in self.text.split('\n').zip(&self.line_starts) {
+            let indent = line.len() - line.trim_start().len();
+            let mut mask = |value: &str, at: usize| {
+                let (offset, length) = (start + at, value.len());
+                spans.push(Span { offset, length });
+            };
+            if block.is_some_and(|key| indent > key || indent == line.len()) {
+                mask(&line[indent..], indent);
+                continue;
+            }
+            block = None;
+            for (colon, _) in line.match_indices(": ") {
+                let key = line[..colon].rsplit([' ', '{', ',']).next();
+                if !key.is_some_and(|key| names.contains(&key.trim_matches(['"', '\'']))) {
+                    continue;
+                }
+                let rest = line[colon + 1..].trim_start();
+                if rest.starts_with(['|', '>']) {
+                    block = Some(indent);
+                } else {
+                    // Only a plain value in a flow mapping certainly ends before the line does.
+                    let is_plain = line[..colon].contains('{') && !rest.starts_with(['"', '\'']);
+                    let end = rest.find([',', '}']).filter(|_| is_plain);
+                    mask(&rest[..end.unwrap_or(rest.len())], line.len() - rest.len());
+                }
+            }
+        }
+        spans
+    }
+
     /// The text with the passwords in addresses overwritten, of the same length, so that
     /// spans still fit and nothing secret is shown.
     pub(super) fn masked(&self) -> String {
-        let mut secret: Vec<Span> = Vec::new();
+        let mut secret = self.secret_variables();
         for (at, mark) in self.text.match_indices("://") {
             let start = at + mark.len();
             let authority = until(&self.text[start..], "/?#\"'");
@@ -172,6 +217,16 @@ mod tests {
             length: 3,
         });
         assert_eq!((spot.line, spot.column, spot.span.offset), (1, 3, 2));
+    }
+
+    #[test]
+    fn masking_hides_secret_variables() {
+        let text = |value: &str| {
+            format!(
+                "a: {{ KEY: {value}, B: 1}}\nKEY: |\n  {value}\nsecrets:\n  environment: [KEY]\n"
+            )
+        };
+        assert_eq!(Source::new(&text("abc")).masked(), text("***"));
     }
 
     #[test]
