@@ -8,7 +8,7 @@ use clap::Args;
 use super::{Halt, ManifestArgument, Surroundings};
 use crate::gherkin::Exit;
 use crate::history::{self, Entry, Event};
-use crate::judge::{self, Evidence, Finding, Judgement, Verdict};
+use crate::judge::{self, Evidence, Finding, FindingKind, Judgement, Verdict};
 use crate::manifest::Manifest;
 use crate::model::Model;
 use crate::redact::printable;
@@ -51,7 +51,9 @@ pub(super) fn judge(
     ) {
         unfinished = Model::replay(&manifest, &entries).unfinished();
         judgement.unproven.push(Finding::new(
+            FindingKind::HistoryTruncated,
             "the history breaks off before the rehearsal ended",
+            Vec::new(),
         ));
         if judgement.verdict == Verdict::Passed {
             judgement.verdict = Verdict::Unproven;
@@ -86,7 +88,7 @@ fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> Stri
         let _ = writeln!(
             text,
             "  broken: {}: {} (entries {})",
-            violation.invariant,
+            violation.rule,
             violation.text,
             places.join(", ")
         );
@@ -105,7 +107,7 @@ fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> Stri
         let _ = writeln!(
             text,
             "  warning: {}: {} (entries {})",
-            warning.invariant,
+            warning.rule,
             warning.text,
             places.join(", ")
         );

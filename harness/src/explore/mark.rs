@@ -7,11 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::difference::Difference;
 use super::trial::Trial;
 use crate::gherkin::Exit;
-use crate::judge::{Finding, Violation};
+use crate::judge::{Finding, Rule, Violation};
 use crate::rehearsal::Blame;
-
-/// The rule that nobody dies whom no fault killed.
-const UNASKED: &str = "no process dies unasked";
 
 /// What became of the system at a point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -101,10 +98,10 @@ impl Mark {
         // again, may be as right as one that goes on.
         let violations = || {
             let all = judgement.violations.iter();
-            all.filter(|violation| !(trial.struck && violation.invariant == UNASKED))
+            all.filter(|violation| !(trial.struck && violation.rule == Rule::UnexpectedExit))
         };
         let broken: Vec<String> = violations()
-            .map(|violation| format!("{}: {}", violation.invariant, violation.text))
+            .map(|violation| format!("{}: {}", violation.rule, violation.text))
             .collect();
         if !judgement.errors.is_empty() {
             return (Self::Error, texts(&judgement.errors));
@@ -143,10 +140,32 @@ fn texts(findings: &[Finding]) -> Vec<String> {
 }
 
 fn by_rule(violation: &Violation) -> Mark {
-    match violation.invariant {
-        "nothing is lost" | "deleted only after a durable end" => Mark::Lost,
-        "the outside write happens once" => Mark::Twice,
-        _ => Mark::WrongEnd,
+    match violation.rule {
+        Rule::MessageLost | Rule::EarlyDelete => Mark::Lost,
+        Rule::DuplicateWrite => Mark::Twice,
+        Rule::DuplicateTerminalState
+        | Rule::MissingWrite
+        | Rule::UnattributedWrite
+        | Rule::StageOutOfOrder
+        | Rule::ReceiveWhilePaused
+        | Rule::ConcurrencyNotRestored
+        | Rule::OrphanedAttempt
+        | Rule::UnexpectedStop
+        | Rule::WrongExhaustionRecord
+        | Rule::AttemptWithoutReceive
+        | Rule::WrongJobId
+        | Rule::FixedTotalViolated
+        | Rule::GroupOutOfOrder
+        | Rule::ActivityAfterIdle
+        | Rule::VisibilityTooLong
+        | Rule::StaleReceiptReused
+        | Rule::TerminalStateMismatch
+        | Rule::TwoOwners
+        | Rule::Redelivery
+        | Rule::FinishedDeadLetter
+        | Rule::UnexpectedExit
+        | Rule::TotalMismatch
+        | Rule::StepFailed => Mark::WrongEnd,
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::fault::{Fault, Times};
-use crate::history::Entry;
+use crate::history::{Conclusion, Entry};
 use crate::ids::{MessageName, RoleName};
 use crate::judge::Judgement;
 use crate::rehearsal::{
@@ -193,11 +193,11 @@ async fn rehearse_here(
     }
     let entries = rehearsal.history().entries();
     let concluded = match &done {
-        Ok((_, None)) => ("passed", Vec::new()),
-        Ok((_, Some(restless))) => ("failed", vec![restless.text.clone()]),
-        Err(error) => ("error", vec![error.to_string()]),
+        Ok((_, None)) => (Conclusion::Passed, Vec::new()),
+        Ok((_, Some(restless))) => (Conclusion::Failed, vec![restless.text.clone()]),
+        Err(error) => (Conclusion::Error, vec![error.to_string()]),
     };
-    rehearsal.conclude(concluded.0.to_owned(), concluded.1);
+    rehearsal.conclude(concluded.0, concluded.1);
     let survey = rehearsal.survey();
     rehearsal.end().await;
     let recording = rehearsal.recording();

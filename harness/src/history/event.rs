@@ -5,7 +5,10 @@ use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
-use super::values::{Attribution, Captured, Content, DeathCause, Handling, Other, is_so, yes};
+use super::values::{
+    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other, is_so,
+    yes,
+};
 use super::{Blob, List, Shared, Text, Transaction, Words};
 use crate::ids::{
     Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
@@ -398,8 +401,7 @@ pub enum Event {
     },
     /// What the scenario's own steps came to.
     Concluded {
-        /// `passed`, `failed`, `invalid`, `error`, `unproven` or `interrupted`.
-        verdict: String,
+        verdict: Conclusion,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         reasons: Vec<String>,
     },
@@ -419,8 +421,7 @@ pub enum Event {
         /// The total: `attempts started`.
         total: String,
         label: Option<String>,
-        /// Who says so: `witness` or `claim`.
-        source: String,
+        source: CountSource,
         value: i64,
     },
     /// What is on record of a message whose attempts are used up, read once everything is

@@ -28,5 +28,8 @@ pub use text::{List, Shared, Text, Words};
 #[cfg(test)]
 pub(crate) use thin::Thinning;
 pub use times::Times;
-pub use values::{Attribution, Captured, Content, DeathCause, Handling, Other, Transaction};
+pub use values::{
+    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other,
+    Transaction,
+};
 pub use writer::{History, HistoryError, Said};

@@ -205,6 +205,7 @@ impl Thinning {
 mod tests {
     use super::*;
     use crate::history::Text;
+    use crate::judge::Rule;
     use crate::judge::story::{Story, packer};
 
     fn answered(story: Story, wrote: bool, ok: bool) -> Story {
@@ -383,11 +384,11 @@ mod tests {
         let mut few = whole.entries();
         Thinning::default().thin(&mut few, u64::MAX);
         let few = Story::of(few.into_iter().map(|entry| entry.event).collect());
-        let rule = "a message in hand is not delivered again";
+        let rule = Rule::Redelivery;
         let tells = |story: &Story| {
             let judged = story.judged();
             let mut told = judged.violations.iter().chain(&judged.warnings);
-            told.any(|it| it.invariant == rule)
+            told.any(|it| it.rule == rule)
         };
         assert!(tells(&whole) && tells(&few));
     }

@@ -5,6 +5,40 @@ use serde::{Deserialize, Serialize};
 use super::{Blob, SmallMap, Text};
 use crate::ids::MessageName;
 
+/// Where the value of a total comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CountSource {
+    /// The harness counted it from the history.
+    Witness,
+    /// The system reported it.
+    Claim,
+}
+
+/// The result of a scenario's own steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Conclusion {
+    /// Every step passed.
+    Passed,
+    /// An expectation was not met.
+    Failed,
+    /// A step was invalid.
+    Invalid,
+    /// The harness or its environment failed.
+    Error,
+    /// A step was inconclusive.
+    Unproven,
+    /// The run was interrupted.
+    Interrupted,
+}
+
+impl std::fmt::Display for Conclusion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
 /// A further job of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Other {

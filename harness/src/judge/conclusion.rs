@@ -1,11 +1,8 @@
 //! What the scenario's own steps came to, for whoever has the history alone.
 
 use super::totals::last_counted;
-use super::{Evidence, Finding, Judgement, Verdict, Violation, count, judge};
-use crate::history::Event;
-
-/// The name under which what the steps found stands among broken rules.
-const NAME: &str = "the scenario's own steps";
+use super::{Evidence, Finding, FindingKind, Judgement, Rule, Verdict, Violation, count, judge};
+use crate::history::{Conclusion, CountSource, Event};
 
 /// Judges a whole history together with what its scenario concluded. As ever, a broken
 /// rule outweighs an error, and an error what is unproven.
@@ -17,7 +14,7 @@ pub fn judge_concluded(evidence: Evidence<'_>) -> Judgement {
         .iter()
         .rev()
         .find_map(|entry| match &entry.event {
-            Event::Concluded { verdict, reasons } => Some((entry.seq, verdict, reasons)),
+            Event::Concluded { verdict, reasons } => Some((entry.seq, *verdict, reasons)),
             _ => None,
         });
     if let Some((seq, verdict, reasons)) = concluded {
@@ -28,24 +25,29 @@ pub fn judge_concluded(evidence: Evidence<'_>) -> Judgement {
 }
 
 /// Adds what the steps came to.
-fn conclude(judgement: &mut Judgement, seq: u64, verdict: &str, reasons: &[String]) {
+fn conclude(judgement: &mut Judgement, seq: u64, verdict: Conclusion, reasons: &[String]) {
     let told = if reasons.is_empty() {
         "they did not say why".to_owned()
     } else {
         reasons.join("; ")
     };
-    let found = Finding::shown(format!("{NAME}: {told}"), vec![seq]);
+    let found = |kind| Finding::new(kind, &told, vec![seq]);
     match verdict {
-        "passed" => {}
-        // What the steps missed may be what the harness did not see.
-        "failed" if !judgement.doubts.is_empty() => judgement.errors.push(found),
-        "failed" => judgement.violations.push(Violation {
-            invariant: NAME,
+        Conclusion::Passed => {}
+        // If the harness may have missed events, a failed step proves nothing.
+        Conclusion::Failed if judgement.doubts.is_empty() => judgement.violations.push(Violation {
+            rule: Rule::StepFailed,
             text: told,
             evidence: vec![seq],
         }),
-        "unproven" | "interrupted" => judgement.unproven.push(found),
-        _ => judgement.errors.push(found),
+        Conclusion::Failed | Conclusion::Error | Conclusion::Invalid => {
+            judgement.errors.push(found(FindingKind::ScenarioError));
+        }
+        Conclusion::Unproven | Conclusion::Interrupted => {
+            judgement
+                .unproven
+                .push(found(FindingKind::ScenarioUnproven));
+        }
     }
 }
 
@@ -55,7 +57,7 @@ fn miscounted(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut errors = Vec::new();
     let witnessed = last_counted(evidence)
         .into_iter()
-        .filter_map(|(total, mut sources)| Some((total, sources.remove("witness")?)))
+        .filter_map(|(total, mut sources)| Some((total, sources.remove(&CountSource::Witness)?)))
         .flat_map(|(total, labels)| labels.into_iter().map(move |label| (total, label)));
     for (total, (label, (value, seq))) in witnessed {
         let total_of_manifest = evidence.manifest.totals.get(total);
@@ -75,7 +77,7 @@ fn miscounted(evidence: Evidence<'_>) -> Vec<Finding> {
             let text = format!(
                 "entry {seq} counts {value} for `{total}`, and the entries before it come to {counted}: the history was altered, or the manifest is another one"
             );
-            errors.push(Finding::shown(text, vec![seq]));
+            errors.push(Finding::new(FindingKind::HistoryAltered, text, vec![seq]));
         }
     }
     errors
@@ -92,19 +94,22 @@ mod tests {
             let event = Event::Counted {
                 total: "shipments".to_owned(),
                 label: None,
-                source: "witness".to_owned(),
+                source: CountSource::Witness,
                 value,
             };
-            judged(&Story::new().shipped("M1").quiet().then(event), "passed")
+            judged(
+                &Story::new().shipped("M1").quiet().then(event),
+                Conclusion::Passed,
+            )
         };
         assert_eq!(counted(1).verdict, Verdict::Passed);
         assert_eq!(counted(99).verdict, Verdict::Error);
-        assert!(counted(99).errors[0].text.contains("come to 1"));
+        assert_eq!(counted(99).errors[0].kind, FindingKind::HistoryAltered);
     }
 
-    fn judged(story: &Story, verdict: &str) -> Judgement {
+    fn judged(story: &Story, verdict: Conclusion) -> Judgement {
         let story = story.clone().then(Event::Concluded {
-            verdict: verdict.to_owned(),
+            verdict,
             reasons: vec!["why".to_owned()],
         });
         judge_concluded(Evidence {
@@ -117,26 +122,28 @@ mod tests {
     fn a_history_without_blemish_is_no_better_than_its_run() {
         let story = Story::new().shipped("M1").quiet();
         for (word, verdict) in [
-            ("passed", Verdict::Passed),
-            ("failed", Verdict::Failed),
-            ("error", Verdict::Error),
-            ("invalid", Verdict::Error),
-            ("something new", Verdict::Error),
-            ("unproven", Verdict::Unproven),
-            ("interrupted", Verdict::Unproven),
+            (Conclusion::Passed, Verdict::Passed),
+            (Conclusion::Failed, Verdict::Failed),
+            (Conclusion::Error, Verdict::Error),
+            (Conclusion::Invalid, Verdict::Error),
+            (Conclusion::Unproven, Verdict::Unproven),
+            (Conclusion::Interrupted, Verdict::Unproven),
         ] {
-            assert_eq!(judged(&story, word).verdict, verdict, "{word}");
+            assert_eq!(judged(&story, word).verdict, verdict, "{word:?}");
         }
-        let told = judged(&story, "error").errors;
+        let told = judged(&story, Conclusion::Error).errors;
         assert_eq!(told.len(), 1);
-        assert_eq!(told[0].text, "the scenario's own steps: why");
+        assert_eq!(
+            (told[0].kind, &*told[0].text),
+            (FindingKind::ScenarioError, "why")
+        );
     }
 
     #[test]
     fn a_broken_rule_outweighs_what_the_run_came_to() {
         let story = Story::new().shipped("M1").passed("shipped", "M1").quiet();
-        for word in ["passed", "error", "unproven"] {
-            assert_eq!(judged(&story, word).verdict, Verdict::Failed, "{word}");
+        for word in [Conclusion::Passed, Conclusion::Error, Conclusion::Unproven] {
+            assert_eq!(judged(&story, word).verdict, Verdict::Failed, "{word:?}");
         }
     }
 }

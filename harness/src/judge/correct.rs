@@ -8,6 +8,7 @@ use super::story::{MANIFEST, Story, packer};
 use super::{Evidence, judge};
 use crate::history::{Attribution, DeathCause, Entry, Event, Text};
 use crate::ids::{Author, CallId, ConnectionId};
+use crate::judge::Rule;
 
 /// What becomes of one delivery.
 #[derive(Clone, Copy, Debug)]
@@ -220,7 +221,7 @@ proptest! {
         let story = mixed(&courses, &picks);
         let ends = places(&story, is_end);
         let broken = story.twice(*which.get(&ends));
-        prop_assert!(broken.broken_rules().contains(&"one end for each series"));
+        prop_assert!(broken.broken_rules().contains(&Rule::DuplicateTerminalState));
     }
 
     #[test]
@@ -233,7 +234,7 @@ proptest! {
         let writes = places(&story, is_write);
         prop_assume!(!writes.is_empty());
         let place = *which.get(&writes);
-        prop_assert!(story.twice(place).broken_rules().contains(&"the outside write happens once"));
+        prop_assert!(story.twice(place).broken_rules().contains(&Rule::DuplicateWrite));
         let Event::Performed { message, .. } = &story.events()[place - 1] else { unreachable!() };
         let shipped = story.events().iter().any(|event| matches!(
             event,
@@ -257,7 +258,7 @@ proptest! {
         for shipped in places(&story, |event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "shipped")) {
             let Event::Stage { message: Some(message), .. } = &story.events()[shipped - 1] else { unreachable!() };
             if let [only] = tries_of(message.as_str())[..] {
-                prop_assert!(story.without(only).broken_rules().contains(&"stages in their order"));
+                prop_assert!(story.without(only).broken_rules().contains(&Rule::StageOutOfOrder));
             }
         }
     }

@@ -1,25 +1,69 @@
-//! What was found beside broken rules.
+//! Reasons for the verdicts `error` and `unproven`.
 
 use std::fmt;
 
-/// Something that was found, with the entries that show it.
+macro_rules! kinds {
+    ($($kind:ident $id:literal)*) => {
+        /// Why a history proves nothing. `docs/rule-ids.md` describes each kind.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum FindingKind {
+            $(#[doc = concat!("`", $id, "`")] $kind,)*
+        }
+
+        impl FindingKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// The stable ID that is shown in terminal output and JSON.
+            pub fn id(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $id,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    HarnessError "harness-error"
+    AmbiguousObservation "ambiguous-observation"
+    UnexplainedExit "unexplained-exit"
+    TerminalStageWithoutMessage "terminal-stage-without-message"
+    TotalNotObserved "total-not-observed"
+    UndeclaredTerminalCall "undeclared-terminal-call"
+    TerminalStageNotMatched "terminal-stage-not-matched"
+    JobIdNotObserved "job-id-not-observed"
+    WriteWithoutJob "write-without-job"
+    StageWithoutDelivery "stage-without-delivery"
+    MisspelledStage "misspelled-stage"
+    AmbiguousSubscriber "ambiguous-subscriber"
+    UndeclaredSubscriber "undeclared-subscriber"
+    HistoryAltered "history-altered"
+    ScenarioError "scenario-error"
+    FaultNotConfirmed "fault-not-confirmed"
+    AnnouncedCrashMissing "announced-crash-missing"
+    NoCallsObserved "no-calls-observed"
+    MessageNotSubmitted "message-not-submitted"
+    ScenarioUnproven "scenario-unproven"
+    HistoryTruncated "history-truncated"
+}
+
+/// A reason why a history proves nothing, with the entries that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What, in words.
+    /// The kind of reason.
+    pub kind: FindingKind,
+    /// The description for people.
     pub text: String,
-    /// Sequence numbers of the entries that show it; none where something is missing.
+    /// Sequence numbers of the entries that show it. Empty if the problem is a missing entry.
     pub evidence: Vec<u64>,
 }
 
 impl Finding {
-    /// Something that no entry shows.
-    pub fn new(text: impl Into<String>) -> Self {
-        Self::shown(text, Vec::new())
-    }
-
-    /// Something that these entries show.
-    pub fn shown(text: impl Into<String>, evidence: Vec<u64>) -> Self {
+    /// Creates a finding that cites these entries.
+    pub fn new(kind: FindingKind, text: impl Into<String>, evidence: Vec<u64>) -> Self {
         Self {
+            kind,
             text: text.into(),
             evidence,
         }
@@ -28,6 +72,6 @@ impl Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        write!(f, "{}: {}", self.kind.id(), self.text)
     }
 }

@@ -10,7 +10,7 @@ mod disturbance;
 mod finding;
 mod hands;
 mod hops;
-pub mod invariant;
+mod invariant;
 mod ledger;
 mod names;
 mod share;
@@ -24,8 +24,9 @@ mod work;
 pub use account::{Account, Deletion};
 pub use attempts::exhausted;
 pub use conclusion::judge_concluded;
-pub use finding::Finding;
+pub use finding::{Finding, FindingKind};
 pub use hands::{Asked, Hands};
+pub use invariant::Rule;
 pub use ledger::Ledger;
 pub use share::Share;
 pub use totals::{Count, Figure, count, count_each, performed_writes, repeated_writes};
@@ -85,21 +86,41 @@ impl<'a> Evidence<'a> {
 /// A rule that a history breaks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The rule, as `reports/README.md` lists it.
-    pub invariant: &'static str,
+    /// The violated rule.
+    pub rule: Rule,
     /// What happened, in words.
     pub text: String,
     /// Sequence numbers of the entries that show it.
     pub evidence: Vec<u64>,
 }
 
-impl Violation {
-    /// What it rests on.
-    pub fn ground(&self) -> Ground {
-        if invariant::rests_on_absence(self.invariant) {
-            Ground::Missed
-        } else {
-            Ground::Seen
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The IDs in the first column of the table under a heading of the reference page.
+    fn documented(heading: &str) -> Vec<&'static str> {
+        let page = include_str!("../../../docs/rule-ids.md");
+        let mut sections = page.split("\n## ");
+        let section = sections.find(|it| it.starts_with(heading)).unwrap();
+        let rows = section.lines().filter_map(|it| it.strip_prefix("| `"));
+        rows.map(|row| row.split_once('`').unwrap().0).collect()
+    }
+
+    #[test]
+    fn the_reference_page_lists_every_id() {
+        let rules: Vec<_> = Rule::ALL.iter().map(|it| it.id()).collect();
+        assert_eq!(documented("Rules"), rules);
+        let findings: Vec<_> = FindingKind::ALL.iter().map(|it| it.id()).collect();
+        assert_eq!(documented("Errors"), findings);
+    }
+
+    #[test]
+    fn ids_are_unique() {
+        let rules = Rule::ALL.iter().map(|it| it.id());
+        let mut seen = std::collections::BTreeSet::new();
+        for id in rules.chain(FindingKind::ALL.iter().map(|it| it.id())) {
+            assert!(seen.insert(id), "{id}");
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use super::{Evidence, Judgement, judge};
-use crate::history::{Attribution, Blob, DeathCause, Entry, Event, SCHEMA, Shared};
+use super::{Evidence, Judgement, Rule, judge};
+use crate::history::{Attribution, Blob, CountSource, DeathCause, Entry, Event, SCHEMA, Shared};
 use crate::ids::{Author, CallId, ConnectionId, FaultId, Incarnation, MessageName};
 use crate::manifest::Manifest;
 use crate::shape::{Asked, Shape};
@@ -89,11 +89,11 @@ impl Story {
     }
 
     /// The rules that it breaks, each once for each time.
-    pub(crate) fn broken_rules(&self) -> Vec<&'static str> {
+    pub(crate) fn broken_rules(&self) -> Vec<Rule> {
         self.judged()
             .violations
             .iter()
-            .map(|violation| violation.invariant)
+            .map(|violation| violation.rule)
             .collect()
     }
 
@@ -318,13 +318,13 @@ impl Story {
         self,
         total: &str,
         label: Option<&str>,
-        source: &str,
+        source: CountSource,
         value: i64,
     ) -> Self {
         self.then(Event::Counted {
             total: total.to_owned(),
             label: label.map(str::to_owned),
-            source: source.to_owned(),
+            source,
             value,
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Evidence;
-use crate::history::{Captured, Entry, Event};
+use crate::history::{Captured, CountSource, Entry, Event};
 use crate::ids::MessageName;
 use crate::manifest::Witness;
 
@@ -94,8 +94,10 @@ fn passages<'e>(entries: &'e [Entry], witness: &'e Witness) -> impl Iterator<Ite
 pub(super) type Counted<'a> = BTreeMap<&'a str, (i64, u64)>;
 
 /// The figures of the latest snapshot, by total and by who says so.
-pub(super) fn last_counted(evidence: Evidence<'_>) -> BTreeMap<&str, BTreeMap<&str, Counted<'_>>> {
-    let mut figures: BTreeMap<&str, BTreeMap<&str, Counted<'_>>> = BTreeMap::new();
+pub(super) fn last_counted(
+    evidence: Evidence<'_>,
+) -> BTreeMap<&str, BTreeMap<CountSource, Counted<'_>>> {
+    let mut figures: BTreeMap<&str, BTreeMap<CountSource, Counted<'_>>> = BTreeMap::new();
     let is_quiet = |entry: &Entry| matches!(entry.event, Event::Quiet);
     let quiet = evidence.entries.iter().rposition(is_quiet);
     for entry in &evidence.entries[quiet.unwrap_or_default()..] {
@@ -109,7 +111,7 @@ pub(super) fn last_counted(evidence: Evidence<'_>) -> BTreeMap<&str, BTreeMap<&s
             let label = label.as_deref().unwrap_or_default();
             let sources = figures.entry(total).or_default();
             sources
-                .entry(source)
+                .entry(*source)
                 .or_default()
                 .insert(label, (*value, entry.seq));
         }

@@ -7,9 +7,10 @@ use std::sync::OnceLock;
 use rustc_hash::FxHashSet;
 
 use super::invariant::{claims, deaths};
-use super::{Evidence, Finding, Ground, Ledger, Violation, invariant, sight};
+use super::{Evidence, Finding, FindingKind, Ground, Ledger, Violation, invariant, sight};
 use crate::history::{DeathCause, Entry, Event};
 use crate::ids::{FaultId, MessageName};
+use crate::manifest::Level;
 
 /// What a rehearsal proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +37,7 @@ impl Verdict {
             ..
         } = judgement;
         let stands =
-            |violation: &Violation| doubts.is_empty() || violation.ground() == Ground::Seen;
+            |violation: &Violation| doubts.is_empty() || violation.rule.ground() == Ground::Seen;
         if violations.iter().any(stands) {
             Self::Failed
         } else if !errors.is_empty() {
@@ -115,12 +116,12 @@ pub(crate) fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
     let (mut violations, (warnings, shown)) = side_by_side(
         evidence,
         || {
-            let violations = invariant::violations(evidence, ledger);
+            let violations = invariant::check(evidence, ledger, Level::Fail);
             rest.get_or_init(read_rest);
             violations
         },
         || {
-            let warnings = invariant::warnings(evidence, ledger);
+            let warnings = invariant::check(evidence, ledger, Level::Warn);
             let shown = sight::doubts(evidence, ledger);
             rest.get_or_init(read_rest);
             (warnings, shown)
@@ -160,7 +161,7 @@ fn unproven(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Fi
                 text.push_str("; ");
                 text.push_str(reason);
             }
-            Finding::shown(text, fault.entries.clone())
+            Finding::new(FindingKind::FaultNotConfirmed, text, fault.entries.clone())
         })
         .collect();
     unproven.extend(announced_without_death(evidence));
@@ -168,7 +169,11 @@ fn unproven(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Fi
         matches!(&entry.event, Event::Called { author, .. } if author.incarnation().is_some())
     });
     if !witnessed {
-        unproven.push(Finding::new("no call of the system was witnessed"));
+        unproven.push(Finding::new(
+            FindingKind::NoCallsObserved,
+            "no call of the system was witnessed",
+            Vec::new(),
+        ));
     }
     unproven.extend(never_submitted(evidence));
     unproven
@@ -197,7 +202,11 @@ fn side_by_side<A, B: Send>(
 fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
     let submitted: FxHashSet<&MessageName> = evidence.entries.iter().filter_map(came_in).collect();
     if submitted.is_empty() {
-        return vec![Finding::new("no message was submitted")];
+        return vec![Finding::new(
+            FindingKind::MessageNotSubmitted,
+            "no message was submitted",
+            Vec::new(),
+        )];
     }
     let declared: BTreeMap<&MessageName, u64> = evidence
         .entries
@@ -211,7 +220,13 @@ fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
         .collect();
     declared
         .into_iter()
-        .map(|(message, seq)| Finding::shown(format!("{message} was never submitted"), vec![seq]))
+        .map(|(message, seq)| {
+            Finding::new(
+                FindingKind::MessageNotSubmitted,
+                format!("{message} was never submitted"),
+                vec![seq],
+            )
+        })
         .collect()
 }
 
@@ -235,8 +250,16 @@ fn noted(evidence: Evidence<'_>, doubts: bool) -> impl Iterator<Item = Finding> 
         .entries
         .iter()
         .filter_map(move |entry| match &entry.event {
-            Event::Doubt { reason } => Some(Finding::shown(reason, vec![entry.seq])),
-            Event::Trouble { reason } if !doubts => Some(Finding::shown(reason, vec![entry.seq])),
+            Event::Doubt { reason } => Some(Finding::new(
+                FindingKind::AmbiguousObservation,
+                reason,
+                vec![entry.seq],
+            )),
+            Event::Trouble { reason } if !doubts => Some(Finding::new(
+                FindingKind::HarnessError,
+                reason,
+                vec![entry.seq],
+            )),
             _ => None,
         })
 }
@@ -301,7 +324,7 @@ fn announced_without_death(evidence: Evidence<'_>) -> Vec<Finding> {
         .into_iter()
         .map(|(message, (seq, role))| {
             let text = format!("{message} was announced to kill a {role} and killed none");
-            Finding::shown(text, vec![seq])
+            Finding::new(FindingKind::AnnouncedCrashMissing, text, vec![seq])
         })
         .collect()
 }

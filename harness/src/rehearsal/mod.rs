@@ -60,7 +60,7 @@ use self::doors::Doors;
 use self::messages::Contents;
 use self::processes::Processes;
 use crate::fault::Fault;
-use crate::history::{Event, History, HistoryError, SCHEMA};
+use crate::history::{Conclusion, Event, History, HistoryError, SCHEMA};
 use crate::ids::{DependencyName, FaultId, MessageName, RoleName};
 use crate::judge::{Evidence, Judgement, Ledger, judge_by};
 use crate::manifest::Manifest;
@@ -372,7 +372,7 @@ impl Rehearsal {
     }
 
     /// Notes in the history what the scenario's own steps came to.
-    pub fn conclude(&self, verdict: String, reasons: Vec<String>) {
+    pub fn conclude(&self, verdict: Conclusion, reasons: Vec<String>) {
         self.coordinator
             .history()
             .append(Event::Concluded { verdict, reasons });

@@ -14,7 +14,7 @@ use super::progress::Progress;
 use super::settling::Settling;
 use super::unrest::{NotQuiet, Pace, Reason, Unrest, lasting};
 use super::{Rehearsal, RehearsalError};
-use crate::history::Event;
+use crate::history::{CountSource, Event};
 use crate::ids::{DependencyName, Incarnation};
 use crate::judge::{Ledger, OWNERLESS};
 use crate::manifest::Backlog;
@@ -301,7 +301,7 @@ impl Rehearsal {
         self.coordinator.history().append(Event::Counted {
             total: OWNERLESS.to_owned(),
             label: None,
-            source: "claim".to_owned(),
+            source: CountSource::Claim,
             value: figure.values().sum(),
         });
         Ok(())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 use super::{Rehearsal, RehearsalError};
-use crate::history::Event;
+use crate::history::{CountSource, Event};
 use crate::ids::MessageName;
 use crate::judge::{
     Account, COPIES, Evidence, Figure, Ledger, count, count_each, performed_writes, repeated_writes,
@@ -118,7 +118,7 @@ impl Rehearsal {
             .witness
             .as_ref()
             .map(|witness| self.evidence(|evidence| count(evidence, witness)));
-        self.note_figure(name, total, "witness", witnessed.as_ref());
+        self.note_figure(name, total, CountSource::Witness, witnessed.as_ref());
         let claimed = match &total.claim {
             Some(claim) => Some(
                 self.dependencies
@@ -127,11 +127,11 @@ impl Rehearsal {
             ),
             None => None,
         };
-        self.note_figure(name, total, "claim", claimed.as_ref());
+        self.note_figure(name, total, CountSource::Claim, claimed.as_ref());
         Ok(witnessed.or(claimed).unwrap_or_default())
     }
 
-    fn note_figure(&self, name: &str, total: &Total, source: &str, figure: Option<&Figure>) {
+    fn note_figure(&self, name: &str, total: &Total, source: CountSource, figure: Option<&Figure>) {
         for (label, value) in figure.into_iter().flatten() {
             self.note(name, label, source, *value);
             self.check_label(name, total, label);
@@ -148,11 +148,11 @@ impl Rehearsal {
         ));
     }
 
-    fn note(&self, total: &str, label: &str, source: &str, value: i64) {
+    fn note(&self, total: &str, label: &str, source: CountSource, value: i64) {
         self.coordinator.history().append(Event::Counted {
             total: total.to_owned(),
             label: (!label.is_empty()).then(|| label.to_owned()),
-            source: source.to_owned(),
+            source,
             value,
         });
     }
@@ -179,10 +179,10 @@ impl Rehearsal {
         // Where nobody can tell whether a deletion took place, the queues say.
         let (least, most) = self.ledger(Ledger::copies_left);
         let held = left + dead;
-        self.note(COPIES, "", "witness", held.clamp(least, most));
-        self.note(COPIES, "", "claim", held);
-        self.note(LEFT_IN_QUEUE, "", "claim", left);
-        self.note(DEAD_LETTERS, "", "claim", dead);
+        self.note(COPIES, "", CountSource::Witness, held.clamp(least, most));
+        self.note(COPIES, "", CountSource::Claim, held);
+        self.note(LEFT_IN_QUEUE, "", CountSource::Claim, left);
+        self.note(DEAD_LETTERS, "", CountSource::Claim, dead);
         Ok((left, dead))
     }
 

@@ -279,6 +279,7 @@ pub(super) fn queue_of(manifest: &Manifest, at_server: &str) -> (Part, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::history::CountSource;
     use crate::judge::story::Story;
 
     #[test]
@@ -292,7 +293,9 @@ mod tests {
             .sent("M1", "a")
             .sent("M2", "b")
             .delivered("M2", "b");
-        let entries = story.counted(DEAD_LETTERS, None, "claim", 1).entries();
+        let entries = story
+            .counted(DEAD_LETTERS, None, CountSource::Claim, 1)
+            .entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::ended::{self, Whereabouts};
 use super::line::{Line, LineKind, Weight, teller};
 use super::spans::{self, Span};
-use crate::history::Event;
+use crate::history::{CountSource, Event};
 use crate::ids::MessageName;
 use crate::judge::{Evidence, Ledger};
 use crate::redact::{printable, redactor};
@@ -365,9 +365,9 @@ fn figures(evidence: Evidence<'_>) -> Vec<CountedTotal> {
             });
             figures.len() - 1
         });
-        let side = match source.as_str() {
-            "claim" => &mut figures[position].claim,
-            _ => &mut figures[position].witness,
+        let side = match source {
+            CountSource::Claim => &mut figures[position].claim,
+            CountSource::Witness => &mut figures[position].witness,
         };
         *side = Some(*value);
     }

@@ -52,7 +52,7 @@ fn run_folder() -> tempfile::TempDir {
             "history": "reports/20261130-060000-abc123/parcels-7/history.jsonl",
             "evidence": [{
                 "verdict": "failed",
-                "message": "deleted only after a durable end: </script><script>alert(1)</script>",
+                "message": "early-delete: </script><script>alert(1)</script>",
                 "entries": [63],
                 "rows": [{"name": "shipments", "expected": "1", "seen": "0"}],
             }],

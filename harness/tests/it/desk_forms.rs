@@ -188,7 +188,6 @@ fn an_observation_backs_an_end_and_tells_whose_it_is() {
     expect(&innocent, Backing::Observation, "passed");
     let guilty = ["of-another-order", "deleted-later", "cte-nothing"];
     let seen = expect(&guilty, Backing::Observation, "failed");
-    let told =
-        "the system knows of the end: M1 ended as `invoiced`, and there is no `invoice` of it";
+    let told = "terminal-state-mismatch: M1 ended as `invoiced`, and there is no `invoice` of it";
     assert!(seen.is_empty() || seen.contains(told), "{seen}");
 }

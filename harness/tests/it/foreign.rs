@@ -2,7 +2,8 @@
 //! its folder's `expected.json` says, by its own manifest and feature alone.
 //!
 //! `expected.json` gives a verdict for each variant, which the scenario's name tells
-//! (`broken`, `mended`, or `other`), and what a report must say for it.
+//! (`broken`, `mended`, or `other`), the IDs of the `rules` that it must violate, and text that
+//! the report must contain (`says`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,8 +21,12 @@ const FOREIGN: Programs = Programs {
 
 /// What one variant's scenarios must come to.
 #[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Expected {
     verdict: String,
+    /// IDs of rules that must be reported, as evidence or as warnings.
+    #[serde(default)]
+    rules: Vec<String>,
     #[serde(default)]
     says: Vec<String>,
 }
@@ -109,7 +114,7 @@ fn a_finding_is_what_the_manifest_makes_of_it() {
             assert_eq!(scenario["verdict"], "passed", "{scenario}");
             let is_broken = scenario["name"].as_str().unwrap().contains("broken");
             let warnings = scenario["warnings"].to_string();
-            let says = warnings.contains("finished work is no dead letter: M1 ended");
+            let says = warnings.contains("finished-dead-letter: M1 ended");
             assert_eq!(says, is_broken && told, "{scenario}");
         }
     }
@@ -222,6 +227,14 @@ pub(crate) fn judged_as_expected(programs: &Programs, case: &str) {
         let verdict = scenario["verdict"].as_str().unwrap();
         let report = scenario.to_string();
         assert_eq!(verdict, wanted.verdict, "{name}\n{report}");
+        for rule in &wanted.rules {
+            let lists = [&scenario["evidence"], &scenario["warnings"]];
+            let mut reported = lists.into_iter().filter_map(Value::as_array).flatten();
+            assert!(
+                reported.any(|it| it["rule"] == *rule),
+                "{name}: no `{rule}` in\n{report}"
+            );
+        }
         for text in &wanted.says {
             assert!(report.contains(text), "{name}: no `{text}` in\n{report}");
         }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use rehearsal::history::{self, Entry};
-use rehearsal::judge::{Evidence, Judgement, Verdict, judge};
+use rehearsal::judge::{Evidence, Judgement, Rule, Verdict, judge};
 use rehearsal::manifest::Manifest;
 use serde_json::Value;
 
@@ -52,15 +52,12 @@ fn the_passed_history_of_schema_1_still_passes() {
 fn the_failed_history_of_schema_1_is_still_convicted_of_the_same() {
     let judgement = judged("failed.schema-1.jsonl");
     assert_eq!(judgement.verdict, Verdict::Failed);
-    let broken: Vec<&str> = judgement
+    let broken: Vec<Rule> = judgement
         .violations
         .iter()
-        .map(|violation| violation.invariant)
+        .map(|violation| violation.rule)
         .collect();
-    assert_eq!(
-        broken,
-        ["deleted only after a durable end", "nothing is lost"]
-    );
+    assert_eq!(broken, [Rule::EarlyDelete, Rule::MessageLost]);
 }
 
 #[test]

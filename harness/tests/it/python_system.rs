@@ -147,10 +147,7 @@ fn a_record_at_the_limit_that_is_cut_or_too_early_is_seen() {
         let done = desk.rehearse(&["--name", "patience: 3"]);
         let seen = said(&done);
         assert_eq!(done.status.code(), Some(1), "{seen}");
-        assert!(
-            seen.contains("a record at the attempt limit is true"),
-            "{seen}"
-        );
+        assert!(seen.contains("wrong-exhaustion-record"), "{seen}");
         assert!(seen.contains(told), "{seen}");
     }
 }

@@ -116,10 +116,7 @@ fn what_is_missing_is_put_in_and_nothing_else_is_touched() {
     let broken = written.replace("VARIANT: mended", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
     let found = system.ends(1, &["explore"]);
-    assert!(
-        found.contains("deleted only after a durable end"),
-        "{found}"
-    );
+    assert!(found.contains("early-delete"), "{found}");
 }
 
 #[test]

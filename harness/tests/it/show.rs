@@ -96,7 +96,7 @@ fn run_folder() -> tempfile::TempDir {
             "verdict": "failed", "ran": true, "steps": [], "figures": [], "took": 1.5,
             "history": "elsewhere/parcels-7-a-killed-packer/history.jsonl",
             "evidence": [{
-                "verdict": "failed", "message": "deleted only after a durable end",
+                "verdict": "failed", "message": "early-delete",
                 "entries": [63]
             }],
         }],

@@ -18,9 +18,12 @@ pub struct Evidence {
     /// Expected and seen, side by side.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rows: Vec<Row>,
-    /// The rule that was broken, which holds whatever a scenario expects.
+    /// The ID of the violated rule, such as `message-lost`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
+    /// The ID of the checker's reason for `error` or `unproven`, such as `fault-not-confirmed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finding: Option<String>,
     /// Whether nothing more is known than that something did not come in time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
@@ -43,6 +46,7 @@ impl Evidence {
             message: message.into(),
             rows: Vec::new(),
             rule: None,
+            finding: None,
             late: false,
             help: None,
             entries: Vec::new(),
@@ -79,6 +83,13 @@ impl Evidence {
         texts.for_each(sanitize);
     }
 
+    /// Adds the ID of the checker's finding.
+    #[must_use]
+    pub fn with_finding(mut self, finding: impl Into<String>) -> Self {
+        self.finding = Some(finding.into());
+        self
+    }
+
     pub(crate) fn at(mut self, step: Option<usize>) -> Self {
         self.step = step;
         self
@@ -112,6 +123,8 @@ impl From<StepError> for Evidence {
 /// Something that is worth a word and speaks against nobody.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {
+    /// The ID of the rule, such as `two-owners`.
+    pub rule: String,
     /// What happened, in a sentence.
     pub message: String,
     /// Sequence numbers of the entries of the history that show it.

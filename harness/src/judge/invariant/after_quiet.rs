@@ -4,9 +4,7 @@
 
 use crate::history::{Entry, Event};
 use crate::ids::RoleName;
-use crate::judge::{Account, Evidence, Ledger, Share, Violation};
-
-pub(super) const NAME: &str = "nothing happens once all is quiet";
+use crate::judge::{Account, Evidence, Ledger, Rule, Share, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let entries = evidence.entries;
@@ -61,7 +59,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         let at = entry.at_us.saturating_sub(entries[lingers].at_us);
         let after = std::time::Duration::from_micros(at).as_secs_f64();
         Some(Violation {
-            invariant: NAME,
+            rule: Rule::ActivityAfterIdle,
             text: format!("{what} {after:.1} s after everything was quiet"),
             evidence: vec![since, entry.seq],
         })
@@ -90,27 +88,37 @@ mod tests {
     #[test]
     fn a_second_write_is_seen_while_the_deployment_is_watched() {
         assert!(watched().broken_rules().is_empty());
-        assert!(watched().wrote("M1").broken_rules().contains(&NAME));
+        assert!(
+            watched()
+                .wrote("M1")
+                .broken_rules()
+                .contains(&Rule::ActivityAfterIdle)
+        );
     }
 
     #[test]
     fn a_stage_or_a_copy_of_a_finished_job_is_seen_too() {
         assert_eq!(
             watched().passed("tried", "M1").broken_rules()[..1],
-            ["no attempt without a receive"]
+            [Rule::AttemptWithoutReceive]
         );
         assert!(
             watched()
                 .passed("weighing", "M1")
                 .broken_rules()
-                .contains(&NAME)
+                .contains(&Rule::ActivityAfterIdle)
         );
-        assert!(watched().sent("M1", "late").broken_rules().contains(&NAME));
+        assert!(
+            watched()
+                .sent("M1", "late")
+                .broken_rules()
+                .contains(&Rule::ActivityAfterIdle)
+        );
     }
 
     #[test]
     fn what_happens_before_it_is_watched_is_as_ever() {
         let before = Story::new().shipped("M1").quiet().passed("weighing", "M1");
-        assert!(!before.broken_rules().contains(&NAME));
+        assert!(!before.broken_rules().contains(&Rule::ActivityAfterIdle));
     }
 }

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Event;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "a figure is what it must always be";
+use crate::history::{CountSource, Event};
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let mut convicted = BTreeSet::new();
@@ -26,12 +24,12 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         };
         if *value != always && convicted.insert((total, label)) {
             let of = label.as_ref().map(|label| format!(" ({label})"));
-            let who = match source.as_str() {
-                "witness" => "was witnessed to be",
-                _ => "is, says the system,",
+            let who = match source {
+                CountSource::Witness => "was witnessed to be",
+                CountSource::Claim => "is, says the system,",
             };
             violations.push(Violation {
-                invariant: NAME,
+                rule: Rule::FixedTotalViolated,
                 text: format!(
                     "{total}{} {who} {value}, and must always be {always}",
                     of.unwrap_or_default()
@@ -52,31 +50,37 @@ mod tests {
 
     #[test]
     fn a_figure_that_is_as_it_must_be_is_right() {
-        let story = Story::new().quiet().counted(FIXED, None, "claim", 0);
+        let story = Story::new()
+            .quiet()
+            .counted(FIXED, None, CountSource::Claim, 0);
         assert!(story.broken_rules().is_empty());
-        let free = Story::new().quiet().counted("tries", None, "witness", 0);
+        let free = Story::new()
+            .quiet()
+            .counted("tries", None, CountSource::Witness, 0);
         assert!(free.broken_rules().is_empty());
     }
 
     #[test]
     fn another_figure_is_wrong_also_if_it_was_put_right_later() {
-        let wrong = Story::new().quiet().counted(FIXED, None, "claim", 2);
-        assert_eq!(wrong.broken_rules(), [NAME]);
+        let wrong = Story::new()
+            .quiet()
+            .counted(FIXED, None, CountSource::Claim, 2);
+        assert_eq!(wrong.broken_rules(), [Rule::FixedTotalViolated]);
         assert_eq!(
             wrong.judged().violations[0].text,
             "shipped to nobody is, says the system, 2, and must always be 0"
         );
-        let mended = wrong.quiet().counted(FIXED, None, "claim", 0);
-        assert_eq!(mended.broken_rules(), [NAME]);
+        let mended = wrong.quiet().counted(FIXED, None, CountSource::Claim, 0);
+        assert_eq!(mended.broken_rules(), [Rule::FixedTotalViolated]);
     }
 
     #[test]
     fn each_label_is_held_against_it_and_convicted_once() {
         let story = Story::new()
             .quiet()
-            .counted(FIXED, Some("north"), "claim", 1)
-            .counted(FIXED, Some("north"), "claim", 1)
-            .counted(FIXED, Some("south"), "claim", 0);
-        assert_eq!(story.broken_rules(), [NAME]);
+            .counted(FIXED, Some("north"), CountSource::Claim, 1)
+            .counted(FIXED, Some("north"), CountSource::Claim, 1)
+            .counted(FIXED, Some("south"), CountSource::Claim, 0);
+        assert_eq!(story.broken_rules(), [Rule::FixedTotalViolated]);
     }
 }

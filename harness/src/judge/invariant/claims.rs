@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::CountSource;
 use crate::judge::totals::last_counted;
-use crate::judge::{COPIES, Evidence, Violation};
-
-pub(super) const NAME: &str = "the system tells what was witnessed";
+use crate::judge::{COPIES, Evidence, Rule, Violation};
 
 /// Differences that the violations in `told` do not explain already.
 pub(in crate::judge) fn check(evidence: Evidence<'_>, told: &[Violation]) -> Vec<Violation> {
@@ -18,7 +17,10 @@ pub(in crate::judge) fn check(evidence: Evidence<'_>, told: &[Violation]) -> Vec
                 .any(|violation| violation.evidence.contains(&at))
     };
     for (total, sources) in last_counted(evidence) {
-        let (Some(witness), Some(claim)) = (sources.get("witness"), sources.get("claim")) else {
+        let (Some(witness), Some(claim)) = (
+            sources.get(&CountSource::Witness),
+            sources.get(&CountSource::Claim),
+        ) else {
             continue;
         };
         let labels: BTreeSet<&&str> = witness.keys().chain(claim.keys()).collect();
@@ -32,7 +34,7 @@ pub(in crate::judge) fn check(evidence: Evidence<'_>, told: &[Violation]) -> Vec
                     format!(" ({label})")
                 };
                 violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::TotalMismatch,
                     text: format!("{total}{of}: witnessed {seen}, the system says {claimed}"),
                     evidence: [at, by].into_iter().filter(|seq| *seq > 0).collect(),
                 });

@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::history::Event;
 use crate::ids::Incarnation;
-use crate::judge::{Evidence, Hands, Ledger, Violation};
-
-pub(super) const NAME: &str = "concurrency is restored";
+use crate::judge::{Evidence, Hands, Ledger, Rule, Violation};
 
 /// The most messages that one receive of SQS may ask for.
 const LARGEST: u32 = 10;
@@ -52,7 +50,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             let wrong = asked.at_most > *configured
                 || (most < *configured as usize && asked.at_most < LARGEST);
             wrong.then(|| Violation {
-                invariant: NAME,
+                rule: Rule::ConcurrencyNotRestored,
                 text: format!(
                     "{incarnation} takes {} at a time in mode {mode}; {configured} are configured",
                     asked.at_most

@@ -3,13 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{DeathCause, Event};
+use crate::history::{CountSource, DeathCause, Event};
 use crate::ids::Incarnation;
 use crate::judge::account::Account;
 use crate::judge::totals::last_counted;
-use crate::judge::{COPIES, Evidence, Ledger, Share, Violation};
-
-pub(super) const NAME: &str = "nothing is lost";
+use crate::judge::{COPIES, Evidence, Ledger, Rule, Share, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     // Where no end is known, none is missing.
@@ -26,7 +24,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         if account.is_sent() && account.left().is_empty() {
             if rest.is_over_for(account) {
                 violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::MessageLost,
                     text: format!(
                         "{share} was accepted, has no end, and all its copies were deleted"
                     ),
@@ -48,7 +46,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 shown.extend(before.map(|deletion| deletion.at));
             }
             violations.push(Violation {
-                invariant: NAME,
+                rule: Rule::MessageLost,
                 text: never_sent(evidence, ledger, share),
                 evidence: shown,
             });
@@ -122,11 +120,13 @@ impl<'e> Rest<'e> {
 /// or were purged.
 fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let figures = last_counted(evidence);
-    let of = |source: &str| {
+    let of = |source: CountSource| {
         let sources = figures.get(COPIES)?;
-        sources.get(source)?.get("").copied()
+        sources.get(&source)?.get("").copied()
     };
-    let (Some((witnessed, _)), Some((held, at))) = (of("witness"), of("claim")) else {
+    let (Some((witnessed, _)), Some((held, at))) =
+        (of(CountSource::Witness), of(CountSource::Claim))
+    else {
         return Vec::new();
     };
     if held >= witnessed {
@@ -149,7 +149,7 @@ fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 )
             };
             Violation {
-                invariant: NAME,
+                rule: Rule::MessageLost,
                 text,
                 evidence: sent.copied().chain([at]).collect(),
             }
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn where_no_stage_rests_nothing_is_excused() {
         let story = Story::new().accepted("M1").passed("weighing", "M1").quiet();
-        assert_eq!(story.broken_rules(), [NAME]);
+        assert_eq!(story.broken_rules(), [Rule::MessageLost]);
     }
 
     #[test]
@@ -232,7 +232,7 @@ mod tests {
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .deleted("M1", "copy");
-        let lost = |story: &Story| story.broken_rules().contains(&NAME);
+        let lost = |story: &Story| story.broken_rules().contains(&Rule::MessageLost);
         assert!(!lost(&early));
         assert!(lost(&early.clone().quiet()));
         let died = early.clone().exited(DeathCause::Ordered, &[]);
@@ -253,11 +253,11 @@ mod tests {
             .sent("M1", "copy")
             .shipped("M2")
             .quiet()
-            .counted(COPIES, None, "witness", 1);
-        let kept = story.clone().counted(COPIES, None, "claim", 1);
+            .counted(COPIES, None, CountSource::Witness, 1);
+        let kept = story.clone().counted(COPIES, None, CountSource::Claim, 1);
         assert!(kept.broken_rules().is_empty());
-        let expired = story.counted(COPIES, None, "claim", 0);
-        assert_eq!(expired.broken_rules(), [NAME]);
+        let expired = story.counted(COPIES, None, CountSource::Claim, 0);
+        assert_eq!(expired.broken_rules(), [Rule::MessageLost]);
         assert_eq!(
             expired.judged().violations[0].text,
             "M1 has no end, nobody deleted it, and no queue holds it any more"

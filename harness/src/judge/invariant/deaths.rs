@@ -11,9 +11,7 @@ use rustc_hash::FxHashSet;
 
 use crate::history::{DeathCause, Event};
 use crate::ids::{Incarnation, RoleName};
-use crate::judge::{Evidence, Finding, Violation};
-
-const NAME: &str = "no process dies unasked";
+use crate::judge::{Evidence, Finding, FindingKind, Rule, Violation};
 
 /// What unexpected deaths come to.
 #[derive(Default)]
@@ -138,7 +136,7 @@ impl Deaths {
         let text = match doubt {
             Doubt::None => {
                 self.violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::UnexpectedExit,
                     text: format!("{who} {how}; nothing had ordered or announced it{words}"),
                     evidence,
                 });
@@ -151,7 +149,8 @@ impl Deaths {
                 "{who} {how} with a message in hand that nothing names: nobody can tell whether it is one whose content kills it; say under `messages.recognise` where the id stands{words}"
             ),
         };
-        self.errors.push(Finding::shown(text, evidence));
+        self.errors
+            .push(Finding::new(FindingKind::UnexplainedExit, text, evidence));
     }
 }
 

@@ -7,9 +7,7 @@ use std::cell::LazyCell;
 use crate::judge::account::{Account, Deletion};
 use crate::judge::hops::Hops;
 use crate::judge::sight::Fork;
-use crate::judge::{Evidence, Ledger, Share, Violation};
-
-pub(super) const NAME: &str = "deleted only after a durable end";
+use crate::judge::{Evidence, Ledger, Rule, Share, Violation};
 
 pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Violation> {
     // Where no end is known, none is missing.
@@ -70,7 +68,7 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
                 "any end of its job was durable"
             };
             violations.push(Violation {
-                invariant: NAME,
+                rule: Rule::EarlyDelete,
                 text: format!("a copy of {share} was deleted before {before}"),
                 evidence: vec![deletion.began, deletion.at],
             });
@@ -109,7 +107,7 @@ mod tests {
     fn told(story: &Story) -> Vec<String> {
         let judged = story.judged();
         let violations = judged.violations.into_iter();
-        let of_rule = violations.filter(|violation| violation.invariant == NAME);
+        let of_rule = violations.filter(|violation| violation.rule == Rule::EarlyDelete);
         of_rule.map(|violation| violation.text).collect()
     }
 
@@ -222,7 +220,7 @@ mod tests {
             .deleted("M1", "again")
             .quiet();
         assert_eq!(told(&story).len(), 1);
-        assert!(story.broken_rules().contains(&"nothing is lost"));
+        assert!(story.broken_rules().contains(&Rule::MessageLost));
     }
 
     #[test]

@@ -10,9 +10,7 @@ use rustc_hash::FxHashMap;
 use crate::history::{Blob, Entry, Event};
 use crate::ids::MessageName;
 use crate::judge::attempts::Attempts;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "a record at the attempt limit is true";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let attempts = evidence.manifest.attempts.as_ref();
@@ -50,7 +48,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         };
         let mut convict = |text: String| {
             violations.push(Violation {
-                invariant: NAME,
+                rule: Rule::WrongExhaustionRecord,
                 text: format!(
                     "{message} ended at the limit of its attempts, which is {limit}; {text}"
                 ),
@@ -161,7 +159,7 @@ mod tests {
             let record = read(Some(counted), Some(b"content"), Some("weighing"));
             let story = put_aside(2, "worn out").then(record);
             convicted(&story, &format!("{counted} counted"));
-            assert_eq!(story.broken_rules(), [NAME]);
+            assert_eq!(story.broken_rules(), [Rule::WrongExhaustionRecord]);
         }
         let record = read(None, Some(b"content"), Some("weighing"));
         convicted(

@@ -1,9 +1,7 @@
 //! Consumption stops only in a scenario that expects it.
 
 use crate::history::Event;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "consumption stops only as expected";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let stopped = evidence
@@ -28,7 +26,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             Event::Stage {
                 stage, incarnation, ..
             } if stage == stopped => Some(Violation {
-                invariant: NAME,
+                rule: Rule::UnexpectedStop,
                 text: format!("{incarnation} stopped consumption"),
                 evidence: vec![entry.seq],
             }),

@@ -5,17 +5,18 @@
 //! finished jobs is certain where there are more of them than copies that may be of others.
 
 use super::super::totals::last_counted;
-use crate::judge::{Evidence, Ledger, Share, Violation};
+use crate::history::CountSource;
+use crate::judge::{Evidence, Ledger, Rule, Share, Violation};
 use crate::manifest::built_in_totals::DEAD_LETTERS;
-
-pub(super) const NAME: &str = "finished work is no dead letter";
 
 /// So many are named.
 const NAMED: usize = 5;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let figures = last_counted(evidence);
-    let dead = figures.get(DEAD_LETTERS).and_then(|of| of.get("claim"));
+    let dead = figures
+        .get(DEAD_LETTERS)
+        .and_then(|of| of.get(&CountSource::Claim));
     let Some((dead, counted)) = dead.and_then(|of| of.get("")).copied() else {
         return Vec::new();
     };
@@ -58,7 +59,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .iter()
         .filter_map(|share| share.account.ends.last());
     vec![Violation {
-        invariant: NAME,
+        rule: Rule::FinishedDeadLetter,
         text,
         evidence: ends
             .map(|(at, _)| *at)
@@ -96,13 +97,15 @@ mod tests {
     #[test]
     fn a_copy_of_a_finished_job_among_the_dead_is_named() {
         let story = ended_and_kept("M1").quiet();
-        let dead = story.clone().counted(DEAD_LETTERS, None, "claim", 1);
+        let dead = story
+            .clone()
+            .counted(DEAD_LETTERS, None, CountSource::Claim, 1);
         assert_eq!(
             told(&dead),
             ["M1 ended, and a dead-letter queue holds a copy"]
         );
         // It lies in its own queue still, which is another matter.
-        assert!(told(&story.counted(DEAD_LETTERS, None, "claim", 0)).is_empty());
+        assert!(told(&story.counted(DEAD_LETTERS, None, CountSource::Claim, 0)).is_empty());
     }
 
     #[test]
@@ -112,8 +115,15 @@ mod tests {
             .sent("M2", "other")
             .delivered("M2", "other")
             .quiet();
-        assert!(told(&story.clone().counted(DEAD_LETTERS, None, "claim", 1)).is_empty());
-        let both = told(&story.counted(DEAD_LETTERS, None, "claim", 2));
+        assert!(
+            told(
+                &story
+                    .clone()
+                    .counted(DEAD_LETTERS, None, CountSource::Claim, 1)
+            )
+            .is_empty()
+        );
+        let both = told(&story.counted(DEAD_LETTERS, None, CountSource::Claim, 2));
         assert_eq!(both, ["M1 ended, and a dead-letter queue holds a copy"]);
     }
 
@@ -121,9 +131,19 @@ mod tests {
     fn it_is_a_warning_and_breaks_no_rule() {
         let story = ended_and_kept("M1")
             .quiet()
-            .counted(DEAD_LETTERS, None, "claim", 1);
+            .counted(DEAD_LETTERS, None, CountSource::Claim, 1);
         let judged = story.judged();
-        assert!(!judged.violations.iter().any(|one| one.invariant == NAME));
-        assert!(judged.warnings.iter().any(|one| one.invariant == NAME));
+        assert!(
+            !judged
+                .violations
+                .iter()
+                .any(|one| one.rule == Rule::FinishedDeadLetter)
+        );
+        assert!(
+            judged
+                .warnings
+                .iter()
+                .any(|one| one.rule == Rule::FinishedDeadLetter)
+        );
     }
 }

@@ -10,9 +10,7 @@ use rustc_hash::FxHashMap;
 
 use crate::history::{Entry, Event};
 use crate::ids::{CallId, MessageName};
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "in order within a group";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 /// A message in its group.
 struct GroupPosition<'e> {
@@ -71,7 +69,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 let together = received_together(&received, earlier.copy, later.copy, *ended);
                 let Some(together) = together else { continue };
                 violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::GroupOutOfOrder,
                     text: format!(
                         "{} ended ({end}) before {}, which stands before it in the group `{group}` \
                          of {queue} and was received with it",
@@ -185,7 +183,7 @@ fn calls_of_ends(evidence: Evidence<'_>) -> BTreeMap<u64, CallId> {
 
 #[cfg(test)]
 mod tests {
-    use super::NAME;
+    use super::Rule;
     use crate::history::Event;
     use crate::ids::{Author, CallId};
     use crate::judge::story::{Story, packer};
@@ -230,7 +228,7 @@ mod tests {
     }
 
     fn breaks(story: &Story) -> bool {
-        story.broken_rules().contains(&NAME)
+        story.broken_rules().contains(&Rule::GroupOutOfOrder)
     }
 
     #[test]

@@ -9,9 +9,7 @@ use rustc_hash::FxHashMap;
 
 use crate::history::Event;
 use crate::ids::{CallId, Incarnation};
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "a lost message comes back in time";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     // By call: what a receive asks for, and what a fault made of any call.
@@ -66,7 +64,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 if left > Duration::from_secs(*allowed) {
                     let whose = message.as_ref().map_or(message_id.as_str(), |m| m.as_str());
                     violations.push(Violation {
-                        invariant: NAME,
+                        rule: Rule::VisibilityTooLong,
                         text: format!(
                             "{whose} would have stayed hidden for {} s after {owner} was gone; its queue hides for {allowed} s",
                             left.as_secs()
@@ -117,7 +115,7 @@ mod tests {
     #[test]
     fn ten_hours_after_its_owner_is_too_long() {
         let told = hidden(36_000, true).judged().violations;
-        assert_eq!(told[0].invariant, NAME);
+        assert_eq!(told[0].rule, Rule::VisibilityTooLong);
         assert!(
             told[0].text.contains("35999 s after packer-1#1 was gone"),
             "{told:?}"
@@ -135,7 +133,7 @@ mod tests {
         let mut events = hidden(30, true).events().to_vec();
         let (call, seconds) = (CallId(90), 43_200);
         events.insert(1, Event::Lengthened { call, seconds });
-        assert_eq!(Story::of(events).broken_rules(), [NAME]);
+        assert_eq!(Story::of(events).broken_rules(), [Rule::VisibilityTooLong]);
     }
 
     #[test]
@@ -161,6 +159,6 @@ mod tests {
                 owner: packer(1),
                 allowed: Some(30),
             });
-        assert_eq!(story.broken_rules(), [NAME]);
+        assert_eq!(story.broken_rules(), [Rule::VisibilityTooLong]);
     }
 }

@@ -1,5 +1,7 @@
-//! Rules that every history must satisfy, whatever its scenario says. One rule a
-//! file; each is a pure function that gives back what breaks it.
+//! Rules that every history must satisfy, whatever its scenario says.
+//!
+//! Each rule is a pure function in its own file. To add one, write the file, declare its module,
+//! and add a row to `rules!` below. A test then asks for its row in `docs/rule-ids.md`.
 
 mod after_quiet;
 mod always;
@@ -28,91 +30,107 @@ mod two_owners;
 mod write_for_nobody;
 mod write_once;
 
-use super::{Evidence, Ledger, Violation};
+use std::fmt;
+
+use super::{Evidence, Ground, Ledger, Violation};
 use crate::manifest::{Findings, Level};
 
-/// All rules, by name.
-pub const ALL: &[(&str, Rule)] = &[
-    (delete_after_end::NAME, delete_after_end::check),
-    (conservation::NAME, conservation::check),
-    (one_end::NAME, one_end::check),
-    (write_once::NAME, write_once::check),
-    (write_for_nobody::NAME, write_for_nobody::check),
-    (order::NAME, order::check),
-    (pause::NAME, pause::check),
-    (concurrency::NAME, concurrency::check),
-    (open_attempts::NAME, open_attempts::check),
-    (expected_stop::NAME, expected_stop::check),
-    (exhausted::NAME, exhausted::check),
-    (received::NAME, received::check),
-    (told::NAME, told::check),
-    (always::NAME, always::check),
-    (group_order::NAME, group_order::check),
-    (after_quiet::NAME, after_quiet::check),
-    (hidden::NAME, hidden::check),
-    (receipts::NAME, receipts::check),
-    (observed::NAME, observed::check),
-];
+/// Returns the violations of one rule.
+type Check = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
 
-/// What a system may do and be right all the same, each with what its manifest makes of it.
-pub const FINDINGS: &[(&str, Chosen, Rule)] = &[
-    (two_owners::NAME, |of| of.two_owners, two_owners::check),
-    (redelivery::NAME, |of| of.redelivery, redelivery::check),
-    (
-        finished_dead_letter::NAME,
-        |of| of.finished_dead_letter,
-        finished_dead_letter::check,
-    ),
-];
-
-/// What a manifest makes of a finding.
-pub type Chosen = fn(&Findings) -> Level;
-
-/// Whether what breaks this rule is something that was not seen.
-pub(super) fn rests_on_absence(rule: &str) -> bool {
-    [
-        claims::NAME,
-        conservation::NAME,
-        delete_after_end::NAME,
-        order::NAME,
-        received::NAME,
-        exhausted::NAME,
-        told::NAME,
-        observed::NAME,
-        write_once::NEVER,
-    ]
-    .contains(&rule)
+/// When a rule is checked.
+enum Checked {
+    /// In every history. A violation fails the scenario.
+    Always(Check),
+    /// At the level that the manifest's `findings` sets.
+    Configured(fn(&Findings) -> Level, Check),
+    /// By another rule's check, or by a pass that needs more than the history and the ledger.
+    Elsewhere,
 }
 
-/// A rule.
-pub type Rule = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
+macro_rules! rules {
+    ($($rule:ident $id:literal $ground:ident $checked:expr;)*) => {
+        /// An invariant that a history can violate. `docs/rule-ids.md` describes each one.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Rule {
+            $(#[doc = concat!("`", $id, "`")] $rule,)*
+        }
 
-/// Everything in this history that breaks a rule.
-pub fn violations(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    let is_strict = evidence.manifest.findings.early_delete == Level::Fail;
-    ALL.iter()
-        .filter(|(name, _)| is_strict || *name != delete_after_end::NAME)
-        .map(|(_, check)| check)
-        .chain(found_as(evidence, Level::Fail))
+        impl Rule {
+            /// All rules, in the order in which their violations are reported.
+            pub const ALL: &[Self] = &[$(Self::$rule),*];
+
+            /// The stable ID that is shown in terminal output and JSON.
+            pub fn id(self) -> &'static str {
+                match self {
+                    $(Self::$rule => $id,)*
+                }
+            }
+
+            /// Whether a violation rests on an observed event or on a missing one.
+            pub fn ground(self) -> Ground {
+                match self {
+                    $(Self::$rule => Ground::$ground,)*
+                }
+            }
+
+            fn checked(self) -> Checked {
+                use Checked::{Always, Configured, Elsewhere};
+                match self {
+                    $(Self::$rule => $checked,)*
+                }
+            }
+        }
+    };
+}
+
+rules! {
+    EarlyDelete "early-delete" Missed Configured(|levels| levels.early_delete, delete_after_end::check);
+    MessageLost "message-lost" Missed Always(conservation::check);
+    DuplicateTerminalState "duplicate-terminal-state" Seen Always(one_end::check);
+    DuplicateWrite "duplicate-write" Seen Always(write_once::check);
+    MissingWrite "missing-write" Missed Elsewhere;
+    UnattributedWrite "unattributed-write" Seen Always(write_for_nobody::check);
+    StageOutOfOrder "stage-out-of-order" Missed Always(order::check);
+    ReceiveWhilePaused "receive-while-paused" Seen Always(pause::check);
+    ConcurrencyNotRestored "concurrency-not-restored" Seen Always(concurrency::check);
+    OrphanedAttempt "orphaned-attempt" Seen Always(open_attempts::check);
+    UnexpectedStop "unexpected-stop" Seen Always(expected_stop::check);
+    WrongExhaustionRecord "wrong-exhaustion-record" Missed Always(exhausted::check);
+    AttemptWithoutReceive "attempt-without-receive" Missed Always(received::check);
+    WrongJobId "wrong-job-id" Missed Always(told::check);
+    FixedTotalViolated "fixed-total-violated" Seen Always(always::check);
+    GroupOutOfOrder "group-out-of-order" Seen Always(group_order::check);
+    ActivityAfterIdle "activity-after-idle" Seen Always(after_quiet::check);
+    VisibilityTooLong "visibility-too-long" Seen Always(hidden::check);
+    StaleReceiptReused "stale-receipt-reused" Seen Always(receipts::check);
+    TerminalStateMismatch "terminal-state-mismatch" Missed Always(observed::check);
+    TwoOwners "two-owners" Seen Configured(|levels| levels.two_owners, two_owners::check);
+    Redelivery "redelivery" Seen Configured(|levels| levels.redelivery, redelivery::check);
+    FinishedDeadLetter "finished-dead-letter" Seen Configured(|levels| levels.finished_dead_letter, finished_dead_letter::check);
+    UnexpectedExit "unexpected-exit" Seen Elsewhere;
+    TotalMismatch "total-mismatch" Missed Elsewhere;
+    StepFailed "step-failed" Seen Elsewhere;
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.id())
+    }
+}
+
+/// Runs the checks that have this level under the manifest.
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Vec<Violation> {
+    let findings = &evidence.manifest.findings;
+    Rule::ALL
+        .iter()
+        .filter_map(|rule| match rule.checked() {
+            Checked::Always(check) => (level == Level::Fail).then_some(check),
+            Checked::Configured(of, check) => (level == of(findings)).then_some(check),
+            Checked::Elsewhere => None,
+        })
         .flat_map(|check| check(evidence, ledger))
         .collect()
-}
-
-/// Everything in this history that is worth a word, and breaks no rule.
-pub fn warnings(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    let is_told = evidence.manifest.findings.early_delete == Level::Warn;
-    found_as(evidence, Level::Warn)
-        .copied()
-        .chain(is_told.then_some(delete_after_end::check as Rule))
-        .flat_map(|check| check(evidence, ledger))
-        .collect()
-}
-
-/// What the manifest makes so much of.
-fn found_as(evidence: Evidence<'_>, wanted: Level) -> impl Iterator<Item = &'static Rule> {
-    let chosen =
-        move |(_, level, _): &&(&str, Chosen, Rule)| level(&evidence.manifest.findings) == wanted;
-    FINDINGS.iter().filter(chosen).map(|(_, _, check)| check)
 }
 
 #[cfg(test)]

@@ -2,9 +2,7 @@
 //! may have been another message's row, or may be gone again.
 
 use crate::history::Event;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "the system knows of the end";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -37,7 +35,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 .rfind(|(at, name)| *at < entry.seq && name == end)
         });
         violations.push(Violation {
-            invariant: NAME,
+            rule: Rule::TerminalStateMismatch,
             text: match value {
                 Some(value) => format!(
                     "{message} ended as `{end}`, and its `{observation}` reads {value:?}{expected}"

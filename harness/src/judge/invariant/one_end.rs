@@ -5,9 +5,7 @@ use std::cell::LazyCell;
 
 use crate::judge::hops::Hops;
 use crate::judge::sight::Fork;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "one end for each series";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let hops = LazyCell::new(|| Hops::of(evidence, ledger));
@@ -31,7 +29,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                     text += " (where each queue has work of its own, `of` gives each an end: docs/queues.md)";
                 }
                 violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::DuplicateTerminalState,
                     text,
                     evidence: ends.iter().map(|(seq, _)| *seq).collect(),
                 });

@@ -1,9 +1,7 @@
 //! Once things are quiet no attempt is open without a living owner.
 
 use crate::history::Event;
-use crate::judge::{Evidence, Ledger, OWNERLESS, Violation};
-
-pub(super) const NAME: &str = "no attempt is open without an owner";
+use crate::judge::{Evidence, Ledger, OWNERLESS, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let last = evidence
@@ -16,7 +14,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         });
     match last {
         Some((seq, count)) if count > 0 => vec![Violation {
-            invariant: NAME,
+            rule: Rule::OrphanedAttempt,
             text: format!("{count} attempts are open and nobody alive works on them"),
             evidence: vec![seq],
         }],
@@ -27,6 +25,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::history::CountSource;
     use crate::judge::story::{MANIFEST, Story};
 
     fn broken(story: &Story) -> usize {
@@ -40,15 +39,17 @@ mod tests {
 
     #[test]
     fn an_attempt_that_nobody_works_on_is_wrong() {
-        let story = Story::new().quiet().counted(OWNERLESS, None, "claim", 1);
+        let story = Story::new()
+            .quiet()
+            .counted(OWNERLESS, None, CountSource::Claim, 1);
         assert_eq!(broken(&story), 1);
     }
 
     #[test]
     fn the_last_count_decides() {
         let story = Story::new()
-            .counted(OWNERLESS, None, "claim", 1)
-            .counted(OWNERLESS, None, "claim", 0);
+            .counted(OWNERLESS, None, CountSource::Claim, 1)
+            .counted(OWNERLESS, None, CountSource::Claim, 0);
         assert_eq!(broken(&story), 0);
     }
 }

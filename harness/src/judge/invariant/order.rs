@@ -5,9 +5,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
 use crate::ids::{MessageName, StageName};
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "stages in their order";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let mut passed: FxHashSet<(&StageName, &MessageName)> = FxHashSet::default();
@@ -35,7 +33,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                     .as_ref()
                     .map_or("something unknown", MessageName::as_str);
                 violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::StageOutOfOrder,
                     text: format!("{who} passed {stage} without {}", order.after),
                     evidence: vec![entry.seq],
                 });

@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::history::Event;
 use crate::ids::Incarnation;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "nothing is received in a pause";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let Some(consumption) = &evidence.manifest.consumption else {
@@ -39,7 +37,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 let allowed = consumption.probes as usize + usize::from(!later);
                 if so_far.len() == allowed + 1 {
                     violations.push(Violation {
-                        invariant: NAME,
+                        rule: Rule::ReceiveWhilePaused,
                         text: format!("{incarnation} began {} receives while consumption was paused or stopped", so_far.len()),
                         evidence: std::iter::once(begun)
                             .chain(so_far.iter().copied())

@@ -9,9 +9,7 @@ use rustc_hash::FxHashMap;
 
 use crate::history::Event;
 use crate::ids::{Author, CallId};
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "no receipt is touched after its end";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 /// How many calls may have been on their way.
 const ON_THEIR_WAY: usize = 1;
@@ -54,7 +52,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         .into_iter()
         .filter(|(_, places)| places.len() > ON_THEIR_WAY)
         .map(|(receipt, places)| Violation {
-            invariant: NAME,
+            rule: Rule::StaleReceiptReused,
             text: format!(
                 "a receipt was touched {} times after it was deleted or given back",
                 places.len()
@@ -124,7 +122,7 @@ mod tests {
     }
 
     fn broken(story: &Story) -> bool {
-        story.broken_rules().contains(&NAME)
+        story.broken_rules().contains(&Rule::StaleReceiptReused)
     }
 
     #[test]

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "no attempt without a receive";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let Some(witness) = evidence.manifest.attempts_witness() else {
@@ -54,7 +52,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         let count = starts().position(|start| unused.next().is_none_or(|at| at > start))?;
         let started = count + 1;
         Some(Violation {
-            invariant: NAME,
+            rule: Rule::AttemptWithoutReceive,
             text: format!(
                 "{message} was received {count} times, and {started} attempts were started"
             ),
@@ -91,9 +89,12 @@ mod tests {
     #[test]
     fn two_attempts_on_one_receive_are_wrong() {
         let story = received().passed("tried", "M1");
-        assert_eq!(story.broken_rules(), [NAME]);
+        assert_eq!(story.broken_rules(), [Rule::AttemptWithoutReceive]);
         // Once for each message, however often.
-        assert_eq!(story.passed("tried", "M1").broken_rules(), [NAME]);
+        assert_eq!(
+            story.passed("tried", "M1").broken_rules(),
+            [Rule::AttemptWithoutReceive]
+        );
     }
 
     #[test]
@@ -103,13 +104,16 @@ mod tests {
             .sent("M1", "copy")
             .passed("tried", "M1")
             .delivered("M1", "copy");
-        assert_eq!(story.broken_rules(), [NAME]);
+        assert_eq!(story.broken_rules(), [Rule::AttemptWithoutReceive]);
     }
 
     #[test]
     fn receives_of_another_message_do_not_count() {
         let story = received().sent("M2", "other").delivered("M2", "other");
-        assert_eq!(story.passed("tried", "M1").broken_rules(), [NAME]);
+        assert_eq!(
+            story.passed("tried", "M1").broken_rules(),
+            [Rule::AttemptWithoutReceive]
+        );
     }
 
     #[test]

@@ -13,9 +13,7 @@ use rustc_hash::FxHashMap;
 use super::super::disturbance::Disturbance;
 use crate::history::{Entry, Event};
 use crate::ids::{Author, CallId, Incarnation, MessageName};
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "a message in hand is not delivered again";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 /// A delivery that is not over.
 struct Hold<'e> {
@@ -53,7 +51,7 @@ struct Followed<'e> {
 impl Followed<'_> {
     fn violation(&self) -> Violation {
         Violation {
-            invariant: NAME,
+            rule: Rule::Redelivery,
             text: format!(
                 "{} was delivered to {} {:.1} s after {} had received it, which had it in hand still, and no fault had struck",
                 self.name,
@@ -303,7 +301,7 @@ mod tests {
     fn told(story: &Story) -> Vec<String> {
         let found = story.judged().warnings.into_iter();
         found
-            .filter(|one| one.invariant == NAME)
+            .filter(|one| one.rule == Rule::Redelivery)
             .map(|one| one.text)
             .collect()
     }
@@ -317,7 +315,7 @@ mod tests {
             told[0].contains("M1 was delivered to packer-2#1 0.0 s after packer-1#1"),
             "{told:?}"
         );
-        assert!(!story.broken_rules().contains(&NAME));
+        assert!(!story.broken_rules().contains(&Rule::Redelivery));
     }
 
     #[test]

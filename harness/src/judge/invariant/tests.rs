@@ -1,14 +1,14 @@
 //! Each rule with histories that it must reject, beside those that it must accept.
 
-use super::{conservation, delete_after_end, one_end, order, told, write_once};
+use super::Rule;
 use crate::judge::story::{Story, packer};
 use crate::manifest::Submit;
 
 fn accepts(story: &Story) {
-    assert_eq!(story.broken_rules(), Vec::<&str>::new(), "{story:#?}");
+    assert_eq!(story.broken_rules(), [], "{story:#?}");
 }
 
-fn rejects(story: &Story, rule: &str) {
+fn rejects(story: &Story, rule: Rule) {
     assert!(story.broken_rules().contains(&rule), "{story:#?}");
 }
 
@@ -44,7 +44,7 @@ mod deletion {
             .wrote("M1")
             .deleted("M1", "copy")
             .passed("shipped", "M1");
-        rejects(&story, delete_after_end::NAME);
+        rejects(&story, Rule::EarlyDelete);
     }
 
     #[test]
@@ -58,7 +58,7 @@ mod deletion {
             .called(&packer(1), "DeleteMessage orders");
         let call = story.last_call();
         let story = story.passed("shipped", "M1").deleted_by(call, "M1", "copy");
-        rejects(&story, delete_after_end::NAME);
+        rejects(&story, Rule::EarlyDelete);
     }
 
     #[test]
@@ -79,7 +79,7 @@ mod deletion {
             .passed("shipped", "M1")
             .deleted("M1", "second");
         accepts(&ended);
-        rejects(&replayed().deleted("M1", "second"), delete_after_end::NAME);
+        rejects(&replayed().deleted("M1", "second"), Rule::EarlyDelete);
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod conserving {
             .delivered("M1", "copy")
             .deleted("M1", "copy")
             .quiet();
-        rejects(&story, conservation::NAME);
+        rejects(&story, Rule::MessageLost);
     }
 
     #[test]
@@ -128,13 +128,13 @@ mod conserving {
             .delivered("M1", "copy")
             .deleted("M1", "copy")
             .quiet();
-        assert!(!story.broken_rules().contains(&conservation::NAME));
+        assert!(!story.broken_rules().contains(&Rule::MessageLost));
     }
 
     #[test]
     fn a_message_that_no_queue_ever_got_is_lost_once_all_is_quiet() {
         accepts(&Story::new().accepted("M1"));
-        rejects(&Story::new().accepted("M1").quiet(), conservation::NAME);
+        rejects(&Story::new().accepted("M1").quiet(), Rule::MessageLost);
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod conserving {
             .deleted("M1", "first")
             .passed("tried-again", "M1")
             .quiet();
-        rejects(&story, conservation::NAME);
+        rejects(&story, Rule::MessageLost);
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod ends {
     fn the_same_one_twice_is_wrong() {
         rejects(
             &Story::new().shipped("M1").passed("shipped", "M1"),
-            one_end::NAME,
+            Rule::DuplicateTerminalState,
         );
     }
 
@@ -187,7 +187,7 @@ mod ends {
     fn two_different_ones_are_wrong() {
         rejects(
             &Story::new().shipped("M1").passed("put-aside", "M1"),
-            one_end::NAME,
+            Rule::DuplicateTerminalState,
         );
     }
 
@@ -197,7 +197,7 @@ mod ends {
             .wrote("M1")
             .passed("shipped", "M1")
             .passed("put-aside", "M1");
-        rejects(&story, one_end::NAME);
+        rejects(&story, Rule::DuplicateTerminalState);
     }
 }
 
@@ -206,7 +206,10 @@ mod writing {
 
     #[test]
     fn twice_in_a_series_is_wrong() {
-        rejects(&Story::new().shipped("M1").wrote("M1"), write_once::NAME);
+        rejects(
+            &Story::new().shipped("M1").wrote("M1"),
+            Rule::DuplicateWrite,
+        );
     }
 
     #[test]
@@ -217,7 +220,7 @@ mod writing {
             .passed("tried", "M1")
             .passed("shipped", "M1")
             .deleted("M1", "copy");
-        rejects(&story, write_once::NEVER);
+        rejects(&story, Rule::MissingWrite);
     }
 
     #[test]
@@ -228,7 +231,7 @@ mod writing {
             .passed("tried", "M1")
             .passed("shipped", "M1")
             .wrote("M1");
-        rejects(&story, write_once::NEVER);
+        rejects(&story, Rule::MissingWrite);
     }
 
     #[test]
@@ -296,7 +299,7 @@ mod writing {
             .accepted("M1")
             .sent("M1", "copy")
             .wrote("M1");
-        rejects(&story, write_once::NAME);
+        rejects(&story, Rule::DuplicateWrite);
     }
 }
 
@@ -312,7 +315,7 @@ mod ordering {
             .passed("shipped", "M1")
             .passed("tried", "M1")
             .deleted("M1", "copy");
-        rejects(&story, order::NAME);
+        rejects(&story, Rule::StageOutOfOrder);
     }
 
     #[test]
@@ -323,7 +326,7 @@ mod ordering {
             .sent("M1", "copy")
             .wrote("M1")
             .passed("shipped", "M1");
-        rejects(&story, order::NAME);
+        rejects(&story, Rule::StageOutOfOrder);
     }
 }
 
@@ -350,25 +353,25 @@ mod telling {
         let story = made(Story::new(), "M1");
         let story = told(story, "M1", job("M1"));
         let broken = told(story, "M1", job("M1")).broken_rules();
-        assert!(!broken.contains(&told::NAME), "{broken:?}");
+        assert!(!broken.contains(&Rule::WrongJobId), "{broken:?}");
     }
 
     #[test]
     fn of_the_job_of_another_is_wrong() {
         let story = made(made(Story::new(), "M1"), "M2");
-        rejects(&told(story, "M2", job("M1")), told::NAME);
+        rejects(&told(story, "M2", job("M1")), Rule::WrongJobId);
     }
 
     #[test]
     fn of_a_job_that_is_nobodys_is_wrong_where_ids_are_seen() {
         let story = made(Story::new(), "M1");
-        rejects(&told(story, "M1", "nobody's".to_owned()), told::NAME);
+        rejects(&told(story, "M1", "nobody's".to_owned()), Rule::WrongJobId);
     }
 
     #[test]
     fn two_clients_of_one_job_is_wrong_where_no_id_is_seen() {
         let story = told(Story::new(), "M1", job("M1"));
-        rejects(&told(story, "M2", job("M1")), told::NAME);
+        rejects(&told(story, "M2", job("M1")), Rule::WrongJobId);
     }
 
     #[test]
@@ -384,7 +387,7 @@ mod telling {
                 manifest: &manifest,
                 entries: &entries,
             };
-            told::check(evidence, &Ledger::of(evidence))
+            crate::judge::invariant::told::check(evidence, &Ledger::of(evidence))
         };
         let early = told(Story::new(), "M1", job("M1")).passed("tried", "M1");
         assert_eq!(judged(&early).len(), 1);

@@ -4,10 +4,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
 use crate::ids::MessageName;
-use crate::judge::{Evidence, Ledger, Violation};
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 use crate::stage::JOB;
-
-pub(super) const NAME: &str = "a client is told of its own durable job";
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let made = jobs_made(evidence);
@@ -38,7 +36,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         };
         let mut violate = |text, evidence| {
             violations.push(Violation {
-                invariant: NAME,
+                rule: Rule::WrongJobId,
                 text,
                 evidence,
             });

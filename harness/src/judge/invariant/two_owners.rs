@@ -8,12 +8,10 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
-use crate::judge::{Evidence, Ledger, Violation};
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 use crate::manifest::{Binding, Manifest, Pattern, RowChange, Witness};
 use crate::protocol::http;
 use crate::tap::Side;
-
-pub(super) const NAME: &str = "one owner works on a job";
 
 /// From a delivery of a job to the last change that its owner made for it since.
 struct Tenure<'e> {
@@ -49,7 +47,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         });
         if let Some((one, other)) = overlaps {
             violations.push(Violation {
-                invariant: NAME,
+                rule: Rule::TwoOwners,
                 text: format!(
                     "{} and {} worked on {message} at once: the second received it while the first had not done with it",
                     one.owner, other.owner
@@ -266,7 +264,7 @@ mod tests {
     fn told(story: &Story) -> Vec<String> {
         let found = story.judged().warnings.into_iter();
         found
-            .filter(|one| one.invariant == NAME)
+            .filter(|one| one.rule == Rule::TwoOwners)
             .map(|one| one.text)
             .collect()
     }
@@ -277,7 +275,7 @@ mod tests {
         let told = told(&story);
         assert_eq!(told.len(), 1, "{told:?}");
         assert!(told[0].starts_with("packer-1#1 and packer-2#1 worked on M1 at once"));
-        assert!(!story.broken_rules().contains(&NAME));
+        assert!(!story.broken_rules().contains(&Rule::TwoOwners));
     }
 
     #[test]

@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::history::Event;
 use crate::ids::DependencyName;
-use crate::judge::{Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "an outside write is some job's";
+use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let entries = evidence.entries;
@@ -36,7 +34,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             group: None,
             ..
         } if named.contains(&(dependency, route.as_str())) => Some(Violation {
-            invariant: NAME,
+            rule: Rule::UnattributedWrite,
             text: format!(
                 "`{dependency}` performed `{route}` for a request that carries nothing: it is no job's"
             ),

@@ -7,11 +7,7 @@ use rustc_hash::FxHashMap;
 
 use crate::history::Event;
 use crate::ids::MessageName;
-use crate::judge::{Account, Evidence, Ledger, Violation};
-
-pub(super) const NAME: &str = "the outside write happens once";
-/// The rule that the end of a message may require its write.
-pub(super) const NEVER: &str = "an end rests on its outside write";
+use crate::judge::{Account, Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -33,7 +29,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                     format!(" at {route}")
                 };
                 violations.push(Violation {
-                    invariant: NAME,
+                    rule: Rule::DuplicateWrite,
                     text: format!(
                         "the outside write of {message}{at} was performed {} times",
                         writes.len()
@@ -48,7 +44,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         // Where the job cannot be told at all it is the harness that does not see.
         let Some(job) = job else { continue };
         violations.push(Violation {
-            invariant: NAME,
+            rule: Rule::DuplicateWrite,
             text: format!("an outside write was performed for {job:?}, which is no message's"),
             evidence: vec![*at],
         });
@@ -76,7 +72,7 @@ fn never(
             places.push(String::new());
         }
         violations.extend(places.into_iter().map(|at| Violation {
-            invariant: NEVER,
+            rule: Rule::MissingWrite,
             text: format!("{message} ended as {end} and its outside write{at} was not performed"),
             evidence: vec![*ended],
         }));
@@ -102,7 +98,7 @@ fn groups(evidence: Evidence<'_>) -> Vec<Violation> {
     let twice = writes.into_iter().filter(|(_, writes)| writes.len() > 1);
     twice
         .map(|((route, group), writes)| Violation {
-            invariant: NAME,
+            rule: Rule::DuplicateWrite,
             text: format!(
                 "the outside write for the group {group:?} at {route} was performed {} times",
                 writes.len()

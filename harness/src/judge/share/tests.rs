@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::history::Event;
+use crate::history::{CountSource, Event};
 use crate::ids::{Author, Incarnation, MessageName};
 use crate::judge::story::Story;
-use crate::judge::{Evidence, Judgement, Ledger, Verdict, judge};
+use crate::judge::{Evidence, Judgement, Ledger, Rule, Verdict, judge};
 use crate::manifest::built_in_totals::DEAD_LETTERS;
 use crate::manifest::{Manifest, ManifestError};
 
@@ -168,8 +168,8 @@ fn doubted(altered: Altered<'_>, story: Story, says: &str) {
     let judged = judged(altered, &story.quiet());
     assert_eq!(judged.verdict, Verdict::Error, "{judged:?}");
     assert!(judged.doubts[0].text.contains(says), "{judged:?}");
-    let rules: Vec<&str> = judged.violations.iter().map(|it| it.invariant).collect();
-    assert!(rules.iter().all(|it| *it == "nothing is lost"), "{rules:?}");
+    let rules: Vec<Rule> = judged.violations.iter().map(|it| it.rule).collect();
+    assert!(rules.iter().all(|it| *it == Rule::MessageLost), "{rules:?}");
 }
 
 const AUDIT_LOST: [&str; 2] = [
@@ -284,7 +284,9 @@ fn a_job_that_is_put_back_for_one_subscriber_stays_ended_for_the_other() {
 #[test]
 fn a_dead_letter_is_finished_work_by_the_end_of_its_own_subscriber() {
     let warnings = |story: Story| {
-        let counted = story.quiet().counted(DEAD_LETTERS, None, "claim", 1);
+        let counted = story
+            .quiet()
+            .counted(DEAD_LETTERS, None, CountSource::Claim, 1);
         judged(&[], &counted).warnings.len()
     };
     let taken = by_one_call().packs().takes("auditor", "audit");

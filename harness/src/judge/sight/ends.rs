@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashSet;
 
 use super::{listed, named};
-use crate::history::{Entry, Event};
+use crate::history::{CountSource, Entry, Event};
 use crate::ids::{Author, CallId, DependencyName, MessageName, StageName};
 use crate::judge::totals::last_counted;
-use crate::judge::{Evidence, Finding, Ledger};
+use crate::judge::{Evidence, Finding, FindingKind, Ledger};
 use crate::manifest::{Binding, Pattern, Terminal};
 use crate::protocol::instead;
 use crate::protocol::redis::KeyPattern;
@@ -66,7 +66,7 @@ fn ends_of_nobody(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) 
                 named(&unsettled),
                 evidence.manifest.how_to_recognise_at(stage),
             );
-            Some(Finding::shown(text, places.clone()))
+            Some(Finding::new(FindingKind::TerminalStageWithoutMessage, text, places.clone()))
         })
         .collect()
 }
@@ -80,17 +80,17 @@ fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
         .iter()
         .filter_map(|(name, total)| {
             let witness = total.witness.as_ref()?;
-            let sum = |source: &str| -> Option<i64> {
-                let figures = figures.get(name.as_str())?.get(source)?;
+            let sum = |source: CountSource| -> Option<i64> {
+                let figures = figures.get(name.as_str())?.get(&source)?;
                 Some(figures.values().map(|(value, _)| value).sum())
             };
-            let claimed = sum("claim")?;
+            let claimed = sum(CountSource::Claim)?;
             let claims = |name: &str| -> Vec<u64> {
-                let claims = figures.get(name).and_then(|sources| sources.get("claim"));
+                let claims = figures.get(name).and_then(|sources| sources.get(&CountSource::Claim));
                 claims.into_iter().flatten().map(|(_, (_, seq))| *seq).collect()
             };
             let seen = witness.add.iter().any(|stage| stages.passed.contains(stage));
-            if claimed <= 0 || sum("witness").is_some_and(|seen| seen > 0) || seen || witness.add.is_empty() {
+            if claimed <= 0 || sum(CountSource::Witness).is_some_and(|seen| seen > 0) || seen || witness.add.is_empty() {
                 return None;
             }
             let bound: Vec<String> = witness.add.iter().map(|stage| bound(evidence, stage)).collect();
@@ -98,7 +98,7 @@ fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
                 "the system says `{name}` is {claimed}, and nothing that counts for it was ever seen: {}; is that call written right?",
                 bound.join(", ")
             );
-            Some(Finding::shown(text, claims(name)))
+            Some(Finding::new(FindingKind::TotalNotObserved, text, claims(name)))
         })
         .collect()
 }
@@ -113,7 +113,7 @@ fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> 
         let added = &total.witness.as_ref()?.add;
         let end = added.iter().find(|stage| evidence.manifest.is_end(stage))?;
         let sources = figures.get(name.as_str())?;
-        let (seen, claims) = (sources.get("witness")?, sources.get("claim")?);
+        let (seen, claims) = (sources.get(&CountSource::Witness)?, sources.get(&CountSource::Claim)?);
         let seen: i64 = seen.values().map(|(value, _)| value).sum();
         let claimed: i64 = claims.values().map(|(value, _)| value).sum();
         let is_explained = usize::try_from(claimed - seen) == Ok(unsettled.len());
@@ -123,7 +123,7 @@ fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> 
                 named(&unsettled),
                 bound(evidence, end)
             );
-            Finding::shown(text, claims.values().map(|(_, seq)| *seq).collect())
+            Finding::new(FindingKind::UndeclaredTerminalCall, text, claims.values().map(|(_, seq)| *seq).collect())
         })
     });
     doubts.collect()
@@ -219,7 +219,7 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
                 bound(evidence, stage),
                 listed(&places)
             );
-            Finding::shown(text, places)
+            Finding::new(FindingKind::TerminalStageNotMatched, text, places)
         })
         .collect()
 }

@@ -7,7 +7,7 @@ use rustc_hash::FxHashSet;
 use super::{listed, named};
 use crate::history::{Attribution, Event, Text};
 use crate::ids::{DependencyName, MessageName, RoleName, StageName};
-use crate::judge::{Evidence, Finding, Ledger};
+use crate::judge::{Evidence, Finding, FindingKind, Ledger};
 use crate::manifest::{Binding, Pattern};
 
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
@@ -84,7 +84,7 @@ fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
         told.join(", "),
         listed(&of_nobody)
     );
-    vec![Finding::shown(text, of_nobody)]
+    vec![Finding::new(FindingKind::JobIdNotObserved, text, of_nobody)]
 }
 
 /// Outside writes for nobody: where no job can be told nobody can be held to *once*.
@@ -100,7 +100,7 @@ fn nameless_writes(ledger: &Ledger) -> Option<Finding> {
             places.len(),
             listed(&places)
         );
-        Finding::shown(text, places)
+        Finding::new(FindingKind::WriteWithoutJob, text, places)
     })
 }
 
@@ -191,7 +191,7 @@ fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
             named(&messages),
             listed(&places)
         );
-        Finding::shown(text, places)
+        Finding::new(FindingKind::StageWithoutDelivery, text, places)
     });
     told.collect()
 }

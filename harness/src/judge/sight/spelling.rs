@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::Event;
 use crate::ids::{RoleName, StageName};
-use crate::judge::{Evidence, Finding};
+use crate::judge::{Evidence, Finding, FindingKind};
 use crate::manifest::{Binding, Stage};
 use crate::protocol::Wanted;
 use crate::shape::Shape;
@@ -72,7 +72,7 @@ pub(super) fn doubts(evidence: Evidence<'_>) -> Vec<Finding> {
             "nobody passed `{name}` ({}), and \"{meant}\" was called: spell it so, or give that call a stage of its own if they are two",
             pattern.describe()
         );
-        Some(Finding::shown(text, calls))
+        Some(Finding::new(FindingKind::MisspelledStage, text, calls))
     });
     doubts.collect()
 }

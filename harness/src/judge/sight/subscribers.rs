@@ -5,7 +5,7 @@
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
 use crate::judge::hops::{Hops, Send};
-use crate::judge::{Account, Deletion, Evidence, Finding, Ledger};
+use crate::judge::{Account, Deletion, Evidence, Finding, FindingKind, Ledger};
 use crate::manifest::{Level, Manifest};
 
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
@@ -33,7 +33,11 @@ fn unclear(evidence: Evidence<'_>, ledger: &Ledger, message: &MessageName) -> Op
         ),
         _ => return None,
     };
-    Some(Finding::shown(text, vec![at]))
+    Some(Finding::new(
+        FindingKind::AmbiguousSubscriber,
+        text,
+        vec![at],
+    ))
 }
 
 /// Tells of the first job that has a subscriber without an end.
@@ -57,7 +61,11 @@ fn unnamed(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
          deleted: name a stage for each subscriber under `terminal`, like `NAME: {{ stage: STAGE, of: {own} }}` \
          (docs/queues.md)"
     );
-    Some(Finding::shown(text, fork.sends.map(|it| it.at).to_vec()))
+    Some(Finding::new(
+        FindingKind::UndeclaredSubscriber,
+        text,
+        fork.sends.map(|it| it.at).to_vec(),
+    ))
 }
 
 fn named(manifest: &Manifest, at_server: &str) -> String {

@@ -1,6 +1,6 @@
 //! Each doubt, beside a history that gives no reason for it.
 
-use crate::history::{Attribution, Event, Shared, Text};
+use crate::history::{Attribution, CountSource, Event, Shared, Text};
 use crate::ids::{Author, ConnectionId};
 use crate::judge::story::{Story, packer};
 use crate::judge::{Finding, Verdict};
@@ -93,8 +93,8 @@ fn a_total_that_is_claimed_and_whose_stage_was_never_seen_is_written_wrong() {
     let story = received()
         .deleted("M1", "copy")
         .quiet()
-        .counted("shipments", None, "witness", 0)
-        .counted("shipments", None, "claim", 1);
+        .counted("shipments", None, CountSource::Witness, 0)
+        .counted("shipments", None, CountSource::Claim, 1);
     doubted(
         &story,
         "is 1, and nothing that counts for it was ever seen: `shipped` (a transaction with `insert into shipments`)",
@@ -102,15 +102,15 @@ fn a_total_that_is_claimed_and_whose_stage_was_never_seen_is_written_wrong() {
     let none = received()
         .deleted("M1", "copy")
         .quiet()
-        .counted("shipments", None, "witness", 0)
-        .counted("shipments", None, "claim", 0);
+        .counted("shipments", None, CountSource::Witness, 0)
+        .counted("shipments", None, CountSource::Claim, 0);
     assert_eq!(none.judged().verdict, Verdict::Failed);
     // Once it was seen the manifest is right, and the figures speak.
     let seen = Story::new()
         .shipped("M1")
         .quiet()
-        .counted("shipments", None, "witness", 1)
-        .counted("shipments", None, "claim", 2);
+        .counted("shipments", None, CountSource::Witness, 1)
+        .counted("shipments", None, CountSource::Claim, 2);
     assert_eq!(seen.judged().verdict, Verdict::Failed);
 }
 
@@ -260,8 +260,8 @@ fn an_end_more_in_the_system_for_each_message_without_one_was_made_by_another_ca
     let claiming = |claimed| {
         let second = Story::new().shipped("M2").accepted("M1").sent("M1", "copy");
         let gone = second.delivered("M1", "copy").deleted("M1", "copy").quiet();
-        let seen = gone.counted("shipments", None, "witness", 1);
-        seen.counted("shipments", None, "claim", claimed)
+        let seen = gone.counted("shipments", None, CountSource::Witness, 1);
+        seen.counted("shipments", None, CountSource::Claim, claimed)
     };
     doubted(&claiming(2), "is 2, 1 were seen, and M1 have no end");
     assert_eq!(claiming(1).judged().verdict, Verdict::Failed);

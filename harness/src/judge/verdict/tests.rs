@@ -1,17 +1,17 @@
 //! Each ground of a verdict, beside a history without it.
 
 use super::Verdict;
-use crate::history::{DeathCause, Event};
+use crate::history::{CountSource, DeathCause, Event};
 use crate::ids::FaultId;
-use crate::judge::Finding;
 use crate::judge::story::{Story, packer};
+use crate::judge::{Finding, FindingKind, Rule};
 
 fn good() -> Story {
     Story::new().shipped("M1").quiet()
 }
 
-fn texts(findings: &[Finding]) -> Vec<&str> {
-    findings.iter().map(|found| found.text.as_str()).collect()
+fn kinds(findings: &[Finding]) -> Vec<FindingKind> {
+    findings.iter().map(|found| found.kind).collect()
 }
 
 fn verdict(story: &Story) -> Verdict {
@@ -42,7 +42,7 @@ fn a_history_without_blemish_passes() {
 fn a_death_that_nothing_ordered_or_announced_is_a_violation() {
     let story = killed(good());
     assert_eq!(verdict(&story), Verdict::Failed);
-    assert_eq!(story.broken_rules(), ["no process dies unasked"]);
+    assert_eq!(story.broken_rules(), [Rule::UnexpectedExit]);
     for cause in [DeathCause::Ordered, DeathCause::Shutdown] {
         assert_eq!(verdict(&good().exited(cause, &[])), Verdict::Passed);
     }
@@ -65,12 +65,12 @@ fn a_clean_exit_that_nothing_asked_for_is_a_death_too() {
 #[test]
 fn a_claim_that_differs_from_what_was_witnessed_is_a_violation() {
     let agrees = good()
-        .counted("tries", None, "witness", 1)
-        .counted("tries", None, "claim", 1);
+        .counted("tries", None, CountSource::Witness, 1)
+        .counted("tries", None, CountSource::Claim, 1);
     assert_eq!(verdict(&agrees), Verdict::Passed);
     let differs = good()
-        .counted("tries", None, "witness", 1)
-        .counted("tries", None, "claim", 2);
+        .counted("tries", None, CountSource::Witness, 1)
+        .counted("tries", None, CountSource::Claim, 2);
     assert_eq!(verdict(&differs), Verdict::Failed);
     let text = &differs.judged().violations[0].text;
     assert_eq!(text, "tries: witnessed 1, the system says 2");
@@ -78,29 +78,36 @@ fn a_claim_that_differs_from_what_was_witnessed_is_a_violation() {
 
 #[test]
 fn a_label_that_only_one_side_knows_is_a_contradiction() {
-    for (source, other) in [("witness", "claim"), ("claim", "witness")] {
+    for (source, other) in [
+        (CountSource::Witness, CountSource::Claim),
+        (CountSource::Claim, CountSource::Witness),
+    ] {
         let story = good()
-            .counted("put aside", Some("limit"), "witness", 1)
-            .counted("put aside", Some("limit"), "claim", 1)
+            .counted("put aside", Some("limit"), CountSource::Witness, 1)
+            .counted("put aside", Some("limit"), CountSource::Claim, 1)
             .counted("put aside", Some("late"), source, 1);
-        assert_eq!(verdict(&story), Verdict::Failed, "{source} without {other}");
+        assert_eq!(
+            verdict(&story),
+            Verdict::Failed,
+            "{source:?} without {other:?}"
+        );
     }
 }
 
 #[test]
 fn only_the_latest_snapshot_is_held_against_the_claim() {
     let story = good()
-        .counted("tries", None, "witness", 1)
-        .counted("tries", None, "claim", 2)
+        .counted("tries", None, CountSource::Witness, 1)
+        .counted("tries", None, CountSource::Claim, 2)
         .quiet()
-        .counted("tries", None, "witness", 2)
-        .counted("tries", None, "claim", 2);
+        .counted("tries", None, CountSource::Witness, 2)
+        .counted("tries", None, CountSource::Claim, 2);
     assert_eq!(verdict(&story), Verdict::Passed);
 }
 
 #[test]
 fn a_total_with_one_source_contradicts_nothing() {
-    let story = good().counted("left", None, "claim", 3);
+    let story = good().counted("left", None, CountSource::Claim, 3);
     assert_eq!(verdict(&story), Verdict::Passed);
 }
 
@@ -115,10 +122,9 @@ fn a_fault_must_land_as_often_as_it_was_to() {
     let story = good().armed(1, 3).landed(1).landed(1);
     let judgement = story.judged();
     assert_eq!(judgement.verdict, Verdict::Unproven);
-    assert_eq!(
-        texts(&judgement.unproven),
-        ["`fault 1` landed 2 of 3 times"]
-    );
+    assert_eq!(kinds(&judgement.unproven), [FindingKind::FaultNotConfirmed]);
+    let fault = &judgement.faults[&FaultId(1)];
+    assert_eq!((fault.landed, fault.expected), (2, 3));
     assert_eq!(verdict(&story.landed(1)), Verdict::Passed);
 }
 
@@ -162,10 +168,7 @@ fn a_history_without_a_call_of_the_system_is_unproven() {
     let story = submitted(Story::new().declared("M1", None)).quiet();
     let judgement = story.judged();
     assert_eq!(judgement.verdict, Verdict::Unproven);
-    assert_eq!(
-        texts(&judgement.unproven),
-        ["no call of the system was witnessed"]
-    );
+    assert_eq!(kinds(&judgement.unproven), [FindingKind::NoCallsObserved]);
     let called = story.called(&packer(1), "ReceiveMessage orders");
     assert_eq!(verdict(&called), Verdict::Passed);
 }
@@ -176,11 +179,13 @@ fn a_message_that_never_came_in_proves_nothing() {
         .declared("M1", None)
         .called(&packer(1), "ReceiveMessage orders");
     assert_eq!(
-        texts(&nobody.judged().unproven),
-        ["no message was submitted"]
+        kinds(&nobody.judged().unproven),
+        [FindingKind::MessageNotSubmitted]
     );
     let one = submitted(nobody.declared("M2", None)).quiet();
-    assert_eq!(texts(&one.judged().unproven), ["M2 was never submitted"]);
+    let unproven = one.judged().unproven;
+    assert_eq!(kinds(&unproven), [FindingKind::MessageNotSubmitted]);
+    assert!(unproven[0].text.contains("M2"));
     assert_eq!(verdict(&one), Verdict::Unproven);
 }
 
@@ -198,8 +203,14 @@ fn doubt_and_trouble_are_errors() {
         reason: "whose message was it".to_owned(),
     });
     assert_eq!(verdict(&doubt), Verdict::Error);
-    assert_eq!(texts(&doubt.judged().errors), ["whose message was it"]);
-    assert_eq!(texts(&doubt.judged().doubts), ["whose message was it"]);
+    assert_eq!(
+        kinds(&doubt.judged().errors),
+        [FindingKind::AmbiguousObservation]
+    );
+    assert_eq!(
+        kinds(&doubt.judged().doubts),
+        [FindingKind::AmbiguousObservation]
+    );
     assert!(trouble(good()).judged().doubts.is_empty());
 }
 

@@ -42,7 +42,11 @@ pub(crate) fn of_scenario(
                 step.text, scenario.path, step.line
             ));
         }
-        let mut message = evidence.message.lines().map(str::to_owned);
+        let message = match &evidence.finding {
+            Some(id) => format!("{id}: {}", evidence.message),
+            None => evidence.message.clone(),
+        };
+        let mut message = message.lines().map(str::to_owned);
         if evidence.verdict != outcome.verdict {
             let first = message.next().unwrap_or_default();
             lines.push(format!("{}: {first}", evidence.verdict));

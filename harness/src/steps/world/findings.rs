@@ -3,9 +3,21 @@
 use indexmap::IndexMap;
 
 use crate::gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
-use crate::history::Entry;
-use crate::judge::{Finding, Ground, Judgement, Verdict, Violation};
+use crate::history::{Conclusion, Entry};
+use crate::judge::{Finding, Ground, Judgement, Rule, Verdict, Violation};
 use crate::timeline;
+
+/// How the history records the verdict of the steps.
+pub(super) fn conclusion(verdict: Exit) -> Conclusion {
+    match verdict {
+        Exit::Passed => Conclusion::Passed,
+        Exit::Failed => Conclusion::Failed,
+        Exit::Invalid => Conclusion::Invalid,
+        Exit::Broken => Conclusion::Error,
+        Exit::Unproven => Conclusion::Unproven,
+        Exit::Interrupted => Conclusion::Interrupted,
+    }
+}
 
 /// What the judgement adds to what the steps found.
 pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> Vec<Evidence> {
@@ -19,21 +31,23 @@ pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> V
             let entries: Vec<String> = violation.evidence.iter().map(ToString::to_string).collect();
             let message = format!(
                 "{}: {}{times} (history: {})",
-                violation.invariant,
+                violation.rule,
                 violation.text,
                 entries.join(", ")
             );
-            let doubted = !judgement.doubts.is_empty() && violation.ground() == Ground::Missed;
+            let doubted = !judgement.doubts.is_empty() && violation.rule.ground() == Ground::Missed;
             let exit = if doubted { Exit::Broken } else { Exit::Failed };
             Evidence::new(exit, message)
-                .with_rule(violation.invariant)
+                .with_rule(violation.rule.id())
                 .shown_by(violation.evidence.clone())
         })
         .collect();
     let errors = judgement.errors.iter();
     // A doubt explains what seems to be broken: it stands first.
     let found = |exit, finding: &Finding| {
-        Evidence::new(exit, &finding.text).shown_by(finding.evidence.clone())
+        Evidence::new(exit, &finding.text)
+            .with_finding(finding.kind.id())
+            .shown_by(finding.evidence.clone())
     };
     let errors = errors.map(|error| found(Exit::Broken, error));
     evidence.splice(0..0, errors);
@@ -57,7 +71,8 @@ pub(super) fn warnings_of(judgement: &Judgement) -> Vec<Warning> {
     let warnings = counted(&judgement.warnings).into_iter();
     warnings
         .map(|(warning, _)| Warning {
-            message: format!("{}: {}", warning.invariant, warning.text),
+            rule: warning.rule.id().to_owned(),
+            message: format!("{}: {}", warning.rule, warning.text),
             entries: warning.evidence,
         })
         .collect()
@@ -88,10 +103,10 @@ fn once(evidence: Vec<Evidence>) -> Vec<Evidence> {
 /// Rules that are broken in the same words are told once, with how often and with all
 /// entries that show it.
 fn counted(violations: &[Violation]) -> Vec<(Violation, usize)> {
-    let mut counted: IndexMap<(&str, &str), (Violation, usize)> = IndexMap::new();
+    let mut counted: IndexMap<(Rule, &str), (Violation, usize)> = IndexMap::new();
     for violation in violations {
         counted
-            .entry((violation.invariant, &violation.text))
+            .entry((violation.rule, &violation.text))
             .and_modify(|(one, times)| {
                 one.evidence.extend(&violation.evidence);
                 *times += 1;
@@ -107,9 +122,9 @@ fn first_of_each_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Vio
     const MOST: usize = 20;
     let mut told = Vec::new();
     // How many there are, and where the last of them stands that is told.
-    let mut of_rule: IndexMap<&str, (usize, usize)> = IndexMap::new();
+    let mut of_rule: IndexMap<Rule, (usize, usize)> = IndexMap::new();
     for one in all {
-        let (count, last) = of_rule.entry(one.0.invariant).or_default();
+        let (count, last) = of_rule.entry(one.0.rule).or_default();
         *count += 1;
         if *count <= MOST {
             *last = told.len();
@@ -151,17 +166,19 @@ mod tests {
 
     #[test]
     fn of_a_rule_that_is_broken_for_every_message_the_first_are_told() {
-        let broken = |invariant, number| Violation {
-            invariant,
+        let broken = |rule, number| Violation {
+            rule,
             text: format!("M{number}"),
             evidence: vec![number],
         };
-        let mut all: Vec<_> = (1..=500).map(|number| broken("one", number)).collect();
-        all.push(broken("other", 7));
+        let mut all: Vec<_> = (1..=500)
+            .map(|number| broken(Rule::MessageLost, number))
+            .collect();
+        all.push(broken(Rule::EarlyDelete, 7));
         let told = counted(&all);
         assert_eq!(told.len(), 21);
         assert!(told[19].0.text.starts_with("M20; and 480 more like it"));
-        assert_eq!(told[20].0, broken("other", 7));
+        assert_eq!(told[20].0, broken(Rule::EarlyDelete, 7));
     }
 
     #[test]

@@ -408,7 +408,7 @@ impl World for ScenarioWorld {
             Some(_) => Exit::Broken,
             None => outcome.verdict,
         };
-        rehearsal.conclude(concluded.to_string(), reasons);
+        rehearsal.conclude(findings::conclusion(concluded), reasons);
         self.notes.say("ending");
         rehearsal.end().await;
         let trouble = trouble.or_else(|| rehearsal.history().trouble());

@@ -1,7 +1,7 @@
 //! What the scenario itself does, in words.
 
 use super::{Draft, LineKind, Weight};
-use crate::history::Event;
+use crate::history::{CountSource, Event};
 
 /// What the client does, and what is known of its messages.
 pub(super) fn of_client(event: &Event) -> Option<Draft> {
@@ -51,7 +51,7 @@ pub(super) fn of_count(event: &Event) -> Option<Draft> {
             let of = label
                 .as_ref()
                 .map_or_else(String::new, |label| format!(" ({label})"));
-            let who = if source == "claim" {
+            let who = if *source == CountSource::Claim {
                 "system"
             } else {
                 "harness"

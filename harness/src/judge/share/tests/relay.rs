@@ -1,6 +1,7 @@
 //! The shop takes the job from a queue and gives it to the subscribers.
 
 use super::*;
+use crate::history::CountSource;
 
 fn taken() -> Story {
     let sent = accepted().sent_by(&one("door"), "intake", "M1", "intake");
@@ -69,7 +70,9 @@ fn its_dead_letter_is_no_finished_work_while_a_subscriber_lacks_the_job() {
         } else {
             story
         };
-        let counted = story.quiet().counted(DEAD_LETTERS, None, "claim", 1);
+        let counted = story
+            .quiet()
+            .counted(DEAD_LETTERS, None, CountSource::Claim, 1);
         judged(&[], &counted).warnings.len()
     };
     assert_eq!(warnings(&["orders"]), 0);
