@@ -185,7 +185,7 @@ impl Told {
         let call = self.call("queue");
         self.receipt = format!("{copy}-{}", self.calls).into();
         self.append(Event::Delivered {
-            via: None,
+            via: (ConnectionId(1), "queue".into()),
             call,
             author: packer(),
             queue: "orders".into(),

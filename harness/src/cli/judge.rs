@@ -30,7 +30,6 @@ pub(super) fn judge(
     let entries = history::read(&arguments.history)
         .map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
     if let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event)
-        && !system.is_empty()
         && *system != manifest.name
     {
         return Err(Halt::invalid(miette::miette!(

@@ -28,7 +28,6 @@ pub enum Event {
     Began {
         /// [`SCHEMA`](super::SCHEMA).
         schema: u32,
-        #[serde(default)]
         system: String,
         run: Text,
         scenario: Text,
@@ -97,15 +96,14 @@ pub enum Event {
         connection: ConnectionId,
         author: Author,
         dependency: DependencyName,
-        /// What kind of call it is: what stands there is not written again. None in
-        /// histories that are older than this member.
+        /// The [`Event::Kind`] whose members are not repeated here. None if the call has no shape.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kind: Option<NonZeroU32>,
         /// What it asks for, in a line for people: `ReceiveMessage jobs`.
         #[serde(default, skip_serializing_if = "Text::is_empty")]
         summary: Text,
         /// The action of a queue, the method of a request, the first three words of
-        /// each statement in lower case (once only the first). Empty in histories that are older than this member.
+        /// each statement in lower case (once only the first).
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: Words,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -168,9 +166,7 @@ pub enum Event {
         call: CallId,
         side: Side,
         what: String,
-        /// None in histories that are older than this member.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        handling: Option<Handling>,
+        handling: Handling,
         fault: Option<FaultId>,
     },
     /// The caller went away before its reply.
@@ -198,9 +194,8 @@ pub enum Event {
     /// A queue handed a message over.
     Delivered {
         call: CallId,
-        /// Over which connection, from whom. None in histories that are older than this member.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        via: Option<(ConnectionId, DependencyName)>,
+        /// Over which connection, from whom.
+        via: (ConnectionId, DependencyName),
         author: Author,
         queue: Text,
         message_id: Text,
@@ -411,10 +406,8 @@ pub enum Event {
     Lingers,
     /// The last line: the deployment is gone, and what was made for it is removed.
     Ended {
-        /// SHA-256 of all lines before, in hex, each with its end of line. Older histories
-        /// have none.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        digest: Option<String>,
+        /// SHA-256 of all lines before, in hex, each with its end of line.
+        digest: String,
     },
     /// One value of the snapshot that totals are judged from.
     Counted {

@@ -40,7 +40,7 @@ pub enum UnreadableHistory {
     },
     /// It was written in a format that is not known here.
     #[error(
-        "{path} has schema {found}, and this version of rehearse judges schemas 1 to {SCHEMA}; use the version that wrote it, or a later one"
+        "{path} has schema {found}, and this version of rehearse judges schema {SCHEMA}; use the version that wrote it"
     )]
     Schema {
         /// Which file.
@@ -178,7 +178,7 @@ fn append(
                 line,
             });
         }
-        if let Event::Ended { digest: Some(own) } = &entry.event
+        if let Event::Ended { digest: own } = &entry.event
             && *own != hex(&digest.clone().finalize())
         {
             let path = path.to_owned();
@@ -199,7 +199,7 @@ fn append(
 
 fn begins(path: &Path, entry: &Entry) -> Result<(), UnreadableHistory> {
     match &entry.event {
-        Event::Began { schema, .. } if (1..=SCHEMA).contains(schema) => Ok(()),
+        Event::Began { schema: SCHEMA, .. } => Ok(()),
         Event::Began { schema, .. } => Err(UnreadableHistory::Schema {
             path: path.to_owned(),
             found: *schema,
@@ -220,7 +220,7 @@ fn schema_of(line: &str) -> Option<u32> {
 mod tests {
     use super::*;
 
-    const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":1,"run":"r","scenario":"s","place":"p","seed":1,"versions":{}}"#;
+    const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":2,"system":"s","run":"r","scenario":"s","place":"p","seed":1,"versions":{}}"#;
     const QUIET: &str = r#"{"seq":2,"at_us":2,"event":"quiet"}"#;
 
     fn read_text(text: &str) -> Result<Vec<Entry>, UnreadableHistory> {
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn another_schema_is_refused_by_its_number() {
         for began in [
-            BEGAN.replace("\"schema\":1", "\"schema\":9"),
+            BEGAN.replace("\"schema\":2", "\"schema\":9"),
             r#"{"schema":9,"new":"format"}"#.to_owned(),
         ] {
             let read = read_text(&began);

@@ -193,7 +193,7 @@ impl History {
     /// missed.
     pub fn end(&self) {
         let mut inner = self.inner();
-        let digest = Some(hex(&inner.digest.clone().finalize()));
+        let digest = hex(&inner.digest.clone().finalize());
         let seq = self.write(&mut inner, Event::Ended { digest }, Hidden::default());
         drop(inner);
         self.last.send_replace(seq);

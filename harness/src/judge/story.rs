@@ -196,7 +196,7 @@ impl Story {
         let told = self.called(&packer(1), "ReceiveMessage orders");
         let (call, receipt) = (CallId(told.calls), format!("{copy}-{}", told.calls));
         told.then(Event::Delivered {
-            via: None,
+            via: (ConnectionId(1), "queue".into()),
             call,
             author: Author::Process(packer(1)),
             queue: queue.into(),

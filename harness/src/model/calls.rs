@@ -45,11 +45,11 @@ impl OpenCalls {
                 side: Side::Before,
                 handling,
                 ..
-            } if *handling != Some(Handling::Pending) => {
+            } if *handling != Handling::Pending => {
                 let connection = self.calls.remove(call).map(|(connection, _)| connection);
                 let open = connection.and_then(|it| self.transactions.get_mut(&it));
                 // An error in the dependency's place aborts what was written there.
-                if let (Some((_, open)), Some(Handling::Answered)) = (open, handling) {
+                if let (Some((_, open)), Handling::Answered) = (open, handling) {
                     *open = Transaction::Open;
                 }
             }

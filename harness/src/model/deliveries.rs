@@ -26,7 +26,7 @@ impl Delivery {
     pub fn of(event: &Event) -> Option<(Self, bool)> {
         let Event::Delivered {
             call,
-            via: Some((connection, dependency)),
+            via: (connection, dependency),
             author,
             queue,
             message_id,
@@ -330,7 +330,7 @@ mod tests {
             let (receipt, copy) = (format!("r{number}"), format!("m{number}"));
             let event = Event::Delivered {
                 call: CallId(1),
-                via: Some((ConnectionId(1), "queue".into())),
+                via: (ConnectionId(1), "queue".into()),
                 author: crate::ids::Author::Process(owner.clone()),
                 queue: "jobs".into(),
                 message_id: copy.into(),

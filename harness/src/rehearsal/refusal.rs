@@ -115,7 +115,7 @@ mod tests {
                 content: None,
             })
             .then(Event::Injected {
-                handling: None,
+                handling: crate::history::Handling::Dropped,
                 call: CallId(1),
                 side: Side::Before,
                 what: "answered 503".to_owned(),

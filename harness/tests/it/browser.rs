@@ -37,7 +37,7 @@ fn run_folder() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let scenario = folder.path().join("parcels-7");
     fs::create_dir(&scenario).unwrap();
-    let record = record("failed.schema-1.jsonl");
+    let record = record("failed.jsonl");
     fs::write(scenario.join(RECORD), record.compressed().unwrap()).unwrap();
     let summary = json!({
         "version": 1, "run": "20261130-060000-abc123", "system": "parcels", "seed": 7,
@@ -192,7 +192,7 @@ fn a_message_is_selected_and_its_lane_is_read() {
 
 #[test]
 fn where_every_message_ended_is_told_from_facts() {
-    let record = record("failed.schema-1.jsonl");
+    let record = record("failed.jsonl");
     let at = |name: &str| -> Vec<String> {
         let places = record.places.iter();
         let of_name = places.filter(|place| format!("{:?} {}", place.part, place.name) == name);

@@ -38,8 +38,7 @@ fn piece() -> impl Strategy<Value = String> {
 
 /// Lines of histories, whole and broken.
 fn line() -> impl Strategy<Value = String> {
-    let whole =
-        std::fs::read_to_string("tests/fixtures/judge/passed.schema-1.jsonl").unwrap_or_default();
+    let whole = std::fs::read_to_string("tests/fixtures/judge/passed.jsonl").unwrap_or_default();
     let mut lines: Vec<String> = whole.lines().map(str::to_owned).collect();
     lines.push("{}".to_owned());
     let known = prop::sample::select(lines);

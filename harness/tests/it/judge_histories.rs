@@ -1,5 +1,4 @@
-//! Histories that earlier versions wrote keep their verdicts, for ever; and what is no
-//! whole history gets none.
+//! Stored histories keep their verdicts, and a file that is not a complete history gets none.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -42,15 +41,15 @@ fn rehearse_judge(name: &str) -> (Output, Vec<PathBuf>) {
 }
 
 #[test]
-fn the_passed_history_of_schema_1_still_passes() {
-    let judgement = judged("passed.schema-1.jsonl");
+fn the_passed_history_passes() {
+    let judgement = judged("passed.jsonl");
     assert_eq!(judgement.verdict, Verdict::Passed, "{judgement:?}");
     assert_eq!(judgement.faults.len(), 1);
 }
 
 #[test]
-fn the_failed_history_of_schema_1_is_still_convicted_of_the_same() {
-    let judgement = judged("failed.schema-1.jsonl");
+fn the_failed_history_violates_two_rules() {
+    let judgement = judged("failed.jsonl");
     assert_eq!(judgement.verdict, Verdict::Failed);
     let broken: Vec<Rule> = judgement
         .violations
@@ -61,15 +60,15 @@ fn the_failed_history_of_schema_1_is_still_convicted_of_the_same() {
 }
 
 #[test]
-fn the_error_history_of_schema_1_is_still_an_error() {
-    let judgement = judged("error.schema-1.jsonl");
+fn the_error_history_is_an_error() {
+    let judgement = judged("error.jsonl");
     assert_eq!(judgement.verdict, Verdict::Error);
     assert_eq!(judgement.errors.len(), 2);
 }
 
 #[test]
-fn the_unproven_history_of_schema_1_is_still_unproven() {
-    let judgement = judged("unproven.schema-1.jsonl");
+fn the_unproven_history_is_unproven() {
+    let judgement = judged("unproven.jsonl");
     assert_eq!(judgement.verdict, Verdict::Unproven);
     assert_eq!(judgement.unproven.len(), 1, "{:?}", judgement.unproven);
 }
@@ -77,11 +76,11 @@ fn the_unproven_history_of_schema_1_is_still_unproven() {
 /// A new kind of entry is optional for the reader; one of these that vanishes, or
 /// changes its members, raises the schema. What goes without saying may be left out.
 #[test]
-fn every_kind_of_entry_of_schema_1_can_be_read_and_keeps_all_its_members() {
+fn every_kind_of_entry_can_be_read_and_keeps_all_its_members() {
     let mut kinds = BTreeSet::new();
     let none = Value::from("none");
     for name in ["passed", "failed", "error", "unproven"] {
-        let path = fixture(&format!("{name}.schema-1.jsonl"));
+        let path = fixture(&format!("{name}.jsonl"));
         for line in std::fs::read_to_string(path).unwrap().lines() {
             let as_written: Value = serde_json::from_str(line).unwrap();
             let entry: Entry = serde_json::from_str(line).unwrap();
@@ -103,7 +102,7 @@ fn every_kind_of_entry_of_schema_1_can_be_read_and_keeps_all_its_members() {
 #[test]
 fn the_command_tells_the_verdict_by_its_exit_code_and_leaves_nothing_behind() {
     for (name, code) in [("passed", 0), ("failed", 1), ("error", 3), ("unproven", 4)] {
-        let (output, left) = rehearse_judge(&format!("{name}.schema-1.jsonl"));
+        let (output, left) = rehearse_judge(&format!("{name}.jsonl"));
         assert_eq!(output.status.code(), Some(code), "{name}: {output:?}");
         assert!(left.is_empty(), "{left:?}");
         let text = String::from_utf8(output.stdout).unwrap();
@@ -113,7 +112,7 @@ fn the_command_tells_the_verdict_by_its_exit_code_and_leaves_nothing_behind() {
 
 #[test]
 fn the_command_names_the_rule_and_the_entries_that_convict() {
-    let (output, _) = rehearse_judge("failed.schema-1.jsonl");
+    let (output, _) = rehearse_judge("failed.jsonl");
     insta::assert_snapshot!("failed", String::from_utf8(output.stdout).unwrap());
 }
 

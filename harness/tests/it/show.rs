@@ -14,7 +14,7 @@ fn fixture(name: &str) -> PathBuf {
 
 fn show(arguments: &[&str]) -> Done {
     let workshop = Workshop::new(&[]);
-    let history = fixture("failed.schema-1.jsonl");
+    let history = fixture("failed.jsonl");
     let mut all = vec!["show", history.to_str().unwrap()];
     all.extend(arguments);
     workshop.rehearse(&all)
@@ -81,11 +81,7 @@ fn run_folder() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let scenario = folder.path().join("parcels-7-a-killed-packer");
     fs::create_dir(&scenario).unwrap();
-    fs::copy(
-        fixture("failed.schema-1.jsonl"),
-        scenario.join("history.jsonl"),
-    )
-    .unwrap();
+    fs::copy(fixture("failed.jsonl"), scenario.join("history.jsonl")).unwrap();
     let summary = serde_json::json!({
         "version": 1, "run": "20261130-060000-abc123", "seed": 7, "state": "ended",
         "exit": "failed", "code": 1, "took": 1.5, "counts": {"failed": 1}, "evidence": [],
@@ -126,7 +122,7 @@ fn a_run_or_a_scenario_is_named_by_its_folder_and_what_its_verdict_cites_is_mark
 fn a_history_that_breaks_off_is_shown_as_far_as_it_goes() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
-    let whole = fs::read_to_string(fixture("failed.schema-1.jsonl")).unwrap();
+    let whole = fs::read_to_string(fixture("failed.jsonl")).unwrap();
     fs::write(&path, &whole[..whole.len() / 2]).unwrap();
     let done = Workshop::new(&[]).rehearse(&["show", path.to_str().unwrap()]);
     assert_eq!(done.exit, Exit::Passed);

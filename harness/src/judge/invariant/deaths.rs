@@ -217,7 +217,7 @@ mod tests {
         let story = story.called(&packer(1), "ReceiveMessage orders");
         let call = story.last_call();
         story.then(Event::Delivered {
-            via: None,
+            via: (crate::ids::ConnectionId(1), "queue".into()),
             call,
             author: Author::Process(packer(1)),
             queue: "orders".into(),

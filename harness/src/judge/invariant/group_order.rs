@@ -207,7 +207,7 @@ mod tests {
     fn received(story: Story, call: u64, messages: &[&str]) -> Story {
         messages.iter().fold(story, |story, message| {
             story.then(Event::Delivered {
-                via: None,
+                via: (crate::ids::ConnectionId(1), "queue".into()),
                 call: CallId(call),
                 author: Author::Process(packer(1)),
                 queue: "orders.fifo".into(),

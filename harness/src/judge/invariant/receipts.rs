@@ -137,7 +137,7 @@ mod tests {
     fn whoever_never_heard_the_answer_asks_again() {
         let (story, call, receipt) = ended();
         let story = story.then(Event::Injected {
-            handling: None,
+            handling: crate::history::Handling::Dropped,
             call,
             side: Side::After,
             what: "reply dropped".to_owned(),

@@ -87,7 +87,7 @@ impl Ledger {
                 queue,
                 message_id,
                 ..
-            } => (message_id, queue, via.as_ref().map(|via| &via.1), None),
+            } => (message_id, queue, Some(&via.1), None),
             Event::Stage {
                 stage,
                 message: Some(message),

@@ -64,7 +64,7 @@ impl Story {
         let told = self.called(&one(role), "ReceiveMessage");
         let call = told.last_call();
         told.then(Event::Delivered {
-            via: None,
+            via: (crate::ids::ConnectionId(1), "queue".into()),
             call,
             author: Author::Process(one(role)),
             queue: format!("run-1-{queue}").into(),

@@ -202,7 +202,7 @@ impl Coordinator {
         }
         let event = Event::Delivered {
             call: call.id,
-            via: Some((call.connection, call.dependency.clone())),
+            via: (call.connection, call.dependency.clone()),
             author: call.author.clone(),
             queue: queue.into(),
             message_id: message_id.into(),

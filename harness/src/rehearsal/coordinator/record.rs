@@ -247,7 +247,7 @@ impl Coordinator {
             call: call.id,
             side,
             what: what.to_owned(),
-            handling: Some(handling),
+            handling,
             fault,
         });
     }
