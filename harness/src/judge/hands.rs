@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rustc_hash::{FxHashMap, FxHashSet};
-
 use super::Evidence;
 use crate::history::Event;
-use crate::ids::{CallId, Incarnation, RoleName};
+use crate::ids::{Author, CallId, Incarnation, RoleName};
+use crate::model::Deliveries;
 
 /// A receive that a consumer began.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +23,7 @@ pub struct Asked {
 #[derive(Clone, Debug, Default)]
 pub struct Hands {
     /// Each change: where, whose, and how many messages from then on.
-    pub changes: Vec<(u64, Incarnation, usize)>,
+    changes: Vec<(u64, Incarnation, usize)>,
     /// Each receive.
     pub asked: Vec<Asked>,
 }
@@ -33,43 +32,24 @@ impl Hands {
     /// Reads a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
         let mut hands = Self::default();
-        let mut held = Held::default();
+        let mut table = Deliveries::default();
+        // The processes that have messages in flight, with the count of their last change.
+        let mut busy: BTreeMap<&Incarnation, usize> = BTreeMap::new();
         // The most that each had since it asked last.
         let mut had: BTreeMap<&Incarnation, usize> = BTreeMap::new();
         for entry in evidence.entries {
-            let seq = entry.seq;
+            table.apply(entry);
             match &entry.event {
                 Event::Delivered {
-                    author,
-                    message_id,
-                    receipt,
+                    author: Author::Process(owner),
                     deliverable: true,
                     ..
                 } => {
-                    let Some(owner) = author.incarnation() else {
-                        continue;
-                    };
-                    if let Some(before) = held.take(message_id, receipt, owner) {
-                        hands.change(seq, before, &held);
-                    }
-                    let now = hands.change(seq, owner, &held);
+                    let now = table.in_flight_count(owner);
+                    busy.insert(owner, now);
+                    hands.changes.push((entry.seq, owner.clone(), now));
                     let most = had.entry(owner).or_default();
                     *most = now.max(*most);
-                }
-                Event::Deleted { receipt, .. }
-                | Event::Expired { receipt, .. }
-                | Event::VisibilityChanged {
-                    receipt,
-                    seconds: 0,
-                    ..
-                } => {
-                    if let Some(owner) = held.give(receipt) {
-                        hands.change(seq, owner, &held);
-                    }
-                }
-                Event::Exited { incarnation, .. } => {
-                    held.end(incarnation);
-                    hands.change(seq, incarnation, &held);
                 }
                 Event::Receiving {
                     call,
@@ -77,26 +57,29 @@ impl Hands {
                     at_most,
                     ..
                 } => {
-                    let now = held.count(incarnation);
+                    let now = table.in_flight_count(incarnation);
                     let most = had.insert(incarnation, now).unwrap_or_default();
                     hands.asked.push(Asked {
-                        at: seq,
+                        at: entry.seq,
                         call: *call,
                         incarnation: incarnation.clone(),
                         at_most: *at_most,
                         had: most.max(now),
                     });
                 }
+                // These are most of a history, and they change no delivery.
+                Event::Called { .. } | Event::Replied { .. } | Event::Stage { .. } => continue,
                 _ => {}
             }
+            busy.retain(|owner, count| {
+                let now = table.in_flight_count(owner);
+                if std::mem::replace(count, now) != now {
+                    hands.changes.push((entry.seq, (*owner).clone(), now));
+                }
+                now > 0
+            });
         }
         hands
-    }
-
-    fn change(&mut self, at: u64, owner: &Incarnation, held: &Held<'_>) -> usize {
-        let now = held.count(owner);
-        self.changes.push((at, owner.clone(), now));
-        now
     }
 
     /// The most that one process of a role had in hand at once, after `from` and before
@@ -108,60 +91,6 @@ impl Hands {
             .map(|(_, _, count)| *count)
             .max()
             .unwrap_or_default()
-    }
-}
-
-/// What is in whose hand at one place in a history.
-#[derive(Default)]
-struct Held<'e> {
-    /// By copy: who has it, by which receipt.
-    copies: FxHashMap<&'e str, (&'e Incarnation, &'e str)>,
-    /// The copies by these receipts.
-    receipts: FxHashMap<&'e str, &'e str>,
-    /// The copies that each has.
-    of: BTreeMap<&'e Incarnation, FxHashSet<&'e str>>,
-}
-
-impl<'e> Held<'e> {
-    /// A copy comes into a hand; returns whose it leaves.
-    fn take(
-        &mut self,
-        copy: &'e str,
-        receipt: &'e str,
-        owner: &'e Incarnation,
-    ) -> Option<&'e Incarnation> {
-        let before = self.drop(copy);
-        self.copies.insert(copy, (owner, receipt));
-        self.receipts.insert(receipt, copy);
-        self.of.entry(owner).or_default().insert(copy);
-        before
-    }
-
-    /// What came by this receipt leaves its hand.
-    fn give(&mut self, receipt: &str) -> Option<&'e Incarnation> {
-        let copy = *self.receipts.get(receipt)?;
-        self.drop(copy)
-    }
-
-    fn drop(&mut self, copy: &str) -> Option<&'e Incarnation> {
-        let (owner, receipt) = self.copies.remove(copy)?;
-        self.receipts.remove(receipt);
-        if let Some(of) = self.of.get_mut(owner) {
-            of.remove(copy);
-        }
-        Some(owner)
-    }
-
-    fn end(&mut self, owner: &Incarnation) {
-        for copy in self.of.remove(owner).unwrap_or_default() {
-            if let Some((_, receipt)) = self.copies.remove(copy) {
-                self.receipts.remove(receipt);
-            }
-        }
-    }
-
-    fn count(&self, owner: &Incarnation) -> usize {
-        self.of.get(owner).map_or(0, FxHashSet::len)
     }
 }
 
@@ -183,10 +112,16 @@ mod tests {
             .delivered("M1", "one")
             .delivered("M2", "two")
             .exited(crate::history::DeathCause::Ordered, &["M1", "M2"])
+            .delivered("M2", "two")
             .delivered("M1", "one");
-        let hands = hands(&story);
+        // The first of these deliveries reaches the dead process, and the second a live one.
+        let mut events = story.events().to_vec();
+        if let Some(Event::Delivered { author, .. }) = events.last_mut() {
+            *author = Author::Process(packer(2));
+        }
+        let hands = hands(&Story::of(events));
         let counts: Vec<usize> = hands.changes.iter().map(|(_, _, count)| *count).collect();
-        assert_eq!(counts, [1, 2, 0, 1]);
+        assert_eq!(counts, [1, 2, 0, 0, 1]);
         assert_eq!(hands.most(&"packer".into(), 0, u64::MAX), 2);
         let death = hands.changes[2].0;
         assert_eq!(hands.most(&"packer".into(), death, u64::MAX), 1);

@@ -1,4 +1,12 @@
-//! Who holds which delivery of which message copy.
+//! The delivery table: which process holds which queue message. The engine keeps one up to date
+//! during a run. Rules and the timeline replay the history into their own.
+//!
+//! A delivery is **unsettled** until it is deleted, released (visibility 0), orphaned or followed
+//! by another delivery of the same queue message, or until its owner is drained or suspended
+//! permanently. The engine uses this to find the messages that it must make visible again.
+//!
+//! An unsettled delivery is **in flight** until its owner exits or the harness expires it. A
+//! changed or revoked visibility timeout does not end this, because the owner may still be working.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -78,6 +86,8 @@ pub struct Deliveries {
     of_owner: Index<Incarnation, String>,
     /// Those of them that are not [`DeliveryState::Touched`].
     held_by: Index<Incarnation, String>,
+    /// Those of them that the harness made visible again.
+    expired: Index<Incarnation, String>,
     of_message: Index<MessageName, String>,
     of_copy: HashMap<String, String>,
     /// By receipt, for good: a receiver may still speak of a delivery that is over.
@@ -98,7 +108,8 @@ pub struct DeliveredCopy {
 }
 
 impl Deliveries {
-    pub(super) fn apply(&mut self, entry: &Entry) {
+    /// Updates the table with the next entry of a history.
+    pub fn apply(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Delivered { .. } => self.apply_delivered(entry),
             Event::Named { entry, message } => self.name(*entry, message),
@@ -109,6 +120,12 @@ impl Deliveries {
                 ..
             } => self.end(receipt),
             Event::VisibilityChanged { receipt, .. } => self.touch(receipt),
+            Event::Expired { receipt, .. } => {
+                if let Some(delivery) = self.open.get(receipt.as_str()) {
+                    self.expired
+                        .insert(delivery.owner.clone(), delivery.receipt.clone());
+                }
+            }
             Event::Orphaned { receipts } => receipts.iter().for_each(|it| self.end(it)),
             Event::Revoked { receipts } => receipts.iter().for_each(|it| self.touch(it)),
             Event::LeftStanding { incarnation } => {
@@ -185,6 +202,25 @@ impl Deliveries {
         self.open.get(receipt)
     }
 
+    /// The delivery of this queue message that is in flight, if any.
+    pub fn in_flight(&self, message_id: &str) -> Option<&Delivery> {
+        let delivery = &self.open[self.of_copy.get(message_id)?];
+        let is_over = self.exited.contains(&delivery.owner)
+            || self
+                .expired
+                .get(&delivery.owner)
+                .contains(&delivery.receipt);
+        (!is_over).then_some(delivery)
+    }
+
+    /// The number of deliveries that are in flight in this process.
+    pub fn in_flight_count(&self, owner: &Incarnation) -> usize {
+        if self.exited.contains(owner) {
+            return 0;
+        }
+        self.of_owner.get(owner).len() - self.expired.get(owner).len()
+    }
+
     /// What is known of a delivery, also if it is over.
     pub fn known(&self, receipt: &str) -> Option<DeliveredCopy> {
         self.known.get(receipt).cloned()
@@ -210,6 +246,7 @@ impl Deliveries {
             return;
         };
         self.of_owner.remove(&delivery.owner, receipt);
+        self.expired.remove(&delivery.owner, receipt);
         self.held_by.remove(&delivery.owner, receipt);
         if let Some(message) = &delivery.message {
             self.of_message.remove(message, receipt);
@@ -308,6 +345,89 @@ mod tests {
         deliveries.deliver(second.clone());
         assert!(deliveries.held_by(&first.owner).next().is_none());
         assert_eq!(deliveries.held_by(&second.owner).count(), 1);
+    }
+
+    #[test]
+    fn events_end_flight_and_settle_deliveries() {
+        let one = delivery("r1", "m", 1);
+        let owner = || one.owner.clone();
+        let receipts = || vec!["r1".to_owned()];
+        let visibility = |seconds| Event::VisibilityChanged {
+            call: CallId(2),
+            receipt: "r1".into(),
+            message: None,
+            seconds,
+        };
+        let expired = Event::Expired {
+            receipt: "r1".into(),
+            message_id: "m".into(),
+            message: None,
+            owner: owner(),
+            allowed: None,
+        };
+        let exited = Event::Exited {
+            incarnation: owner(),
+            code: Some(1),
+            signal: None,
+            cause: crate::history::DeathCause::Ordered,
+            in_hand: Vec::new(),
+        };
+        for (event, in_flight, unsettled) in [
+            (visibility(30), true, true),
+            (
+                Event::Revoked {
+                    receipts: receipts(),
+                },
+                true,
+                true,
+            ),
+            (expired, false, true),
+            (exited, false, true),
+            (visibility(0), false, false),
+            (
+                Event::Orphaned {
+                    receipts: receipts(),
+                },
+                false,
+                false,
+            ),
+            (
+                Event::LeftStanding {
+                    incarnation: owner(),
+                },
+                false,
+                false,
+            ),
+            (
+                Event::Drained {
+                    incarnation: owner(),
+                },
+                false,
+                false,
+            ),
+        ] {
+            let mut table = Deliveries::default();
+            table.deliver(one.clone());
+            let entry = Entry {
+                seq: 1,
+                at_us: 0,
+                event,
+            };
+            table.apply(&entry);
+            let seen = (
+                table.in_flight("m").is_some(),
+                table.in_flight_count(&one.owner),
+                table.get("r1").is_some(),
+            );
+            assert_eq!(
+                seen,
+                (in_flight, usize::from(in_flight), unsettled),
+                "{entry:?}"
+            );
+            table.deliver(delivery("r2", "m", 2));
+            assert_eq!(table.in_flight("m").unwrap().receipt, "r2");
+            assert_eq!(table.in_flight_count(&one.owner), 0);
+        }
     }
 
     #[test]

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{DeathCause, Entry, Event};
@@ -11,6 +10,7 @@ use crate::ids::{DependencyName, Incarnation, MessageName};
 use crate::judge::{Evidence, Ledger, Share};
 use crate::manifest::Manifest;
 use crate::manifest::built_in_totals::DEAD_LETTERS;
+use crate::model::Deliveries;
 use crate::protocol::sqs::SqsConfig;
 
 /// A part of the system in which messages can be.
@@ -53,7 +53,7 @@ pub struct Whereabouts {
 struct Copy<'e> {
     queue: &'e str,
     receives: u32,
-    hand: Option<(&'e str, &'e Incarnation)>,
+    hand: Option<Incarnation>,
 }
 
 /// Where every message was when the rehearsal's deployment was ended.
@@ -109,8 +109,8 @@ fn whereabouts(
         let Some(copy) = copies.get(copy.as_str()) else {
             continue;
         };
-        found.push(match copy.hand {
-            Some((_, holder)) => (Part::InHand, holder.to_string()),
+        found.push(match &copy.hand {
+            Some(holder) => (Part::InHand, holder.to_string()),
             None => queue_of(manifest, copy.queue),
         });
     }
@@ -129,9 +129,7 @@ fn whereabouts(
 /// The copies that were not deleted, as they lay before the harness ended the deployment.
 fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
     let mut copies: BTreeMap<&str, Copy<'_>> = BTreeMap::new();
-    // What was ever handed over, by receipt and by holder; the copy says whether that lasts.
-    let mut by_receipt: FxHashMap<&str, &str> = FxHashMap::default();
-    let mut by_holder: FxHashMap<&Incarnation, Vec<&str>> = FxHashMap::default();
+    let mut table = Deliveries::default();
     for entry in entries {
         match &entry.event {
             Event::Sent {
@@ -147,19 +145,8 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
                 );
             }
             Event::Delivered {
-                queue,
-                message_id,
-                receipt,
-                author,
-                ..
+                queue, message_id, ..
             } => {
-                let hand = author
-                    .incarnation()
-                    .map(|holder| (receipt.as_str(), holder));
-                if let Some((receipt, holder)) = hand {
-                    by_receipt.insert(receipt, message_id);
-                    by_holder.entry(holder).or_default().push(message_id);
-                }
                 let receives = 1 + copies
                     .get(message_id.as_str())
                     .map_or(0, |copy| copy.receives);
@@ -168,7 +155,7 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
                     Copy {
                         queue,
                         receives,
-                        hand,
+                        hand: None,
                     },
                 );
             }
@@ -179,28 +166,18 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
             } => {
                 copies.remove(copy.as_str());
             }
-            Event::Expired { receipt, .. }
-            | Event::VisibilityChanged {
-                receipt,
-                seconds: 0,
-                ..
-            } => {
-                let id = by_receipt.remove(receipt.as_str());
-                if let Some(copy) = id.and_then(|id| copies.get_mut(id)) {
-                    copy.hand.take_if(|(of, _)| *of == receipt.as_str());
-                }
-            }
+            // The harness's own shutdown does not change the picture.
             Event::Exited {
-                incarnation, cause, ..
-            } if *cause != DeathCause::Shutdown => {
-                for id in by_holder.remove(incarnation).unwrap_or_default() {
-                    if let Some(copy) = copies.get_mut(id) {
-                        copy.hand.take_if(|(_, holder)| *holder == incarnation);
-                    }
-                }
+                cause: DeathCause::Shutdown,
+                ..
             }
+            | Event::Drained { .. } => continue,
             _ => {}
         }
+        table.apply(entry);
+    }
+    for (id, copy) in &mut copies {
+        copy.hand = table.in_flight(id).map(|delivery| delivery.owner.clone());
     }
     copies
 }

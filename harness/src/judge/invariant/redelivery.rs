@@ -14,8 +14,9 @@ use super::super::disturbance::Disturbance;
 use crate::history::{Entry, Event};
 use crate::ids::{Author, CallId, Incarnation, MessageName};
 use crate::judge::{Evidence, Ledger, Rule, Violation};
+use crate::model::Deliveries;
 
-/// A delivery that is not over.
+/// An owner's use of one delivery.
 struct Hold<'e> {
     receipt: &'e str,
     owner: &'e Incarnation,
@@ -69,10 +70,9 @@ impl Followed<'_> {
 struct Watch<'e> {
     /// The message of each delivery, by its entry.
     whose: FxHashMap<u64, &'e str>,
-    /// By copy.
+    table: Deliveries,
+    /// The latest delivery of each queue message. `table` says whether it is still in flight.
     holds: FxHashMap<&'e str, Hold<'e>>,
-    /// The copy of each receipt.
-    copies: FxHashMap<&'e str, &'e str>,
     /// By receipt.
     followed: FxHashMap<&'e str, Followed<'e>>,
     callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
@@ -121,26 +121,17 @@ impl<'e> Watch<'e> {
             Event::Receiving { incarnation, .. } => {
                 self.asked_for_more.insert(incarnation, entry.seq);
             }
-            Event::Deleted { receipt, .. } | Event::Expired { receipt, .. } => self.end(receipt),
-            Event::VisibilityChanged {
-                call,
-                receipt,
-                seconds: 0,
-                ..
-            } => {
-                // Who takes it out of another's hand does not let go of it.
+            Event::VisibilityChanged { call, receipt, .. } => {
+                // If another process releases the message, its owner may still be working on it.
                 let by = self.callers.get(call).map(|(_, by)| *by);
-                let copy = self.copies.get(receipt.as_str());
-                let hold = copy.and_then(|copy| self.holds.get(copy));
-                if by.is_none() || by == hold.map(|hold| hold.owner) {
-                    self.end(receipt);
+                let owner = self.table.get(receipt).map(|delivery| &delivery.owner);
+                if by.is_some() && by != owner {
+                    return;
                 }
-            }
-            Event::Exited { incarnation, .. } => {
-                self.holds.retain(|_, hold| hold.owner != incarnation);
             }
             _ => {}
         }
+        self.table.apply(entry);
     }
 
     fn called(&mut self, entry: &'e Entry) {
@@ -171,9 +162,9 @@ impl<'e> Watch<'e> {
             .iter()
             .any(|action| action.starts_with("ChangeMessageVisibility"));
         for receipt in receipts {
-            let copy = self.copies.get(receipt.as_str());
+            let copy = self.table.get(receipt).map(|it| it.message_id.as_str());
             let hold = copy.and_then(|copy| self.holds.get_mut(copy));
-            if let Some(hold) = hold.filter(|hold| hold.owner == by && hold.receipt == receipt) {
+            if let Some(hold) = hold.filter(|hold| hold.owner == by) {
                 hold.used(entry.seq, hides);
             }
         }
@@ -208,6 +199,7 @@ impl<'e> Watch<'e> {
             return;
         };
         if let Some(earlier) = self.holds.remove(message_id.as_str())
+            && self.table.in_flight(message_id).is_some()
             && earlier.queue == queue.as_str()
             && !self.disturbance.is_since(earlier.asked)
         {
@@ -243,17 +235,7 @@ impl<'e> Watch<'e> {
                     copies.push(message_id);
                 }
             }
-            self.copies.insert(receipt, message_id);
             self.holds.insert(message_id, hold);
-        }
-    }
-
-    /// What came by this receipt is in no hand any more.
-    fn end(&mut self, receipt: &str) {
-        if let Some(copy) = self.copies.get(receipt)
-            && self.holds.get(copy).is_some_and(|it| it.receipt == receipt)
-        {
-            self.holds.remove(copy);
         }
     }
 }
