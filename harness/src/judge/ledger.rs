@@ -1,9 +1,7 @@
 //! The ledger: the accounts of all messages, fed entry by entry, so that a history that
 //! grows is never read again from its beginning.
 
-mod answers;
 mod dividing;
-mod entering;
 mod queues;
 mod subscribers;
 
@@ -12,11 +10,11 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
-use self::entering::{Happened, Write};
 use self::queues::QueueCalls;
 use self::subscribers::Subscribers;
+use super::account::{Happened, Write};
 use super::names::{ById, IdMeanings};
-use super::{Account, Deletion, Evidence, work};
+use super::{Account, Deletion, Evidence, Share, work};
 use crate::history::{Entry, Event, Text};
 use crate::ids::{CallId, MessageName, StageName};
 use crate::manifest::Manifest;
@@ -104,10 +102,10 @@ impl Ledger {
         for entry in evidence.since(self.read) {
             self.feed(evidence.manifest, entry);
             if !evidence.manifest.subscribers.is_empty() {
-                self.feed_subscribers(evidence, entry);
+                self.subscribers.feed(&self.calls, evidence, entry);
             }
         }
-        self.divide_changed(evidence);
+        self.subscribers.divide_changed(evidence, &self.accounts);
         if self.accounts.len() > known {
             // An account is large: so each is moved once.
             self.accounts
@@ -411,6 +409,77 @@ impl Ledger {
             Some(place) => &mut self.accounts[place],
             None => self.accounts.entry(message.clone()).or_default(),
         }
+    }
+
+    /// How many copies queues must still hold: at least, and at most.
+    pub fn copies_left(&self) -> (i64, i64) {
+        let count = |holds: fn(&Copy) -> bool| {
+            let copies = self.copies.values().filter(|copy| holds(copy));
+            i64::try_from(copies.count()).unwrap_or(i64::MAX)
+        };
+        (
+            count(|copy| !copy.deleted && !copy.undecided),
+            count(|copy| !copy.deleted || copy.undecided),
+        )
+    }
+
+    /// Whether any copy was handed over more than once.
+    pub(in crate::judge) fn has_redelivered(&self) -> bool {
+        self.redelivered
+    }
+
+    /// The messages of each delivery, by its entry.
+    pub(in crate::judge) fn deliveries(&self) -> FxHashMap<u64, Vec<&MessageName>> {
+        let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
+        for (message, account) in &self.accounts {
+            for at in &account.delivered {
+                deliveries.entry(*at).or_default().push(message);
+            }
+        }
+        deliveries
+    }
+
+    /// Messages with this end in their last series, for the job or for a subscriber.
+    pub fn ended(&self, end: &str) -> BTreeSet<&MessageName> {
+        self.shares()
+            .filter(|Share { account, .. }| {
+                account.ends.last().is_some_and(|(seq, last)| {
+                    last == end && account.series_at(*seq) == account.latest()
+                })
+            })
+            .map(|share| share.message)
+            .collect()
+    }
+
+    /// Messages that lack an end: that of this subscriber, or else any.
+    pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
+        let is_meant = |share: &Share<'_>| {
+            subscriber.is_none() || share.subscriber.is_none() || share.subscriber == subscriber
+        };
+        let shares = self.shares().filter(|it| it.is_unsettled() && is_meant(it));
+        let mut messages: Vec<_> = shares.map(|share| share.message).collect();
+        messages.dedup();
+        messages
+    }
+
+    /// All that needs an end, job by job.
+    pub fn shares(&self) -> impl Iterator<Item = Share<'_>> {
+        let accounts = self.accounts.iter();
+        accounts.flat_map(|(message, account)| self.subscribers.shares_in(message, account))
+    }
+
+    /// The shares of one job: first what is no subscriber's.
+    pub fn shares_of<'l>(
+        &'l self,
+        message: &MessageName,
+    ) -> impl Iterator<Item = Share<'l>> + use<'l> {
+        let account = self.accounts.get_key_value(message).into_iter();
+        account.flat_map(|(message, account)| self.subscribers.shares_in(message, account))
+    }
+
+    /// The first entry of a job that may be of more than one of its shares.
+    pub(super) fn unclear(&self, message: &MessageName) -> Option<u64> {
+        self.subscribers.unclear(message)
     }
 }
 

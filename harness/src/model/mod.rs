@@ -3,7 +3,6 @@
 
 mod calls;
 mod deliveries;
-mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +12,7 @@ use nix::sys::signal::Signal;
 pub use self::calls::OpenCalls;
 pub use self::deliveries::{DeliveredCopy, Deliveries, Delivery, DeliveryState};
 use crate::history::{Entry, Event, History};
-use crate::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName};
+use crate::ids::{Author, DependencyName, FaultId, Incarnation, MessageName, RoleName};
 use crate::manifest::Manifest;
 
 /// What the entries so far say of calls, deliveries, faults, messages, processes and consumption.
@@ -262,6 +261,32 @@ impl Model {
     /// Which process has connected to which dependency, ever.
     pub fn connected(&self) -> impl Iterator<Item = &(Incarnation, DependencyName)> {
         self.connected.iter()
+    }
+
+    /// What has begun and is not over, a line for people each.
+    pub fn unfinished(&self) -> Vec<String> {
+        let submitting = self.submitting.iter();
+        let mut lines: Vec<String> = submitting
+            .map(|message| format!("{message} was being submitted"))
+            .collect();
+        lines.extend(self.deliveries.held().map(|delivery| {
+            let (owner, what) = (&delivery.owner, delivery.describe());
+            format!("{what} was last handed to {owner}, and neither deleted nor given back")
+        }));
+        let mut calls: BTreeMap<&Author, Vec<String>> = BTreeMap::new();
+        for (call, author) in self.calls.all() {
+            calls.entry(author).or_default().push(call.to_string());
+        }
+        let waits = |(author, calls): (&Author, Vec<String>)| {
+            format!("{author} waited for the reply to {}", calls.join(", "))
+        };
+        lines.extend(calls.into_iter().map(waits));
+        let writers = self.calls.writers();
+        lines.extend(writers.map(|author| format!("{author} had written, and not committed")));
+        let at_work = self.faults.iter().filter(|(_, it)| it.at_work > 0);
+        lines
+            .extend(at_work.map(|(fault, _)| format!("{fault} was triggered, and had not landed")));
+        lines
     }
 }
 

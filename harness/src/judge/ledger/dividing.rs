@@ -6,10 +6,10 @@
 
 use rustc_hash::FxHashMap;
 
-use super::entering::Happened;
 use super::subscribers::Subscribers;
 use crate::history::{Event, Text};
 use crate::ids::{CallId, Incarnation, MessageName};
+use crate::judge::account::Happened;
 use crate::judge::{Account, Deletion, Evidence};
 
 #[derive(Clone, Debug)]

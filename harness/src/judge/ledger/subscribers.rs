@@ -1,10 +1,11 @@
 //! What the ledger keeps where the manifest names subscribers, and nowhere else: where each copy
 //! came from, and the account of each job divided among them.
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use indexmap::IndexMap;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
-use super::Ledger;
 use super::dividing::{Division, divide};
+use super::queues::QueueCalls;
 use crate::history::{Entry, Event, Text};
 use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
 use crate::judge::{Account, Evidence, Share};
@@ -62,18 +63,16 @@ impl Subscribers {
             all.position(|it| it.queues.contains(&named))
         })
     }
-}
 
-impl Ledger {
-    pub(super) fn feed_subscribers(&mut self, evidence: Evidence<'_>, entry: &Entry) {
-        let (manifest, known) = (evidence.manifest, &mut self.subscribers);
+    pub(super) fn feed(&mut self, calls: &QueueCalls, evidence: Evidence<'_>, entry: &Entry) {
+        let manifest = evidence.manifest;
         let (copy, queue, dependency, sender) = match &entry.event {
             Event::Sent {
                 call,
                 queue,
                 message_id,
                 ..
-            } => match self.calls.began(*call).and_then(|at| evidence.at(at)) {
+            } => match calls.began(*call).and_then(|at| evidence.at(at)) {
                 Some(Event::Called {
                     author, dependency, ..
                 }) => {
@@ -93,49 +92,37 @@ impl Ledger {
                 message: Some(message),
                 ..
             } if manifest.is_end(stage) || manifest.resting.contains(stage) => {
-                let passages = known.passages.entry(message.clone()).or_default();
+                let passages = self.passages.entry(message.clone()).or_default();
                 passages.push(entry.seq);
                 return;
             }
             _ => return,
         };
-        let subscriber = known.of_queue(manifest, dependency, queue);
-        let origin = known.origins.entry(copy.clone()).or_default();
+        let subscriber = self.of_queue(manifest, dependency, queue);
+        let origin = self.origins.entry(copy.clone()).or_default();
         origin.subscriber = origin.subscriber.or(subscriber);
         origin.sender = origin.sender.take().or(sender);
     }
 
-    pub(super) fn divide_changed(&mut self, evidence: Evidence<'_>) {
-        let known = &mut self.subscribers;
-        for message in std::mem::take(&mut known.changed) {
-            match divide(evidence, known, &message, &self.accounts[&message]) {
-                Some(division) => known.divided.insert(message, division),
-                None => known.divided.remove(&message),
+    pub(super) fn divide_changed(
+        &mut self,
+        evidence: Evidence<'_>,
+        accounts: &IndexMap<MessageName, Account, FxBuildHasher>,
+    ) {
+        for message in std::mem::take(&mut self.changed) {
+            match divide(evidence, self, &message, &accounts[&message]) {
+                Some(division) => self.divided.insert(message, division),
+                None => self.divided.remove(&message),
             };
         }
     }
 
-    /// All that needs an end, job by job.
-    pub fn shares(&self) -> impl Iterator<Item = Share<'_>> {
-        let accounts = self.accounts.iter();
-        accounts.flat_map(|(message, account)| self.shares_in(message, account))
-    }
-
-    /// The shares of one job: first what is no subscriber's.
-    pub fn shares_of<'l>(
-        &'l self,
-        message: &MessageName,
-    ) -> impl Iterator<Item = Share<'l>> + use<'l> {
-        let account = self.accounts.get_key_value(message).into_iter();
-        account.flat_map(|(message, account)| self.shares_in(message, account))
-    }
-
-    fn shares_in<'l>(
+    pub(super) fn shares_in<'l>(
         &'l self,
         message: &'l MessageName,
         whole: &'l Account,
     ) -> impl Iterator<Item = Share<'l>> {
-        let division = self.subscribers.divided.get(message);
+        let division = self.divided.get(message);
         let rest = Share {
             message,
             subscriber: None,
@@ -145,14 +132,13 @@ impl Ledger {
         let shares = division.map_or(&[][..], |it| &it.shares).iter();
         std::iter::once(rest).chain(shares.map(move |(place, account)| Share {
             message,
-            subscriber: Some(&self.subscribers.names[*place]),
+            subscriber: Some(&self.names[*place]),
             account,
             is_handed_on: false,
         }))
     }
 
-    /// The first entry of a job that may be of more than one of its shares.
-    pub(in crate::judge) fn unclear(&self, message: &MessageName) -> Option<u64> {
-        self.subscribers.divided.get(message)?.unclear
+    pub(super) fn unclear(&self, message: &MessageName) -> Option<u64> {
+        self.divided.get(message)?.unclear
     }
 }
