@@ -12,7 +12,11 @@ use crate::tap::{Call, Side};
 
 /// All faults that were armed, in that order.
 #[derive(Default)]
-pub(crate) struct Faults(Vec<Armed>);
+pub(crate) struct Faults {
+    armed: Vec<Armed>,
+    /// Whether the system is ready, so that the timers of faults run.
+    clocks_run: bool,
+}
 
 pub(crate) struct Armed {
     pub(crate) id: FaultId,
@@ -50,10 +54,18 @@ pub(crate) struct Due {
 }
 
 impl Faults {
+    pub(crate) fn start_clocks(&mut self) {
+        self.clocks_run = true;
+    }
+
+    pub(crate) fn clocks_run(&self) -> bool {
+        self.clocks_run
+    }
+
     pub(crate) fn arm(&mut self, fault: Fault, side: Option<Side>) -> FaultId {
-        let id = FaultId(self.0.len() as u64 + 1);
+        let id = FaultId(self.armed.len() as u64 + 1);
         let waits = fault.lasts() || fault.trigger.is_some();
-        self.0.push(Armed {
+        self.armed.push(Armed {
             id,
             named: fault.scope.whose.named().iter().cloned().collect(),
             fault,
@@ -69,12 +81,12 @@ impl Faults {
 
     pub(crate) fn get(&mut self, id: FaultId) -> &mut Armed {
         let place = usize::try_from(id.0 - 1).ok();
-        let armed = place.and_then(|place| self.0.get_mut(place));
+        let armed = place.and_then(|place| self.armed.get_mut(place));
         armed.expect("an id is given out by arming its fault")
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Armed> {
-        self.0.iter()
+        self.armed.iter()
     }
 
     /// Those that each hit triggers anew, also if they are over.
@@ -84,7 +96,7 @@ impl Faults {
 
     /// Those that a hit may trigger now.
     pub(crate) fn waiting_for_hits(&mut self) -> impl Iterator<Item = &mut Armed> {
-        let all = self.0.iter_mut();
+        let all = self.armed.iter_mut();
         all.filter(|armed| armed.is_on() && !armed.fault.lasts())
     }
 
@@ -166,7 +178,7 @@ impl Faults {
         late: bool,
     ) -> Vec<Due> {
         let mut due = Vec::new();
-        for armed in &mut self.0 {
+        for armed in &mut self.armed {
             for trigger in armed.next().to_vec() {
                 let is_due = match &trigger {
                     Trigger::Total { .. } => true,

@@ -60,7 +60,7 @@ impl Rehearsal {
     pub async fn end_deduplication(&self, message: &MessageName) -> Result<(), RehearsalError> {
         let mut forgotten = 0;
         for stub in &self.dependencies.stubs {
-            forgotten += stub.forget_keys(|job| self.coordinator.means(job, message));
+            forgotten += stub.forget_keys(|job| self.coordinator.messages().means(job, message));
         }
         if forgotten > 0 {
             return Ok(());
@@ -94,7 +94,8 @@ impl Rehearsal {
         self.coordinator
             .history()
             .read(|entries| sends.catch_up(entries, message));
-        let is_its = |(copy, _): &&(String, String)| self.coordinator.means(copy, message);
+        let is_its =
+            |(copy, _): &&(String, String)| self.coordinator.messages().means(copy, message);
         sends.possible.values().filter(is_its).cloned().collect()
     }
 

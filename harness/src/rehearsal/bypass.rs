@@ -14,7 +14,7 @@ impl Rehearsal {
         for (name, provided) in &self.dependencies.provided {
             let reason = match provided.visitors().await {
                 Ok(Some(callers)) => {
-                    let known = self.coordinator.tap_ports(name);
+                    let known = self.coordinator.processes().tap_ports(name);
                     let past: Vec<String> = callers
                         .difference(&known)
                         .map(ToString::to_string)
@@ -39,7 +39,7 @@ impl Rehearsal {
     /// Tells of queues that nobody declared: a word of those that were made or sent to, and
     /// trouble where messages were taken whose fate was not judged.
     pub(super) fn note_undeclared(&self) {
-        for warning in self.coordinator.note_consumers() {
+        for warning in self.coordinator.quiescence().note_consumers() {
             self.environment.note_inferred(&warning);
             self.coordinator.history().append(Event::Warned { warning });
         }

@@ -42,7 +42,7 @@ impl Rehearsal {
     /// was called instead.
     pub fn unpassed(&self) -> Vec<String> {
         let manifest = self.manifest();
-        let awaited = self.coordinator.awaited_stages();
+        let awaited = self.coordinator.log().awaited_stages();
         self.coordinator.history().tally(|tally| {
             let passed: Vec<&StageName> = tally.stages().collect();
             let never = awaited.iter().filter(|stage| !passed.contains(stage));

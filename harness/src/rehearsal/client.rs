@@ -87,15 +87,20 @@ impl Rehearsal {
     /// # Errors
     /// When the process that takes submissions does not run.
     pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
-        self.coordinator.submitting(message);
+        self.coordinator.messages().submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {
             Ok(Submission::Accepted { job }) => {
                 self.contents.accepted(message, job);
-                self.coordinator.accepted(message, job);
+                self.coordinator.messages().accepted(message, job);
             }
-            Ok(Submission::Refused { reason, .. }) => self.coordinator.refused(message, reason),
-            Err(error) => self.coordinator.refused(message, &error.to_string()),
+            Ok(Submission::Refused { reason, .. }) => {
+                self.coordinator.messages().refused(message, reason)
+            }
+            Err(error) => self
+                .coordinator
+                .messages()
+                .refused(message, &error.to_string()),
         }
         submission
     }
@@ -138,7 +143,7 @@ impl Rehearsal {
     pub fn submits_in_order(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         let has_fifo = dependencies.any(|dependency| dependency.config.keeps_order());
-        has_fifo || self.coordinator.waits_for_submissions()
+        has_fifo || self.coordinator.log().waits_for_submissions()
     }
 
     async fn try_submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
@@ -250,7 +255,7 @@ impl Rehearsal {
         let copies = self
             .dependencies
             .copies_put(&put.dependency, &put.queue, &message_id);
-        self.coordinator.put(&posting.content, &copies);
+        self.coordinator.messages().put(&posting.content, &copies);
         let (key, uuid) = (key_of(&posting.key), uuid_of(&posting.key));
         let is_uuid = body.contains(&uuid) && !body.contains(&key);
         Ok(ClientAnswer {
@@ -269,7 +274,7 @@ impl Rehearsal {
         message: &MessageName,
         times: usize,
     ) -> Result<Vec<ClientAnswer>, RehearsalError> {
-        self.coordinator.submitting(message);
+        self.coordinator.messages().submitting(message);
         let posting = Posting::of(message);
         let posts = (0..times).map(|_| self.send(&posting));
         let answers: Vec<ClientAnswer> = futures::future::try_join_all(posts).await?;
@@ -277,9 +282,9 @@ impl Rehearsal {
             match &answer.job {
                 Some(job) => {
                     self.contents.accepted(message, job);
-                    self.coordinator.accepted(message, job);
+                    self.coordinator.messages().accepted(message, job);
                 }
-                None => self.coordinator.refused(message, &answer.said),
+                None => self.coordinator.messages().refused(message, &answer.said),
             }
         }
         Ok(answers)

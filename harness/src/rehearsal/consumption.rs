@@ -14,7 +14,7 @@ impl Rehearsal {
             return Ok(None);
         };
         let claim = &consumption.mode;
-        self.coordinator.usable(&claim.dependency).await;
+        self.coordinator.outages().usable(&claim.dependency).await;
         Ok(self
             .dependencies
             .value(&claim.dependency, &claim.query, None)
@@ -47,7 +47,7 @@ impl Rehearsal {
             return Ok(false);
         };
         let waits_for_outage = mode != consumption.normal
-            && self.coordinator.has_lasting_outage()
+            && self.coordinator.outages().has_lasting_outage()
             && self.paused(consumption.paused.as_ref(), &consumption.resumed);
         Ok(consumption.rests.contains(&mode) || waits_for_outage)
     }
@@ -65,7 +65,7 @@ impl Rehearsal {
         if self.stop_expected {
             return None;
         }
-        let stop = self.coordinator.stop()?;
+        let stop = self.coordinator.processes().stop()?;
         Some(format!("{stop}, which the scenario did not expect"))
     }
 

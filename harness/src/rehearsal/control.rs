@@ -42,18 +42,19 @@ const LAST_WORDS: usize = 10;
 impl Rehearsal {
     /// Resolves once some process of a role is held at a stage.
     pub async fn somebody_held(&self, role: &RoleName) {
-        self.coordinator.somebody_held(role).await;
+        self.coordinator.effects().somebody_held(role).await;
     }
 
     /// Lets every held process of a role go on.
     pub fn let_go(&self, role: &RoleName) {
-        self.coordinator.let_go(role);
+        self.coordinator.effects().let_go(role);
     }
 
     /// Ends the visibility of what receivers of a message have in hand.
     pub async fn end_visibility(&self, message: &MessageName) -> Result<(), Unended> {
         self.coordinator
-            .expire_now(self.coordinator.in_flight(message))
+            .redelivery()
+            .expire_now(self.coordinator.redelivery().in_flight(message))
             .await
     }
 
@@ -68,9 +69,9 @@ impl Rehearsal {
         let Some(wanted) = copy.checked_sub(1).and_then(|place| copies.get(place)) else {
             return Err(Unended::NoCopy(copies.len()));
         };
-        let mut deliveries = self.coordinator.in_flight(message);
+        let mut deliveries = self.coordinator.redelivery().in_flight(message);
         deliveries.retain(|delivery| delivery.message_id == *wanted);
-        self.coordinator.expire_now(deliveries).await
+        self.coordinator.redelivery().expire_now(deliveries).await
     }
 
     /// The copies of a message in the order in which queues took them.
@@ -82,7 +83,7 @@ impl Rehearsal {
             });
             sent.collect()
         });
-        copies.retain(|copy| self.coordinator.means(copy, message));
+        copies.retain(|copy| self.coordinator.messages().means(copy, message));
         copies
     }
 
@@ -117,7 +118,7 @@ impl Rehearsal {
 
     /// The incarnation that has a message in hand.
     pub fn holder_of(&self, message: &MessageName) -> Option<Incarnation> {
-        let deliveries = self.coordinator.in_flight(message);
+        let deliveries = self.coordinator.redelivery().in_flight(message);
         deliveries.last().map(|delivery| delivery.owner.clone())
     }
 
@@ -158,7 +159,7 @@ impl Rehearsal {
         self.coordinator
             .until(|| {
                 let passed = self.passages(message, wanted) >= times;
-                (passed && !self.coordinator.has_faults_at_work()).then_some(())
+                (passed && !self.coordinator.log().has_faults_at_work()).then_some(())
             })
             .await;
     }

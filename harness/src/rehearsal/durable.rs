@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
-use super::occurrences::occurrences;
-use super::search::KnownIds;
+use super::correlation::occurrences::occurrences;
+use super::correlation::search::KnownIds;
 use super::{Rehearsal, RehearsalError};
 use crate::dependency::postgres::Database;
 use crate::history::Event;
@@ -57,7 +57,7 @@ pub struct Write {
 impl Rehearsal {
     /// Whether a fault that has to strike has not been triggered yet.
     pub fn awaits_fault(&self) -> bool {
-        self.coordinator.awaits_fault()
+        self.coordinator.log().awaits_fault()
     }
 
     /// Gives timers that the manifest does not name `limits.linger` to do their work. A fault
@@ -76,7 +76,7 @@ impl Rehearsal {
     /// # Errors
     /// When a dependency cannot be asked.
     pub async fn durable(&self) -> Result<Durable, RehearsalError> {
-        let names = Names::new(self.coordinator.ids());
+        let names = Names::new(self.coordinator.messages().ids());
         let mut durable = Durable {
             writes: self.outside_writes(),
             ..Durable::default()
@@ -110,7 +110,7 @@ impl Rehearsal {
     }
 
     fn outside_writes(&self) -> Vec<Write> {
-        let names = Names::new(self.coordinator.ids());
+        let names = Names::new(self.coordinator.messages().ids());
         let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
             let performed = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Performed {

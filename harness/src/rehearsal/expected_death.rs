@@ -14,6 +14,6 @@ pub struct ExpectedDeath {
 impl Rehearsal {
     /// From now on a process is expected to die by itself.
     pub fn expect_death(&mut self, death: ExpectedDeath) {
-        self.coordinator.expect_death(death);
+        self.coordinator.processes().expect_death(death);
     }
 }

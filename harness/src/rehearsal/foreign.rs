@@ -15,13 +15,13 @@ impl Rehearsal {
         body: &str,
     ) -> Result<(), RehearsalError> {
         let dependency = self.service_of(queue);
-        self.coordinator.putting(message, body);
+        self.coordinator.messages().putting(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
         let message_id = sent.await?;
         let copies = self
             .dependencies
             .copies_put(&dependency, queue, &message_id);
-        self.coordinator.put(message, &copies);
+        self.coordinator.messages().put(message, &copies);
         Ok(())
     }
 }

@@ -81,7 +81,7 @@ impl stub::Contents for Served {
     fn of_job(&self, job: &str) -> Option<StubContent> {
         // Its client may not be told yet what the system works on already.
         let told = self.contents.known().jobs.get(job).cloned();
-        let message = told.or_else(|| self.coordinator.get()?.job_can_only_be(job))?;
+        let message = told.or_else(|| self.coordinator.get()?.messages().job_can_only_be(job))?;
         self.contents.get(&message)
     }
 }
@@ -126,6 +126,7 @@ impl Rehearsal {
         self.contents.known().by_name.insert(name.clone(), carried);
         let (key, uuid) = (key_of(name), uuid_of(name));
         self.coordinator
+            .messages()
             .declare(name, &[name.as_str(), &key, &uuid]);
         Ok(())
     }

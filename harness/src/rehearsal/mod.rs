@@ -8,16 +8,15 @@
 //! ```
 
 mod ahead;
-mod aliases;
 mod backlog;
 mod bypass;
 mod calls;
 mod client;
 mod clock;
-mod company;
 mod consumption;
 mod control;
 mod coordinator;
+mod correlation;
 mod dependencies;
 mod doors;
 mod durable;
@@ -28,7 +27,6 @@ mod foreign;
 mod hidden;
 mod index;
 mod messages;
-mod occurrences;
 mod operator;
 mod outages;
 mod overrides;
@@ -40,12 +38,11 @@ mod queries;
 mod quiet;
 mod redrive;
 mod refusal;
-pub(crate) mod search;
 mod services;
 mod settling;
 mod snapshot;
 mod told;
-mod unattributed;
+mod tracking;
 mod unrest;
 mod wiring;
 
@@ -54,7 +51,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use self::coordinator::{Coordinator, Late};
+use self::coordinator::{Coordinator, Injector, LONG_REST, Late};
 use self::dependencies::Dependencies;
 use self::doors::Doors;
 use self::messages::Contents;
@@ -69,6 +66,7 @@ pub use backlog::BacklogError;
 pub use client::{ClientAnswer, Posting, Submission};
 pub use control::Unended;
 pub use coordinator::{Passed, Site};
+pub(crate) use correlation::search;
 pub use dependencies::DependencyError;
 pub use durable::{Durable, Row, Write};
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
@@ -141,6 +139,8 @@ pub struct Rehearsal {
     contents: Arc<Contents>,
     dependencies: Arc<Dependencies>,
     processes: Processes,
+    /// The coordinator holds this weakly, so faults stop acting when the rehearsal is dropped.
+    _injector: Arc<dyn Injector>,
     /// Where processes reach each other.
     _doors: doors::OpenDoors,
     /// What was counted when it last was quiet, and where in the history that was.
@@ -160,8 +160,8 @@ impl Drop for Rehearsal {
     fn drop(&mut self) {
         // Where it was never ended, no server stays frozen.
         self.coordinator
+            .faults()
             .switch_off_all(|fault| fault.outage().is_some());
-        self.coordinator.dismiss_injector();
     }
 }
 
@@ -202,10 +202,10 @@ impl Rehearsal {
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
         // Nothing calls a stub before a process runs, so the coordinator is always there.
         late.set(&coordinator);
-        coordinator.set_witnessed(witnessed);
+        coordinator.calls().set_witnessed(witnessed);
         for (name, provided) in &dependencies.provided {
             if let Some(server) = provided.own.clone() {
-                coordinator.provide(name.clone(), server);
+                coordinator.outages().provide(name.clone(), server);
             }
         }
         let processes = Processes::new(
@@ -216,7 +216,8 @@ impl Rehearsal {
             title.real_time,
             plan.own_values(),
         );
-        coordinator.set_injector(Arc::new(processes.clone()));
+        let injector: Arc<dyn Injector> = Arc::new(processes.clone());
+        coordinator.set_injector(&injector);
         let mut rehearsal = Self {
             manifest,
             environment: Arc::clone(environment),
@@ -225,13 +226,14 @@ impl Rehearsal {
             dependencies,
             _doors: doors.open(&processes),
             processes,
+            _injector: injector,
             snapshot: None,
             ledger: Mutex::default(),
             operators: 0,
             directory,
             stop_expected: plan.stop_expected(),
             patience: plan.patience(),
-            rest: plan.rest().unwrap_or(quiet::LONG_REST),
+            rest: plan.rest().unwrap_or(LONG_REST),
         };
         if let Err(error) = rehearsal.begin(plan).await {
             rehearsal.end().await;
@@ -256,13 +258,13 @@ impl Rehearsal {
             self.coordinator.history().append(Event::StopExpected);
         }
         for death in plan.expected_deaths() {
-            self.coordinator.expect_death(death.clone());
+            self.coordinator.processes().expect_death(death.clone());
         }
         if plan.is_surveyed() {
-            self.coordinator.begin_survey();
+            self.coordinator.call_survey().begin_survey();
         }
         if plan.is_recorded() {
-            self.coordinator.begin_recording();
+            self.coordinator.call_recording().begin_recording();
         }
         for message in plan.messages() {
             self.declare(message)?;
@@ -284,12 +286,12 @@ impl Rehearsal {
 
     /// Arms a fault in the running deployment.
     pub fn arm(&mut self, fault: Fault) -> FaultId {
-        self.coordinator.arm(fault)
+        self.coordinator.faults().arm(fault)
     }
 
     /// Takes all faults back.
     pub fn disarm_all(&mut self) {
-        self.coordinator.disarm_all();
+        self.coordinator.faults().disarm_all();
     }
 
     /// Stops every instance of a role in order (SIGTERM, its grace, SIGKILL); it stays
@@ -338,13 +340,13 @@ impl Rehearsal {
     /// and removes what was made for this rehearsal. Whatever could not be removed goes
     /// to the history.
     pub async fn end(&mut self) {
-        self.coordinator.note_unmet();
-        self.coordinator.disarm_all();
-        self.coordinator.heal(None).await;
+        self.coordinator.call_survey().note_unmet();
+        self.coordinator.faults().disarm_all();
+        self.coordinator.faults().heal(None).await;
 
         self.processes.shut_down().await;
-        self.coordinator.doubt_unattributed();
-        self.coordinator.doubt_deferred();
+        self.coordinator.messages().doubt_unattributed();
+        self.coordinator.messages().doubt_deferred();
         self.note_bypasses().await;
         self.note_undeclared();
         for reason in self.dependencies.withdraw().await {
@@ -358,17 +360,20 @@ impl Rehearsal {
 
     /// The calls that were made, if the plan asked to keep them.
     pub fn survey(&self) -> Vec<Site> {
-        self.coordinator.survey()
+        self.coordinator.call_survey().survey()
     }
 
     /// Whether all faults landed but for some that need not come to it.
     pub fn lacks_what_may_be(&self) -> bool {
-        self.coordinator.lacks_what_may_be()
+        self.coordinator.log().lacks_what_may_be()
     }
 
     /// The calls as they passed, if the plan asked to keep them, and all ids that are known.
     pub fn recording(&self) -> (Vec<Passed>, BTreeMap<String, MessageName>) {
-        (self.coordinator.recording(), self.coordinator.known_ids())
+        (
+            self.coordinator.call_recording().recording(),
+            self.coordinator.messages().known_ids(),
+        )
     }
 
     /// Notes in the history what the scenario's own steps came to.

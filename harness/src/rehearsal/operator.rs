@@ -140,7 +140,9 @@ impl Rehearsal {
         around: Wiring,
     ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
         let driver = self.processes.driver();
-        self.coordinator.register(incarnation, &around.gate);
+        self.coordinator
+            .processes()
+            .register(incarnation, &around.gate);
         let started = match driver.placement().await {
             Ok(placement) => placement
                 .start(start, &Room::default())
@@ -151,25 +153,28 @@ impl Rehearsal {
         let (child, _placement) = match started {
             Ok(started) => started,
             Err(error) => {
-                self.coordinator.unregister(incarnation);
+                self.coordinator.processes().unregister(incarnation);
                 return Err(ProcessError::from(error).into());
             }
         };
-        self.coordinator.started(incarnation, child.pid().as_raw());
+        self.coordinator
+            .processes()
+            .started(incarnation, child.pid().as_raw());
         let outcome = match tokio::time::timeout(PATIENCE, child.exited()).await {
             Ok(outcome) => outcome,
             Err(_) => child.kill().await,
         };
         around.gate.close().await;
-        self.coordinator.detach(incarnation);
+        self.coordinator.outages().detach(incarnation);
         let code = match outcome {
             ExitOutcome::Code(code) => Some(code),
             ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
         };
         self.coordinator
+            .processes()
             .exited(incarnation, code, None, Some(DeathCause::Ordered));
         around.drain().await;
-        self.coordinator.drained(incarnation);
+        self.coordinator.processes().drained(incarnation);
         Ok((outcome, code))
     }
 
@@ -188,7 +193,7 @@ impl Rehearsal {
         let observation = self.manifest.observations[name].clone();
         match observation {
             Observation::Query { claim, base64 } => {
-                self.coordinator.usable(&claim.dependency).await;
+                self.coordinator.outages().usable(&claim.dependency).await;
                 let value = self
                     .dependencies
                     .value(&claim.dependency, &claim.query, Some(&job))

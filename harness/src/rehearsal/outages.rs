@@ -13,7 +13,7 @@ impl Rehearsal {
         let shortest = processes.map(|process| process.ready_within).min();
         let mut starting = std::pin::pin!(starting);
         let in_time = tokio::time::timeout(shortest.unwrap_or_default() / 2, &mut starting).await;
-        self.coordinator.start_clocks();
+        self.coordinator.faults().start_clocks();
         match in_time {
             Ok(started) => started,
             Err(_) => starting.await,
@@ -23,12 +23,12 @@ impl Rehearsal {
     /// Arms a fault in the running deployment. Unless it waits for a trigger, it is in force
     /// on return.
     pub async fn strike(&mut self, fault: Fault) {
-        self.coordinator.inject(fault).await;
+        self.coordinator.faults().inject(fault).await;
     }
 
     /// Ends every outage of a dependency; says how many there were.
     pub async fn heal(&mut self, dependency: &DependencyName) -> usize {
-        self.coordinator.heal(Some(dependency)).await
+        self.coordinator.faults().heal(Some(dependency)).await
     }
 
     /// Whether a dependency has a server that no other rehearsal uses.

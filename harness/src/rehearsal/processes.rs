@@ -22,9 +22,10 @@ use tokio::sync::watch;
 
 pub use self::error::ProcessError;
 use self::slot::{Current, Now, Slot};
-use super::coordinator::{Coordinator, Injector as _, Lifecycle};
+use super::coordinator::{Coordinator, Injector as _};
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
+use super::tracking::lifecycles::Lifecycle;
 use crate::deployment::{Driver, Placement};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, FaultId, Incarnation, RoleName};
@@ -129,7 +130,7 @@ impl Processes {
             if let Some(seen) = seen.filter(|current| current.incarnation == *incarnation) {
                 return Some(seen);
             }
-            if !self.0.coordinator.is_registered(incarnation) {
+            if !self.0.coordinator.processes().is_registered(incarnation) {
                 return None;
             }
             tokio::select! {
@@ -149,6 +150,7 @@ impl Processes {
         if signal == Signal::SIGKILL {
             self.0
                 .coordinator
+                .processes()
                 .set_lifecycle(&current.incarnation, Lifecycle::Ending);
             current.gate.close().await;
         }
@@ -347,16 +349,16 @@ impl Processes {
         if placement.is_host() {
             placement.cut_off().await?;
         }
-        let fault = self.0.coordinator.begin_cut(incarnation);
+        let fault = self.0.coordinator.faults().begin_cut(incarnation);
         if let Err(error) = placement.cut_off().await {
-            self.0.coordinator.miss(fault, error.to_string());
+            self.0.coordinator.log().miss(fault, error.to_string());
             return Err(error.into());
         }
         if placement.is_cut_off().await? {
-            self.0.coordinator.cut(fault, incarnation);
+            self.0.coordinator.faults().cut(fault, incarnation);
         } else {
             let reason = format!("the engine still tells of a network of {incarnation}");
-            self.0.coordinator.miss(fault, reason);
+            self.0.coordinator.log().miss(fault, reason);
         }
         Ok(())
     }
@@ -367,7 +369,10 @@ impl Processes {
             let placement = locked(&slot.placement).clone();
             if let Some(placement) = placement {
                 placement.join().await?;
-                self.0.coordinator.reached(&slot.role, slot.instance);
+                self.0
+                    .coordinator
+                    .faults()
+                    .reached(&slot.role, slot.instance);
             }
         }
         Ok(())
@@ -379,7 +384,7 @@ impl Processes {
         incarnation: Incarnation,
     ) -> Result<(), ProcessError> {
         self.send(incarnation.clone(), Signal::SIGSTOP).await?;
-        let orphans = self.0.coordinator.leave_standing(&incarnation);
+        let orphans = self.0.coordinator.processes().leave_standing(&incarnation);
         self.expire_all(orphans).await;
         Ok(())
     }

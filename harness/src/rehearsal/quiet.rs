@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::coordinator::REST;
 use super::progress::Progress;
 use super::settling::Settling;
 use super::unrest::{NotQuiet, Pace, Reason, Unrest, lasting};
@@ -26,12 +27,6 @@ const TICK: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(4);
 /// A long wait pauses for this part of what it has taken, a tick at most.
 const PAUSE_PART: u32 = 100;
-/// A timer that makes no call for so long has nothing to do.
-pub(super) const REST: Duration = Duration::from_secs(1);
-/// Whoever deleted a message early and does nothing but receive for so long does not work
-/// on it any more. Workers whose main process receives while others compute are silent for
-/// as long as they compute.
-pub(super) const LONG_REST: Duration = Duration::from_secs(10);
 
 impl Rehearsal {
     /// Waits until everything is quiet.
@@ -48,14 +43,14 @@ impl Rehearsal {
         // While somebody is starting nothing can be asked of it.
         let last_start = begun + step.max(within);
         let mut deadline = begun + within;
-        let mut effect = self.coordinator.last_effect();
+        let mut effect = self.coordinator.quiescence().last_effect();
         let mut watch = self.coordinator.history().watch();
         let mut progress = Progress::new();
         let mut released = BTreeSet::new();
         let mut settling = Settling::new(self.manifest.settle, effect, begun);
         loop {
             watch.mark_unchanged();
-            let now = self.coordinator.last_effect();
+            let now = self.coordinator.quiescence().last_effect();
             if now > effect {
                 effect = now;
                 deadline = (Instant::now() + within).min(last);
@@ -70,24 +65,28 @@ impl Rehearsal {
             let mut reasons = match self.reasons(&mut progress).await {
                 Ok(reasons) => reasons,
                 // An outage may kill a server while the harness asks it.
-                Err(error) => match self.coordinator.passing_outages().pop() {
+                Err(error) => match self.coordinator.outages().passing_outages().pop() {
                     Some(outage) => vec![Reason::Outage { outage }],
                     None => return Err(error),
                 },
             };
-            reasons.extend(settling.remains(self.coordinator.last_effect(), Instant::now()));
+            reasons.extend(
+                settling.remains(self.coordinator.quiescence().last_effect(), Instant::now()),
+            );
             self.coordinator
                 .history()
                 .read(|entries| progress.read(entries));
             let start = progress.start_under_way(&self.manifest);
-            if start.is_some() || self.coordinator.is_restarting() {
+            if start.is_some() || self.coordinator.outages().is_restarting() {
                 deadline = deadline.max((Instant::now() + within).min(last_start));
             }
             let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
             let late = Instant::now() >= deadline;
             // Who asks without a pause never leaves the record as it was.
             let still = self.coordinator.history().last() == before
-                || (late && self.coordinator.last_effect() == now && self.unchanged_since(before));
+                || (late
+                    && self.coordinator.quiescence().last_effect() == now
+                    && self.unchanged_since(before));
             if reasons.is_empty() && still {
                 // Whoever answers before it sends may be about to send.
                 if late || !(ahead || self.any_on_its_way()) {
@@ -129,7 +128,7 @@ impl Rehearsal {
     ) -> Result<(), RehearsalError> {
         let polls = |reason: &Reason| matches!(reason, Reason::NotAsked { ever: true, .. });
         if !reasons.is_empty() && reasons.iter().all(polls) {
-            for poll in self.coordinator.stale_polls() {
+            for poll in self.coordinator.quiescence().stale_polls() {
                 if released.insert(poll.clone()) {
                     self.release_polls(&poll.0, &poll.1).await?;
                 }
@@ -141,7 +140,7 @@ impl Rehearsal {
     /// What keeps it from being quiet at this moment.
     async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
-        let mut reasons = self.coordinator.busy(&starting);
+        let mut reasons = self.coordinator.quiescence().busy(&starting);
         let (idle, waiting) = self.idle_timers(&reasons).await?;
         reasons.retain(|reason| !idle.contains(reason));
         reasons.extend(waiting);
@@ -150,7 +149,7 @@ impl Rehearsal {
         }
         // Consumers that rest leave messages where they are, and ask for none.
         if !reasons.is_empty() {
-            let mut at_rest = self.coordinator.busy_at_rest(&starting);
+            let mut at_rest = self.coordinator.quiescence().busy_at_rest(&starting);
             at_rest.retain(|reason| !idle.contains(reason));
             if at_rest.is_empty() && self.rests().await? {
                 reasons.clear();
@@ -163,8 +162,8 @@ impl Rehearsal {
     }
 
     pub(super) fn own_doings(&self) -> Vec<String> {
-        let mut own = self.coordinator.outages_in_force();
-        own.extend(self.coordinator.standing());
+        let mut own = self.coordinator.outages().outages_in_force();
+        own.extend(self.coordinator.quiescence().standing());
         own
     }
 
@@ -177,9 +176,9 @@ impl Rehearsal {
     /// One that was deleted before its end may be in the hands of whoever deleted it.
     fn any_on_its_way(&self) -> bool {
         let works = |by: &Incarnation| {
-            self.coordinator.is_registered(by)
-                && !self.coordinator.is_left_standing(by)
-                && !self.coordinator.is_at_rest(by, self.rest)
+            self.coordinator.processes().is_registered(by)
+                && !self.coordinator.processes().is_left_standing(by)
+                && !self.coordinator.quiescence().is_at_rest(by, self.rest)
         };
         self.ledger(|ledger| {
             ledger.shares().any(|share| {
@@ -218,8 +217,8 @@ impl Rehearsal {
             };
             let role = &background.role;
             if self.processes.running(role, None).is_empty()
-                || self.coordinator.is_kept_from_work(role)
-                || self.coordinator.is_all_left_standing(role)
+                || self.coordinator.quiescence().is_kept_from_work(role)
+                || self.coordinator.processes().is_all_left_standing(role)
             {
                 continue;
             }
@@ -257,8 +256,11 @@ impl Rehearsal {
             // A query costs little; whoever is asked otherwise is asked of those at rest alone.
             let rests = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
-                    && self.coordinator.has_looked(*timer, incarnation)
-                    || self.coordinator.is_at_rest(incarnation, REST)
+                    && self
+                        .coordinator
+                        .quiescence()
+                        .has_looked(*timer, incarnation)
+                    || self.coordinator.quiescence().is_at_rest(incarnation, REST)
             };
             let Some(backlog) = backlog.filter(|backlog| rests(backlog)) else {
                 continue;
@@ -310,7 +312,7 @@ impl Rehearsal {
     /// Messages in queues that somebody alive consumes.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
-        for (dependency, queue) in self.coordinator.without_consumer() {
+        for (dependency, queue) in self.coordinator.quiescence().without_consumer() {
             let holds = self.dependencies.counts(&dependency, &queue).await?.all();
             if holds > 0 {
                 reasons.push(Reason::Unconsumed {
@@ -322,7 +324,7 @@ impl Rehearsal {
         }
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.config.queues() {
-                if !self.coordinator.has_consumer(name, queue) {
+                if !self.coordinator.quiescence().has_consumer(name, queue) {
                     continue;
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;

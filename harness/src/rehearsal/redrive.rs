@@ -51,17 +51,19 @@ impl Rehearsal {
         message: &MessageName,
         queue: &str,
     ) -> Result<(), RehearsalError> {
-        let delivered = || self.coordinator.delivered_message(message);
+        let delivered = || self.coordinator.messages().delivered_message(message);
         let delivered = self.coordinator.until(delivered).await;
         let dependency = self.service_of(queue);
-        self.coordinator.putting_copy(message, &delivered.body);
+        self.coordinator
+            .messages()
+            .putting_copy(message, &delivered.body);
         let (body, attributes) = (&delivered.body, delivered.attributes());
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         let message_id = sent.await?;
         let copies = self
             .dependencies
             .copies_put(&dependency, queue, &message_id);
-        self.coordinator.put(message, &copies);
+        self.coordinator.messages().put(message, &copies);
         Ok(())
     }
 
@@ -140,7 +142,9 @@ impl Rehearsal {
         let from = message.message_id.unwrap_or_default();
         let to = sent.message_id.unwrap_or_default();
         let receipt = message.receipt_handle.unwrap_or_default();
-        self.coordinator.redriving(&source.name, &from, &to);
+        self.coordinator
+            .messages()
+            .redriving(&source.name, &from, &to);
         let deleting = service
             .client
             .delete_message()
@@ -150,7 +154,7 @@ impl Rehearsal {
         deleting
             .await
             .map_err(|error| failed("DeleteMessage", DisplayErrorContext(&error).to_string()))?;
-        self.coordinator.redriven(&from, &to, receipt);
+        self.coordinator.messages().redriven(&from, &to, receipt);
         Ok(())
     }
 }

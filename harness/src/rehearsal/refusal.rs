@@ -42,7 +42,7 @@ impl Rehearsal {
             Refusal::Request
         } else if status.is_none()
             && let Some(role) = role
-            && self.coordinator.is_held(role)
+            && self.coordinator.quiescence().is_held(role)
         {
             Refusal::Harness
         } else {

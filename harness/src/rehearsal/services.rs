@@ -33,7 +33,9 @@ pub(super) async fn start_stubs(
             };
             let request = format!("{} {}", performed.request.method, performed.request.path);
             let subject = performed.job.clone().or_else(|| performed.message.clone());
-            coordinator.performed(&of, request, subject, performed);
+            coordinator
+                .messages()
+                .performed(&of, request, subject, performed);
         };
         let unplayable = |source| RehearsalError::Stub {
             dependency: name.clone(),

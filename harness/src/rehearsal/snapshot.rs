@@ -217,7 +217,7 @@ impl Rehearsal {
 
     /// What the queue delivered of a message, the first time.
     pub fn delivered_body(&self, message: &MessageName) -> Option<String> {
-        self.coordinator.delivered_body(message)
+        self.coordinator.messages().delivered_body(message)
     }
 
     pub(super) fn evidence<T>(&self, look: impl FnOnce(Evidence<'_>) -> T) -> T {

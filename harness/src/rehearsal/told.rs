@@ -12,7 +12,7 @@ use crate::manifest::Manifest;
 
 impl Rehearsal {
     pub(super) fn told(&self, reasons: Vec<Reason>) -> Vec<Told> {
-        let hidden = |reason: Reason| (self.coordinator.hidden(&reason), reason);
+        let hidden = |reason: Reason| (self.coordinator.quiescence().hidden(&reason), reason);
         let reasons: Vec<_> = reasons.into_iter().map(hidden).collect();
         self.coordinator.history().read(|entries| {
  let index = Index::of(&self.manifest, entries);

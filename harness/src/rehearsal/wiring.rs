@@ -109,6 +109,7 @@ impl Wiring {
             })?;
             values.extend(dependencies.values(name, tap.address()));
             coordinator
+                .outages()
                 .attach(incarnation, name, tap.address(), tap.line())
                 .await;
             taps.push(tap);

@@ -1,53 +1,40 @@
-//! Calls as they passed, with what was answered, while somebody learns a system from them.
+//! Keeps whole calls and their replies for `rehearse record`.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::Coordinator;
-use super::calls::changes;
-use crate::ids::{Author, MessageName};
+use super::survey::changes;
+use crate::ids::Author;
 use crate::shape::Shape;
 use crate::tap::{Call, Reply};
 
-/// How many calls are kept: a system whose timers never rest must not fill the memory.
-const MOST: usize = 20_000;
-
-/// A call that passed.
-#[derive(Clone, Debug)]
-pub struct Passed {
-    pub call: Arc<Call>,
-    pub shape: Shape,
-    /// What was answered, if anything was.
-    pub reply: Option<Arc<Reply>>,
-    /// Whether it changed something for good.
-    pub durable: bool,
+/// The calls that passed since the recording began.
+pub(crate) struct Recording {
+    recorded: Mutex<Option<Vec<Passed>>>,
 }
 
-impl Passed {
-    pub fn author(&self) -> &Author {
-        &self.call.author
+impl Recording {
+    pub(super) fn new() -> Self {
+        Self {
+            recorded: Mutex::default(),
+        }
     }
-}
 
-impl Coordinator {
-    /// From now on calls are kept as they pass.
-    pub(in crate::rehearsal) fn begin_recording(&self) {
+    /// Starts keeping calls.
+    pub(crate) fn begin_recording(&self) {
         self.recorded().get_or_insert_default();
     }
 
-    /// What passed since.
-    pub(in crate::rehearsal) fn recording(&self) -> Vec<Passed> {
+    /// Returns the kept calls.
+    pub(crate) fn recording(&self) -> Vec<Passed> {
         self.recorded().clone().unwrap_or_default()
-    }
-
-    /// Every id that is known by now, with its message.
-    pub(in crate::rehearsal) fn known_ids(&self) -> BTreeMap<String, MessageName> {
-        self.state().aliases.known().clone()
     }
 
     pub(super) fn keep_call(&self, call: &Arc<Call>, shape: &Shape) {
         let mut recorded = self.recorded();
-        let Some(recorded) = recorded.as_mut().filter(|recorded| recorded.len() < MOST) else {
+        let Some(recorded) = recorded
+            .as_mut()
+            .filter(|recorded| recorded.len() < MAX_CALLS)
+        else {
             return;
         };
         recorded.push(Passed {
@@ -70,9 +57,26 @@ impl Coordinator {
     }
 
     fn recorded(&self) -> MutexGuard<'_, Option<Vec<Passed>>> {
-        self.0
-            .recorded
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Limits memory use for a system whose timers never stop.
+const MAX_CALLS: usize = 20_000;
+
+/// A call that passed.
+#[derive(Clone, Debug)]
+pub struct Passed {
+    pub call: Arc<Call>,
+    pub shape: Shape,
+    /// What was answered, if anything was.
+    pub reply: Option<Arc<Reply>>,
+    /// Whether it changed something for good.
+    pub durable: bool,
+}
+
+impl Passed {
+    pub fn author(&self) -> &Author {
+        &self.call.author
     }
 }

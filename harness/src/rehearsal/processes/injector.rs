@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
 
-use super::super::coordinator::{Injector, Lifecycle};
+use super::super::coordinator::Injector;
+use super::super::tracking::lifecycles::Lifecycle;
 use super::Processes;
 use crate::deployment::{Child, ProcessState};
 use crate::history::DeathCause;
@@ -32,6 +33,7 @@ impl Injector for Processes {
                 processes
                     .0
                     .coordinator
+                    .processes()
                     .set_lifecycle(&incarnation, Lifecycle::Ending);
                 current.gate.close().await;
             }
@@ -43,6 +45,7 @@ impl Injector for Processes {
                     processes
                         .0
                         .coordinator
+                        .processes()
                         .set_lifecycle(&incarnation, Lifecycle::Stopped);
                     current
                         .child
@@ -65,6 +68,7 @@ impl Injector for Processes {
                         processes
                             .0
                             .coordinator
+                            .processes()
                             .set_lifecycle(&incarnation, Lifecycle::Running);
                         Ok(format!("{incarnation} (pid {pid}) goes on"))
                     } else {

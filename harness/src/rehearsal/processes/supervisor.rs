@@ -77,8 +77,12 @@ impl Processes {
             };
             child.exited().await;
             let outcome = self.settle(&slot, running).await;
-            let expected = self.0.coordinator.is_expected_to_die(&incarnation);
-            let worked = was_ready && self.0.coordinator.has_called(&incarnation);
+            let expected = self
+                .0
+                .coordinator
+                .processes()
+                .is_expected_to_die(&incarnation);
+            let worked = was_ready && self.0.coordinator.processes().has_called(&incarnation);
             if worked {
                 false_starts = 0;
             } else if locked(&ordered).is_none() {
@@ -136,12 +140,16 @@ impl Processes {
         let condition = self.condition(process, running);
         match readiness::ready(child, within, at_most, condition).await {
             Ok(()) => {
-                self.0.coordinator.ready(incarnation);
+                self.0.coordinator.processes().ready(incarnation);
                 slot.now.send_replace(Now::Up);
                 Ok(true)
             }
             Err(error) if matches!(error.cause, Cause::Died(_)) => {
-                let expected = self.0.coordinator.is_expected_to_die(incarnation);
+                let expected = self
+                    .0
+                    .coordinator
+                    .processes()
+                    .is_expected_to_die(incarnation);
                 if incarnation.start == 1 && locked(cause).is_none() && !expected {
                     return Err(error.into());
                 }
@@ -257,16 +265,18 @@ impl Processes {
             memory: process.memory,
             ..around.start(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
-        coordinator.register(&incarnation, &around.gate);
+        coordinator.processes().register(&incarnation, &around.gate);
         let room = &process.container.room;
         let child = match placement.start(start, room).await {
             Ok(child) => child,
             Err(error) => {
-                coordinator.unregister(&incarnation);
+                coordinator.processes().unregister(&incarnation);
                 return Err(error.into());
             }
         };
-        coordinator.started(&incarnation, child.pid().as_raw());
+        coordinator
+            .processes()
+            .started(&incarnation, child.pid().as_raw());
         let (ended, watch_ended) = watch::channel(false);
         let current = Current {
             incarnation,
@@ -313,7 +323,7 @@ impl Processes {
                     _ => format!("its first call of {}", pattern.describe()),
                 };
                 Condition::new(expected, |_| async move {
-                    coordinator.first_call(&incarnation).await;
+                    coordinator.processes().first_call(&incarnation).await;
                 })
             }
             (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),
@@ -341,7 +351,9 @@ impl Processes {
             ExitOutcome::Unknown => (None, None),
         };
         let cause = *locked(&current.cause);
-        let cause = coordinator.exited(&current.incarnation, code, signal, cause);
+        let cause = coordinator
+            .processes()
+            .exited(&current.incarnation, code, signal, cause);
         if cause == DeathCause::Unexpected {
             coordinator.history().append(Event::LastWords {
                 incarnation: current.incarnation.clone(),
@@ -356,9 +368,9 @@ impl Processes {
             let reason = reason.to_string();
             coordinator.history().append(Event::Trouble { reason });
         }
-        coordinator.detach(&current.incarnation);
+        coordinator.outages().detach(&current.incarnation);
         // A dependency that the harness keeps down sees no connection end before it is up.
-        coordinator.all_usable().await;
+        coordinator.outages().all_usable().await;
         if tokio::time::timeout(DRAIN, around.drain()).await.is_err() {
             coordinator.history().append(Event::Trouble {
                 reason: format!(
@@ -367,7 +379,7 @@ impl Processes {
                 ),
             });
         }
-        let orphans = coordinator.drained(&current.incarnation);
+        let orphans = coordinator.processes().drained(&current.incarnation);
         self.expire_all(orphans).await;
         outcome
     }
@@ -384,7 +396,11 @@ impl Processes {
     pub(super) async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
         let mut visible = 0;
         for orphan in deliveries {
-            self.0.coordinator.usable(&orphan.dependency).await;
+            self.0
+                .coordinator
+                .outages()
+                .usable(&orphan.dependency)
+                .await;
             let Delivery {
                 dependency,
                 queue,

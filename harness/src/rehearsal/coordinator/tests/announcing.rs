@@ -56,7 +56,10 @@ async fn a_stage_of_another_process_cannot_be_announced() {
         role: "shop".into(),
         ..packer(1)
     };
-    bench.coordinator.register(&shop, &Arc::default());
+    bench
+        .coordinator
+        .processes()
+        .register(&shop, &Arc::default());
     let request = bench.announcement("weighing").request.clone();
     let call = bench.call(&shop, checkpoint::DEPENDENCY, request);
     refused(&bench, &call).await;

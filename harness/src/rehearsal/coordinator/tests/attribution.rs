@@ -19,6 +19,7 @@ async fn a_trigger_s_call_that_cannot_be_attributed_is_a_doubt_and_no_guess() {
     let bench = Bench::new().with(&["M1", "M2"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "weighing", Some("M1"), Times::Every));
     let _ = bench.receives(&bench.packer, &["M1", "M2"]).await;
     let call = bench.announcement("weighing");
@@ -43,6 +44,7 @@ async fn a_message_that_is_not_among_those_in_hand_is_ruled_out_without_doubt() 
     let bench = Bench::new().with(&["M1", "M2", "M3"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "weighing", Some("M1"), Times::Every));
     let _ = bench.receives(&bench.packer, &["M2", "M3"]).await;
     let call = bench.announcement("weighing");
@@ -55,6 +57,7 @@ async fn a_call_of_an_author_that_never_started_is_not_acted_on() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let stranger = packer(9);
     let call = bench.call(

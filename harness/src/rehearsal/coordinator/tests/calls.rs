@@ -23,6 +23,7 @@ async fn a_call_is_struck_before_its_dependency_gets_it() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(named(Side::Before, "insert into boxes", "M1"));
     let other = bench.insert("crates", "job-M1");
     assert!(matches!(bench.before(&other).await, Before::Forward));
@@ -37,6 +38,7 @@ async fn a_call_is_struck_once_it_took_effect() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(named(Side::After, "POST /parcels", "M1"));
     let call = bench.post(&json!({ "order": "job-M1" }));
     let decided = bench.whole(&call).await;
@@ -49,6 +51,7 @@ async fn a_receive_is_struck_when_it_hands_the_message_over() {
     let bench = Bench::new().with(&["M1", "M2"]);
     bench
         .coordinator
+        .faults()
         .arm(named(Side::After, "ReceiveMessage orders", "M2"));
     let by = packer(1);
     assert!(matches!(bench.receives(&by, &["M1"]).await, After::Deliver));
@@ -61,9 +64,10 @@ async fn a_call_that_was_never_made_is_told_with_the_nearest() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(named(Side::Before, "insert into boxs", "M1"));
     bench.whole(&bench.insert("boxes", "job-M1")).await;
-    bench.coordinator.note_unmet();
+    bench.coordinator.call_survey().note_unmet();
     let told = bench
         .entries()
         .into_iter()
@@ -82,20 +86,20 @@ async fn a_fault_that_may_land_is_not_missed() {
     let bench = Bench::new().with(&["M1"]);
     let mut fault = named(Side::Before, "insert into boxes", "M1");
     fault.may = true;
-    bench.coordinator.arm(fault);
-    bench.coordinator.note_unmet();
+    bench.coordinator.faults().arm(fault);
+    bench.coordinator.call_survey().note_unmet();
     assert!(bench.fault_entries().is_empty());
 }
 
 #[tokio::test]
 async fn every_call_is_kept_with_its_message_and_whether_it_lasts() {
     let bench = Bench::new();
-    bench.coordinator.begin_survey();
+    bench.coordinator.call_survey().begin_survey();
     let call = bench.insert("boxes", "job-M1");
     bench.whole(&call).await;
     // Its job becomes known only afterwards.
     let bench = bench.with(&["M1"]);
-    let survey = bench.coordinator.survey();
+    let survey = bench.coordinator.call_survey().survey();
     let [site] = survey.as_slice() else {
         panic!("{survey:?}")
     };

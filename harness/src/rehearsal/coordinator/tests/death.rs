@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::*;
-use crate::rehearsal::coordinator::matching::Spot;
+use crate::rehearsal::coordinator::triggers::Spot;
 use crate::tap::{Discard, Gate, Side};
 
 #[tokio::test]
 async fn a_kill_before_the_call_holds_it_until_the_process_is_gone_and_drops_it() {
     let bench = Bench::new().with(&["M1"]);
-    bench.coordinator.arm(fault(
+    bench.coordinator.faults().arm(fault(
         Signal::SIGKILL,
         "handing-over",
         Some("M1"),
@@ -38,6 +38,7 @@ async fn a_kill_after_the_effect_counts_the_passage_and_drops_the_reply() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", Some("M1"), Times::First(1)));
     let call = bench.insert("tries", "job-M1");
     assert!(matches!(bench.whole(&call).await, After::Discard(_)));
@@ -60,6 +61,7 @@ async fn a_kill_waits_for_its_message_and_its_passage() {
     let bench = Bench::new().with(&["M1", "M2"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", Some("M2"), Times::Nth(2)));
     for (id, alive) in [
         ("job-M1", true),
@@ -82,6 +84,7 @@ async fn an_aborted_transaction_passes_nothing() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let call = bench.insert("tries", "job-M1");
     let _ = bench.before(&call).await;
@@ -103,6 +106,7 @@ async fn a_process_that_is_gone_already_makes_the_fault_miss() {
     *bench.hands.fails.lock().unwrap() = Some("it was gone already".to_owned());
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let call = bench.insert("tries", "job-M1");
     let _ = bench.whole(&call).await;
@@ -117,6 +121,7 @@ async fn a_kill_goes_on_when_the_dying_caller_makes_the_tap_drop_the_held_call()
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     bench.hold_the_injector();
     let call = bench.insert("tries", "job-M1");
@@ -143,9 +148,10 @@ async fn a_kill_goes_on_when_the_dying_caller_makes_the_tap_drop_the_held_call()
 async fn the_gate_is_shut_before_the_trigger_of_a_kill_stands_in_the_history() {
     let bench = Bench::new().with(&["M1"]);
     let gate = Arc::new(Gate::new());
-    bench.coordinator.register(&bench.packer, &gate);
+    bench.coordinator.processes().register(&bench.packer, &gate);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     bench.hold_the_injector();
     let call = bench.insert("tries", "job-M1");
@@ -167,9 +173,10 @@ async fn the_gate_is_shut_before_the_trigger_of_a_kill_stands_in_the_history() {
 async fn other_signals_leave_the_gate_open() {
     let bench = Bench::new().with(&["M1"]);
     let gate = Arc::new(Gate::new());
-    bench.coordinator.register(&bench.packer, &gate);
+    bench.coordinator.processes().register(&bench.packer, &gate);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGTERM, "tried", None, Times::Every));
     let call = bench.insert("tries", "job-M1");
     let _ = bench.whole(&call).await;
@@ -182,14 +189,16 @@ async fn a_kill_that_was_decided_comes_to_pass_whoever_is_dropped_before_it() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let call = bench.insert("tries", "job-M1");
     let stage = "tried".into();
-    drop(
-        bench
-            .coordinator
-            .trigger(&call, Spot::Stage(&stage), None, Some(&"M1".into())),
-    );
+    drop(bench.coordinator.0.triggers.trigger(
+        &call,
+        Spot::Stage(&stage),
+        None,
+        Some(&"M1".into()),
+    ));
     bench
         .coordinator
         .until(|| bench.fault_entries().contains(&"landed").then_some(()))
@@ -203,6 +212,7 @@ async fn a_stopped_process_s_call_is_held_until_it_goes_on() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGSTOP, "tried", None, Times::First(1)));
     let call = bench.insert("tries", "job-M1");
     let _ = bench.before(&call).await;
@@ -216,6 +226,7 @@ async fn a_stopped_process_s_call_is_held_until_it_goes_on() {
     );
     bench
         .coordinator
+        .processes()
         .set_lifecycle(&bench.packer, Lifecycle::Running);
     assert!(matches!(held.await, After::Deliver));
 }
@@ -225,6 +236,7 @@ async fn any_other_signal_is_delivered_before_the_call_goes_on() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGTERM, "tried", None, Times::First(1)));
     bench.hold_the_injector();
     let call = bench.insert("tries", "job-M1");
@@ -243,11 +255,13 @@ async fn a_reply_for_a_dead_author_counts_its_passage_and_delivers_nothing() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
     let call = bench.insert("tries", "job-M1");
     let _ = bench.before(&call).await;
     bench
         .coordinator
+        .processes()
         .set_lifecycle(&bench.packer, Lifecycle::Ending);
     let after = bench
         .coordinator
@@ -263,6 +277,7 @@ async fn a_call_of_an_ending_author_goes_nowhere() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .processes()
         .set_lifecycle(&bench.packer, Lifecycle::Ending);
     let call = bench.post(&json!({ "order": "job-M1" }));
     assert!(matches!(bench.before(&call).await, Before::Discard(_)));
@@ -275,8 +290,9 @@ async fn a_disarmed_fault_does_nothing() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
-    bench.coordinator.disarm_all();
+    bench.coordinator.faults().disarm_all();
     let call = bench.insert("tries", "job-M1");
     assert!(matches!(bench.whole(&call).await, After::Deliver));
     assert_eq!(bench.asked(), []);
@@ -299,6 +315,7 @@ async fn an_unordered_death_is_announced_only_by_what_was_in_hand() {
         let _ = bench.receives(&bench.packer, &[in_hand]).await;
         bench
             .coordinator
+            .processes()
             .exited(&bench.packer, None, Some("SIGSEGV".to_owned()), None);
         let seen = bench
             .entries()
@@ -315,7 +332,7 @@ async fn an_unordered_death_is_announced_only_by_what_was_in_hand() {
 async fn one_call_with_several_messages_is_one_death_and_every_fault_that_wanted_it_landed() {
     let bench = Bench::new().with(&["M1", "M2"]);
     for message in ["M1", "M2"] {
-        bench.coordinator.arm(fault(
+        bench.coordinator.faults().arm(fault(
             Signal::SIGKILL,
             "opened",
             Some(message),
@@ -335,6 +352,7 @@ async fn a_wire_attempt_of_a_known_call_counts_no_further_passage() {
     let bench = Bench::new().with(&["M1"]);
     bench
         .coordinator
+        .faults()
         .arm(fault(Signal::SIGTERM, "removed", None, Times::Nth(2)));
     let attempt = |invocation: &str| {
         let body = json!({ "ReceiptHandle": "receipt-M1" });
@@ -392,20 +410,22 @@ impl Injector for Holding {
 #[tokio::test]
 async fn a_coordinator_ends_with_its_rehearsal_though_its_injector_has_it() {
     let bench = Bench::new();
-    bench.coordinator.dismiss_injector();
-    bench
-        .coordinator
-        .set_injector(Arc::new(Holding(bench.coordinator.clone())));
+    let (manifest, history) = (
+        Arc::clone(bench.coordinator.manifest()),
+        Arc::clone(bench.coordinator.history()),
+    );
+    let coordinator = Coordinator::new(manifest, history, BTreeMap::new());
+    let injector: Arc<dyn Injector> = Arc::new(Holding(coordinator.clone()));
+    coordinator.set_injector(&injector);
     let (inner, history) = (
-        Arc::downgrade(&bench.coordinator.0),
-        Arc::downgrade(bench.coordinator.history()),
+        Arc::downgrade(&coordinator.0),
+        Arc::downgrade(coordinator.history()),
     );
     // The services that a coordinator has know it in their turn.
     let late = super::super::Late::default();
-    late.set(&bench.coordinator);
+    late.set(&coordinator);
     assert!(late.get().is_some());
-    bench.coordinator.dismiss_injector();
-    drop(bench);
+    drop((bench, coordinator, injector));
     assert!(inner.upgrade().is_none() && late.get().is_none());
     assert!(history.upgrade().is_none(), "its file stays open");
 }

@@ -8,7 +8,7 @@ use crate::fault::Until;
 fn bench(faults: &[(Effect, &str)]) -> Bench {
     let bench = Bench::new().with(&["M1", "M2"]);
     for (effect, stage) in faults {
-        bench.coordinator.arm(Fault::new(
+        bench.coordinator.faults().arm(Fault::new(
             effect.clone(),
             Point::stage(*stage),
             Whose::These(vec!["M1".into()]),
@@ -48,7 +48,10 @@ async fn what_is_made_visible_is_so_before_its_receiver_is_held() {
 async fn only_what_the_passer_has_in_hand_becomes_visible() {
     let bench = bench(&[(Effect::Reappear, "weighing")]);
     let other = packer(7);
-    bench.coordinator.register(&other, &Arc::default());
+    bench
+        .coordinator
+        .processes()
+        .register(&other, &Arc::default());
     let _ = bench.receives(&other, &["M1"]).await;
     let again = Arc::new(sqs(json!({ "Messages": [{
         "MessageId": "copy-2", "ReceiptHandle": "receipt-2",
@@ -69,7 +72,7 @@ async fn a_process_that_is_killed_at_a_stage_is_not_held_there() {
     let before = bench.before(&bench.announcement("weighing")).await;
     assert!(matches!(before, Before::Discard(_)));
     assert_eq!(ends(&bench), [(2, true), (1, false)]);
-    assert!(!bench.coordinator.has_faults_at_work());
+    assert!(!bench.coordinator.log().has_faults_at_work());
 }
 
 #[tokio::test]
@@ -98,7 +101,7 @@ async fn a_call_is_held_first_and_lost_then() {
     let mut before = bench.coordinator.before(call);
     assert!(waits(&mut before).await);
     assert_eq!(ends(&bench), [(2, true)]);
-    bench.coordinator.let_go(&"packer".into());
+    bench.coordinator.effects().let_go(&"packer".into());
     assert!(matches!(before.await, Before::Discard(_)));
     assert_eq!(ends(&bench), [(2, true), (1, true)]);
 }
@@ -115,7 +118,7 @@ async fn a_caller_that_leaves_while_it_is_held_makes_the_other_fault_miss() {
     assert!(waits(&mut before).await);
     drop(before);
     assert_eq!(ends(&bench), [(2, true), (1, false)]);
-    assert!(!bench.coordinator.has_faults_at_work());
+    assert!(!bench.coordinator.log().has_faults_at_work());
 }
 
 #[tokio::test]

@@ -9,20 +9,21 @@ impl Bench {
     fn submitting(self, messages: &[&str]) -> Self {
         for message in messages {
             let name: MessageName = (*message).into();
-            self.coordinator.declare(&name, &[message]);
-            self.coordinator.submitting(&name);
+            self.coordinator.messages().declare(&name, &[message]);
+            self.coordinator.messages().submitting(&name);
         }
         self
     }
 
     fn accepted(&self, message: &str) {
         let job = format!("job-{message}");
-        self.coordinator.accepted(&message.into(), &job);
+        self.coordinator.messages().accepted(&message.into(), &job);
     }
 
     fn kills(&self, stage: &str, message: &str) {
         let times = Times::First(1);
         self.coordinator
+            .faults()
             .arm(fault(Signal::SIGKILL, stage, Some(message), times));
     }
 
@@ -43,7 +44,7 @@ impl Bench {
     }
 
     fn unclear_doubts(&self) -> Vec<String> {
-        self.coordinator.doubt_deferred();
+        self.coordinator.messages().doubt_deferred();
         let doubt = |entry: Entry| match entry.event {
             Event::Doubt { reason } => Some(reason),
             _ => None,
@@ -93,7 +94,11 @@ async fn what_a_queue_tells_is_named_later() {
     let m1 = Some("M1".to_owned());
     assert_eq!(bench.at_the_queue(), [m1.clone(), m1]);
     assert_eq!(
-        bench.coordinator.delivered_body(&"M1".into()).as_deref(),
+        bench
+            .coordinator
+            .messages()
+            .delivered_body(&"M1".into())
+            .as_deref(),
         Some(r#"{"order":"job-M1"}"#)
     );
 }
@@ -139,7 +144,7 @@ async fn whoever_was_struck_and_is_never_told_is_a_doubt() {
     let bench = Bench::new().submitting(&["M1"]);
     bench.kills("tried", "M1");
     let _ = bench.tries("job-of-nobody").await;
-    bench.coordinator.refused(&"M1".into(), "503");
+    bench.coordinator.messages().refused(&"M1".into(), "503");
     let doubts = bench.unclear_doubts();
     assert!(
         doubts[0].contains("no id in it was ever told"),
@@ -201,9 +206,12 @@ async fn a_death_with_what_is_named_later_was_announced() {
         kills: Some("packer".to_owned()),
         content: crate::history::Blob::of(b"plain").into(),
     });
-    bench.coordinator.submitting(&"M1".into());
+    bench.coordinator.messages().submitting(&"M1".into());
     let _ = bench.receives(&bench.packer, &["M1"]).await;
-    bench.coordinator.exited(&bench.packer, Some(1), None, None);
+    bench
+        .coordinator
+        .processes()
+        .exited(&bench.packer, Some(1), None, None);
     bench.accepted("M1");
     let entries = bench.entries();
     let exited = entries.iter().find_map(|entry| match &entry.event {
@@ -217,7 +225,7 @@ async fn a_death_with_what_is_named_later_was_announced() {
 async fn a_client_that_got_no_answer_has_the_job_that_stood_beside_its_message() {
     let bench = Bench::new().submitting(&["M1", "M2"]);
     bench.writes_down("M1").await;
-    bench.coordinator.refused(&"M1".into(), "503");
+    bench.coordinator.messages().refused(&"M1".into(), "503");
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     assert_eq!(bench.at_the_queue(), [Some("M1".to_owned())]);
 }
@@ -225,8 +233,8 @@ async fn a_client_that_got_no_answer_has_the_job_that_stood_beside_its_message()
 #[tokio::test]
 async fn another_id_of_whom_a_passage_named_already_tells_of_no_other_passage() {
     let bench = Bench::new().with(&["M1"]);
-    bench.coordinator.declare(&"M2".into(), &["M2"]);
-    bench.coordinator.submitting(&"M2".into());
+    bench.coordinator.messages().declare(&"M2".into(), &["M2"]);
+    bench.coordinator.messages().submitting(&"M2".into());
     let mut one = statement(
         "insert into tries values ($1, $2)",
         &["job-M1", "another-of-M1"],
@@ -240,7 +248,10 @@ async fn another_id_of_whom_a_passage_named_already_tells_of_no_other_passage() 
     });
     let call = bench.call(&bench.packer, "database", request);
     let _ = bench.whole(&call).await;
-    bench.coordinator.learn_alias("another-of-M1", &"M1".into());
+    bench
+        .coordinator
+        .messages()
+        .learn_alias("another-of-M1", &"M1".into());
     let entries = bench.entries();
     let is = |wanted: fn(&Event) -> bool| entries.iter().filter(|one| wanted(&one.event)).count();
     assert_eq!(is(|event| matches!(event, Event::Unclear { .. })), 1);

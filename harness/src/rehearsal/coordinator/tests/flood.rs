@@ -24,9 +24,9 @@ async fn no_byte_of_a_flood_reaches_the_server_once_a_kill_is_triggered() {
 async fn kill_in_a_flood() -> (usize, usize) {
     let bench = Bench::new().with(&["M1"]);
     let gate = Arc::new(Gate::new());
-    bench.coordinator.register(&bench.packer, &gate);
+    bench.coordinator.processes().register(&bench.packer, &gate);
     let kill = fault(Signal::SIGKILL, "tried", None, Times::Every);
-    bench.coordinator.arm(kill);
+    bench.coordinator.faults().arm(kill);
     let in_time = Arc::new(AtomicUsize::new(0));
     let (mut servers, mut clients) = (JoinSet::new(), JoinSet::new());
     for _ in 0..CONNECTIONS {

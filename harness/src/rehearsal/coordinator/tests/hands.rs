@@ -15,14 +15,22 @@ async fn what_a_dead_owner_had_is_orphaned_once_its_connections_have_ended() {
     let _ = bench.receives(&bench.packer, &["M1", "M2"]).await;
     bench
         .coordinator
+        .processes()
         .exited(&bench.packer, None, Some("SIGKILL".to_owned()), None);
     assert!(
         bench.expired().is_empty(),
         "not before its end was seen by the queue"
     );
-    let orphans = bench.coordinator.drained(&bench.packer);
+    let orphans = bench.coordinator.processes().drained(&bench.packer);
     assert_eq!(receipts(&orphans), ["receipt-M1", "receipt-M2"]);
-    assert!(bench.coordinator.drained(&bench.packer).is_empty(), "once");
+    assert!(
+        bench
+            .coordinator
+            .processes()
+            .drained(&bench.packer)
+            .is_empty(),
+        "once"
+    );
 }
 
 #[tokio::test]
@@ -43,8 +51,11 @@ async fn what_was_deleted_or_released_is_not_orphaned() {
         let call = bench.action(&bench.packer, action, body);
         let _ = bench.whole(&call).await;
     }
-    bench.coordinator.exited(&bench.packer, None, None, None);
-    let orphans = bench.coordinator.drained(&bench.packer);
+    bench
+        .coordinator
+        .processes()
+        .exited(&bench.packer, None, None, None);
+    let orphans = bench.coordinator.processes().drained(&bench.packer);
     assert_eq!(
         receipts(&orphans),
         ["receipt-M3"],
@@ -71,6 +82,7 @@ async fn a_delivery_that_a_dead_caller_did_not_get_is_left_to_its_death() {
     let _ = bench.before(&call).await;
     bench
         .coordinator
+        .processes()
         .exited(&bench.packer, None, None, Some(DeathCause::Ordered));
     let _ = bench
         .coordinator
@@ -78,7 +90,7 @@ async fn a_delivery_that_a_dead_caller_did_not_get_is_left_to_its_death() {
         .await;
     assert!(bench.expired().is_empty());
     assert_eq!(
-        receipts(&bench.coordinator.drained(&bench.packer)),
+        receipts(&bench.coordinator.processes().drained(&bench.packer)),
         ["receipt-M1"]
     );
 }
@@ -87,7 +99,10 @@ async fn a_delivery_that_a_dead_caller_did_not_get_is_left_to_its_death() {
 async fn a_later_delivery_of_a_copy_takes_it_out_of_the_first_owner_s_hand() {
     let bench = Bench::new().with(&["M1"]);
     let second = packer(2);
-    bench.coordinator.register(&second, &Arc::default());
+    bench
+        .coordinator
+        .processes()
+        .register(&second, &Arc::default());
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     let call = bench.receive(&second);
     let _ = bench.before(&call).await;
@@ -97,13 +112,21 @@ async fn a_later_delivery_of_a_copy_takes_it_out_of_the_first_owner_s_hand() {
     let _ = bench.coordinator.after(call, again, true).await;
     bench
         .coordinator
+        .processes()
         .exited(&bench.packer, None, None, Some(DeathCause::Ordered));
-    assert!(bench.coordinator.drained(&bench.packer).is_empty());
+    assert!(
+        bench
+            .coordinator
+            .processes()
+            .drained(&bench.packer)
+            .is_empty()
+    );
     bench
         .coordinator
+        .processes()
         .exited(&second, None, None, Some(DeathCause::Ordered));
     assert_eq!(
-        receipts(&bench.coordinator.drained(&second)),
+        receipts(&bench.coordinator.processes().drained(&second)),
         ["receipt-again"]
     );
 }

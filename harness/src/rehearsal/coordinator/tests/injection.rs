@@ -18,7 +18,7 @@ fn once(effect: Effect, stage: &str, message: &str) -> Fault {
 
 fn armed(effect: Effect, stage: &str) -> Bench {
     let bench = Bench::new().with(&["M1", "M2"]);
-    bench.coordinator.arm(once(effect, stage, "M1"));
+    bench.coordinator.faults().arm(once(effect, stage, "M1"));
     bench
 }
 
@@ -125,7 +125,13 @@ async fn what_a_lost_reply_handed_over_is_given_back_at_once() {
     assert!(matches!(lost, After::Discard(_)));
     tokio::task::yield_now().await;
     assert_eq!(bench.expired(), BTreeSet::from(["receipt-M1".to_owned()]));
-    assert!(bench.coordinator.in_flight(&"M1".into()).is_empty());
+    assert!(
+        bench
+            .coordinator
+            .redelivery()
+            .in_flight(&"M1".into())
+            .is_empty()
+    );
 }
 
 #[tokio::test]
@@ -198,7 +204,7 @@ async fn a_caller_that_leaves_during_a_delay_does_not_take_the_landing_along() {
     assert!(waits(&mut before).await);
     drop(before);
     assert_eq!(landed(&bench).len(), 1);
-    assert!(!bench.coordinator.has_faults_at_work());
+    assert!(!bench.coordinator.log().has_faults_at_work());
 }
 
 #[tokio::test]
@@ -207,10 +213,10 @@ async fn a_doubled_call_lands_when_both_copies_were_answered() {
     let call = parcel(&bench, "M1");
     assert!(matches!(bench.before(&call).await, Before::ForwardTwice));
     let _ = after(&bench, &call).await;
-    assert!(landed(&bench).is_empty() && bench.coordinator.has_faults_at_work());
+    assert!(landed(&bench).is_empty() && bench.coordinator.log().has_faults_at_work());
     let _ = after(&bench, &call).await;
     assert_eq!(landed(&bench).len(), 1);
-    assert!(!bench.coordinator.has_faults_at_work());
+    assert!(!bench.coordinator.log().has_faults_at_work());
 }
 
 #[tokio::test]
@@ -246,10 +252,10 @@ async fn what_a_tap_does_to_a_call_lands_when_the_tap_has_done_it() {
     let bench = armed(Effect::Pretend, "shipped");
     let call = bench.insert("shipments", "job-M1");
     assert!(matches!(bench.before(&call).await, Before::TakeBack));
-    assert!(landed(&bench).is_empty() && bench.coordinator.has_faults_at_work());
+    assert!(landed(&bench).is_empty() && bench.coordinator.log().has_faults_at_work());
     bench.coordinator.misbehaved(&call, Ok("was taken back"));
     assert_eq!(landed(&bench).len(), 1);
-    assert!(!bench.coordinator.has_faults_at_work());
+    assert!(!bench.coordinator.log().has_faults_at_work());
 
     let bench = armed(Effect::Spoil, "shipped");
     let call = bench.insert("shipments", "job-M1");
@@ -328,9 +334,9 @@ async fn a_held_process_waits_until_it_is_let_go() {
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     let mut before = bench.coordinator.before(bench.announcement("weighing"));
     assert!(waits(&mut before).await);
-    bench.coordinator.let_go(&"shop".into());
+    bench.coordinator.effects().let_go(&"shop".into());
     assert!(waits(&mut before).await, "another role is meant");
-    bench.coordinator.let_go(&"packer".into());
+    bench.coordinator.effects().let_go(&"packer".into());
     assert!(matches!(before.await, Before::Forward));
 }
 
@@ -363,7 +369,7 @@ async fn faults_that_are_taken_back_hold_nobody() {
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     let mut before = bench.coordinator.before(bench.announcement("weighing"));
     assert!(waits(&mut before).await);
-    bench.coordinator.disarm_all();
+    bench.coordinator.faults().disarm_all();
     bench.coordinator.history().nudge();
     assert!(matches!(before.await, Before::Forward));
 }
@@ -408,9 +414,9 @@ async fn a_submission_is_found_by_its_key_or_because_it_is_the_only_one() {
     );
     for (key, submitting) in [("M1", &["M1", "M2"][..]), ("unknown", &["M1"][..])] {
         let bench = Bench::new().with(&["M1", "M2"]);
-        bench.coordinator.arm(lost.clone());
+        bench.coordinator.faults().arm(lost.clone());
         for message in submitting {
-            bench.coordinator.submitting(&(*message).into());
+            bench.coordinator.messages().submitting(&(*message).into());
         }
         let other = submission(&bench, "M2");
         if submitting.len() > 1 {

@@ -26,7 +26,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::{Coordinator, Injector, Inner, Lifecycle};
+use super::{Coordinator, Injector, Inner};
 use crate::checkpoint;
 use crate::fault::{Effect, Fault, Point, Times, Whose};
 use crate::history::{DeathCause, Entry, Event, History};
@@ -36,6 +36,7 @@ use crate::model::Delivery;
 use crate::protocol::http::{HttpReply, HttpRequest};
 use crate::protocol::postgres::{Bind, PgReply, PgRequest, Statement, TransactionStatus};
 use crate::protocol::sqs::{SqsReply, SqsRequest};
+use crate::rehearsal::tracking::lifecycles::Lifecycle;
 use crate::tap::{After, Before, Call, Director as _, Reply, Request};
 
 /// A coordinator with a packer that runs, and everything that was done in its name.
@@ -71,8 +72,12 @@ impl Injector for Hands {
         let fails = self.fails.lock().unwrap().clone();
         async move {
             match signal {
-                Signal::SIGKILL => coordinator.set_lifecycle(&incarnation, Lifecycle::Ending),
-                Signal::SIGSTOP => coordinator.set_lifecycle(&incarnation, Lifecycle::Stopped),
+                Signal::SIGKILL => coordinator
+                    .processes()
+                    .set_lifecycle(&incarnation, Lifecycle::Ending),
+                Signal::SIGSTOP => coordinator
+                    .processes()
+                    .set_lifecycle(&incarnation, Lifecycle::Stopped),
                 _ => {}
             }
             let _ = let_go.wait_for(|let_go| *let_go).await;
@@ -81,7 +86,12 @@ impl Injector for Hands {
             }
             if signal == Signal::SIGKILL {
                 let cause = Some(DeathCause::Ordered);
-                coordinator.exited(&incarnation, None, Some("SIGKILL".to_owned()), cause);
+                coordinator.processes().exited(
+                    &incarnation,
+                    None,
+                    Some("SIGKILL".to_owned()),
+                    cause,
+                );
             }
             Ok(format!("{incarnation} got {signal}"))
         }
@@ -151,9 +161,9 @@ impl Bench {
             let_go: watch::Sender::new(true),
             fails: Mutex::default(),
         });
-        coordinator.set_injector(Arc::clone(&hands) as Arc<dyn Injector>);
+        coordinator.set_injector(&(Arc::clone(&hands) as Arc<dyn Injector>));
         let packer = packer(1);
-        coordinator.register(&packer, &Arc::default());
+        coordinator.processes().register(&packer, &Arc::default());
         Self {
             coordinator,
             hands,
@@ -165,9 +175,12 @@ impl Bench {
     /// Declares and accepts messages; the job of M1 is `job-M1`.
     fn with(self, messages: &[&str]) -> Self {
         for message in messages {
-            self.coordinator.declare(&(*message).into(), &[message]);
-            self.coordinator.submitting(&(*message).into());
             self.coordinator
+                .messages()
+                .declare(&(*message).into(), &[message]);
+            self.coordinator.messages().submitting(&(*message).into());
+            self.coordinator
+                .messages()
                 .accepted(&(*message).into(), &format!("job-{message}"));
         }
         self
@@ -318,7 +331,7 @@ impl Bench {
 
     fn reasons(&self, starting: &[&str]) -> Vec<String> {
         let starting: Vec<String> = starting.iter().map(ToString::to_string).collect();
-        let reasons = self.coordinator.busy(&starting);
+        let reasons = self.coordinator.quiescence().busy(&starting);
         reasons.iter().map(ToString::to_string).collect()
     }
 }

@@ -15,7 +15,7 @@ fn before_the_start() -> Bench {
 
 fn running() -> Bench {
     let bench = before_the_start();
-    bench.coordinator.start_clocks();
+    bench.coordinator.faults().start_clocks();
     bench
 }
 
@@ -57,7 +57,7 @@ async fn answered<'m>(bench: &Bench, messages: &[&'m str]) -> Vec<&'m str> {
 /// Resolves once exactly these outages are on.
 async fn in_force(bench: &Bench, wanted: &[&str]) {
     let coordinator = &bench.coordinator;
-    let look = || (coordinator.outages_in_force() == wanted).then_some(());
+    let look = || (coordinator.outages().outages_in_force() == wanted).then_some(());
     coordinator.until(look).await;
 }
 
@@ -68,7 +68,11 @@ async fn one_message_in_three_is_every_third_that_was_declared() {
         one_in: Some(3),
         ..Calls::to("carrier")
     };
-    bench.coordinator.inject(of_calls(ill(), calls)).await;
+    bench
+        .coordinator
+        .faults()
+        .inject(of_calls(ill(), calls))
+        .await;
     assert_eq!(answered(&bench, &MESSAGES).await, ["M3", "M6"]);
 }
 
@@ -76,20 +80,28 @@ async fn one_message_in_three_is_every_third_that_was_declared() {
 async fn it_ends_after_so_many_calls_and_when_it_is_healed() {
     let bench = running();
     let twice = outage(ill(), None, Some(Trigger::Calls(2)));
-    bench.coordinator.inject(twice).await;
+    bench.coordinator.faults().inject(twice).await;
     assert_eq!(answered(&bench, &["M1"; 3]).await.len(), 2);
-    bench.coordinator.inject(outage(ill(), None, None)).await;
-    bench.coordinator.disarm_all();
+    bench
+        .coordinator
+        .faults()
+        .inject(outage(ill(), None, None))
+        .await;
+    bench.coordinator.faults().disarm_all();
     assert_eq!(answered(&bench, &["M1"; 3]).await.len(), 3);
-    assert_eq!(bench.coordinator.heal(None).await, 1);
+    assert_eq!(bench.coordinator.faults().heal(None).await, 1);
     assert_eq!(answered(&bench, &["M1"; 3]).await.len(), 0);
 }
 
 #[tokio::test]
 async fn it_lands_once_however_many_calls_it_hits() {
     let bench = running();
-    bench.coordinator.inject(outage(ill(), None, None)).await;
-    assert!(!bench.coordinator.has_faults_at_work());
+    bench
+        .coordinator
+        .faults()
+        .inject(outage(ill(), None, None))
+        .await;
+    assert!(!bench.coordinator.log().has_faults_at_work());
     answered(&bench, &["M1"; 3]).await;
     let mut entries = bench.fault_entries();
     entries.retain(|entry| *entry != "stage");
@@ -104,7 +116,10 @@ async fn it_begins_with_a_passage_and_concerns_who_passed() {
         instance: 2,
         ..packer(1)
     };
-    bench.coordinator.register(&second, &Arc::default());
+    bench
+        .coordinator
+        .processes()
+        .register(&second, &Arc::default());
     let by_second =
         |call: Arc<Call>| bench.call(&second, call.dependency.as_str(), call.request.clone());
     let calls = Calls {
@@ -120,7 +135,7 @@ async fn it_begins_with_a_passage_and_concerns_who_passed() {
         trigger,
         ..of_calls(ill(), calls)
     };
-    bench.coordinator.inject(fault).await;
+    bench.coordinator.faults().inject(fault).await;
     bench.whole(&bench.insert("tries", "job-M1")).await;
     assert!(!is_answered(&bench, &by_second(parcel(&bench, "M2"))).await);
     bench
@@ -134,10 +149,14 @@ async fn it_begins_with_a_passage_and_concerns_who_passed() {
 async fn what_hangs_goes_on_when_it_is_over() {
     let bench = running();
     let hanging = outage(Effect::Hang, None, None);
-    bench.coordinator.inject(hanging).await;
+    bench.coordinator.faults().inject(hanging).await;
     let mut before = bench.coordinator.before(parcel(&bench, "M1"));
     assert!(waits(&mut before).await);
-    bench.coordinator.heal(Some(&"carrier".into())).await;
+    bench
+        .coordinator
+        .faults()
+        .heal(Some(&"carrier".into()))
+        .await;
     assert!(matches!(before.await, Before::Forward));
 }
 
@@ -145,11 +164,16 @@ async fn what_hangs_goes_on_when_it_is_over() {
 async fn a_reply_that_comes_after_the_write_is_dropped() {
     let bench = running();
     let closing = outage(Effect::LoseReply, None, None);
-    bench.coordinator.inject(closing).await;
+    bench.coordinator.faults().inject(closing).await;
     let call = parcel(&bench, "M1");
     let after = bench.whole(&call).await;
     assert!(matches!(after, After::Discard(Discard::Close)));
-    let again = bench.coordinator.reply_through_outages(&call).await;
+    let again = bench
+        .coordinator
+        .0
+        .outage_filter
+        .reply_through_outages(&call)
+        .await;
     assert!(matches!(again, After::Deliver));
 }
 
@@ -158,16 +182,20 @@ async fn time_counts_once_the_system_is_ready() {
     let bench = before_the_start();
     let coordinator = &bench.coordinator;
     coordinator
+        .faults()
         .inject(outage(Effect::Hang, None, Some(SOON)))
         .await;
-    coordinator.inject(outage(ill(), Some(SOON), None)).await;
+    coordinator
+        .faults()
+        .inject(outage(ill(), Some(SOON), None))
+        .await;
     tokio::time::sleep(Duration::from_millis(90)).await;
     assert_eq!(
-        coordinator.outages_in_force(),
+        coordinator.outages().outages_in_force(),
         ["carrier hangs, until 30ms"],
         "the start takes as long as it takes"
     );
-    coordinator.start_clocks();
+    coordinator.faults().start_clocks();
     // The one ends, the other begins.
     in_force(&bench, &["carrier answers 503, from 30ms"]).await;
 }
@@ -176,7 +204,7 @@ async fn time_counts_once_the_system_is_ready() {
 async fn an_outage_that_strikes_before_the_system_is_ready_counts_from_there() {
     let bench = before_the_start();
     let brief = outage(ill(), None, Some(SOON));
-    bench.coordinator.inject(brief).await;
+    bench.coordinator.faults().inject(brief).await;
     assert!(is_answered(&bench, &parcel(&bench, "M1")).await);
     // A start that waits for it can go on.
     in_force(&bench, &[]).await;
@@ -186,7 +214,7 @@ async fn an_outage_that_strikes_before_the_system_is_ready_counts_from_there() {
 async fn an_outage_that_may_need_not_land() {
     let bench = before_the_start();
     let may = outage(ill(), None, None).optional(true);
-    bench.coordinator.inject(may).await;
+    bench.coordinator.faults().inject(may).await;
     let expected = bench
         .entries()
         .into_iter()
@@ -215,7 +243,7 @@ async fn a_fault_at_a_stage_has_a_trigger_and_an_end_like_an_outage() {
             Times::Every,
         )
     };
-    bench.coordinator.inject(fault).await;
+    bench.coordinator.faults().inject(fault).await;
     let mut seen = vec![answered(&bench, &["M3"]).await.len()];
     for job in ["job-M1", "job-M2"] {
         bench.whole(&bench.insert("tries", job)).await;
@@ -231,13 +259,17 @@ async fn refusing_some_calls_does_not_miss_because_the_line_takes_connections() 
     let (address, carrier) = (listener.local_addr().unwrap(), "carrier".into());
     let coordinator = &bench.coordinator;
     coordinator
+        .outages()
         .attach(&bench.packer, &carrier, address, Line::default())
         .await;
     let calls = Calls {
         only: Some("POST /parcels".to_owned()),
         ..Calls::to("carrier")
     };
-    coordinator.inject(of_calls(Effect::Refuse, calls)).await;
+    coordinator
+        .faults()
+        .inject(of_calls(Effect::Refuse, calls))
+        .await;
     let before = bench.before(&parcel(&bench, "M1")).await;
     assert!(matches!(before, Before::Discard(Discard::Reset)));
     let entries = bench.fault_entries();

@@ -69,17 +69,17 @@ fn unsaid() -> Bench {
 #[tokio::test]
 async fn whoever_asks_for_messages_is_a_consumer_though_nobody_says_so() {
     let bench = unsaid();
-    assert_eq!(bench.coordinator.without_consumer().len(), 1);
+    assert_eq!(bench.coordinator.quiescence().without_consumer().len(), 1);
     let call = bench.receive(&bench.packer);
     let _ = bench.before(&call).await;
-    assert_eq!(bench.coordinator.without_consumer(), []);
+    assert_eq!(bench.coordinator.quiescence().without_consumer(), []);
     let call = bench.insert("tries", "job-M1");
     let _ = bench.whole(&call).await;
     assert!(says(
         &bench.reasons(&[]),
         "packer-1#1 has not asked for more"
     ));
-    let inferred = bench.coordinator.note_consumers();
+    let inferred = bench.coordinator.quiescence().note_consumers();
     assert!(says(&inferred, "was taken for a consumer"), "{inferred:?}");
 }
 
@@ -91,13 +91,13 @@ async fn a_consumer_that_asks_another_queue_than_is_said_is_a_doubt() {
     });
     let call = bench.receive(&bench.packer);
     let _ = bench.before(&call).await;
-    let _ = bench.coordinator.note_consumers();
+    let _ = bench.coordinator.quiescence().note_consumers();
     assert!(bench.fault_entries().contains(&"doubt"));
     // One that asks both is none.
     let bench = idle().await;
     let call = bench.action_on(&bench.packer, "dead", "ReceiveMessage", json!({}));
     let _ = bench.before(&call).await;
-    let _ = bench.coordinator.note_consumers();
+    let _ = bench.coordinator.quiescence().note_consumers();
     assert!(!bench.fault_entries().contains(&"doubt"));
 }
 
@@ -114,12 +114,16 @@ async fn between_a_death_and_the_next_start_it_is_not_quiet() {
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     bench
         .coordinator
+        .processes()
         .exited(&bench.packer, None, None, Some(DeathCause::Ordered));
     // By the coordinator alone nobody lives and nobody holds anything: the supervisors know
     // that somebody is on the way.
     assert_eq!(bench.reasons(&[]), Vec::<String>::new());
     assert!(says(&bench.reasons(&["packer-1"]), "packer-1 is starting"));
-    bench.coordinator.register(&packer(2), &Arc::default());
+    bench
+        .coordinator
+        .processes()
+        .register(&packer(2), &Arc::default());
     assert!(says(
         &bench.reasons(&[]),
         "packer-1#2 has not asked for more"
@@ -129,16 +133,16 @@ async fn between_a_death_and_the_next_start_it_is_not_quiet() {
 #[tokio::test]
 async fn a_submission_under_way_is_not_quiet() {
     let bench = idle().await;
-    bench.coordinator.submitting(&"M2".into());
+    bench.coordinator.messages().submitting(&"M2".into());
     assert!(says(&bench.reasons(&[]), "M2 is being submitted"));
-    bench.coordinator.refused(&"M2".into(), "no");
+    bench.coordinator.messages().refused(&"M2".into(), "no");
     assert_eq!(bench.reasons(&[]), Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn a_held_call_is_named_with_its_author_and_its_side() {
     let bench = idle().await;
-    bench.coordinator.arm(fault(
+    bench.coordinator.faults().arm(fault(
         Signal::SIGSTOP,
         "handing-over",
         None,
@@ -161,7 +165,10 @@ async fn a_timer_must_begin_twice_after_the_last_effect() {
         instance: 1,
         start: 1,
     };
-    bench.coordinator.register(&shop, &Arc::default());
+    bench
+        .coordinator
+        .processes()
+        .register(&shop, &Arc::default());
     let tick = || {
         let request = Request::new(PgRequest {
             statements: vec![statement("select id from unsent", &[])],

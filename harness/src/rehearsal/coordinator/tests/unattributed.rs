@@ -35,11 +35,12 @@ impl Bench {
         let job = performed.job.clone();
         let request = "POST /parcels".to_owned();
         self.coordinator
+            .messages()
             .performed(&"carrier".into(), request, job, &performed);
     }
 
     fn doubts(&self) -> Vec<String> {
-        self.coordinator.doubt_unattributed();
+        self.coordinator.messages().doubt_unattributed();
         self.entries()
             .into_iter()
             .filter_map(|entry| match entry.event {
@@ -88,11 +89,12 @@ async fn what_is_known_by_the_end_is_no_doubt() {
     bench
         .receives_body("own", &json!({"order": "job-M1"}).to_string())
         .await;
-    bench.coordinator.putting(&"M2".into(), "poison");
+    bench.coordinator.messages().putting(&"M2".into(), "poison");
     bench.receives_body("foreign", "poison").await;
     bench.receives_body("late", "elsewhere").await;
     bench
         .coordinator
+        .messages()
         .put(&"M3".into(), &[("orders-7".into(), "late".into())]);
     assert!(bench.doubts().is_empty(), "{:?}", bench.doubts());
 }

@@ -1,4 +1,4 @@
-//! Which ids mean which message of the scenario.
+//! The IDs that are known to identify a message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,16 +7,15 @@ use super::search;
 use crate::call::{Subject, TELLING, WITHIN, is_telling};
 use crate::ids::MessageName;
 
-/// Ids and the messages that they mean. An id never changes its meaning.
+/// Maps IDs to messages. An ID never changes its meaning.
 #[derive(Debug, Default)]
-pub(super) struct Aliases {
+pub(crate) struct Aliases {
     known: BTreeMap<String, MessageName>,
 }
 
 impl Aliases {
-    /// Learns that an id means a message; false if that was known or if the id already
-    /// means another one.
-    pub(super) fn learn(&mut self, id: &str, message: &MessageName) -> bool {
+    /// Adds an ID of a message. Returns false if the ID is empty or already known.
+    pub(crate) fn learn(&mut self, id: &str, message: &MessageName) -> bool {
         if id.is_empty() || self.known.contains_key(id) {
             return false;
         }
@@ -24,25 +23,17 @@ impl Aliases {
         true
     }
 
-    /// All ids and what they mean.
-    pub(super) fn known(&self) -> &BTreeMap<String, MessageName> {
+    /// Returns all IDs with their messages.
+    pub(crate) fn known(&self) -> &BTreeMap<String, MessageName> {
         &self.known
     }
 
-    pub(super) fn get(&self, id: &str) -> Option<&MessageName> {
+    pub(crate) fn get(&self, id: &str) -> Option<&MessageName> {
         self.known.get(id)
     }
 
-    /// Every id with its message.
-    pub(super) fn all(&self) -> Vec<(String, MessageName)> {
-        let known = self.known.iter();
-        known
-            .map(|(id, message)| (id.clone(), message.clone()))
-            .collect()
-    }
-
-    /// All messages that these ids mean, each once.
-    pub(super) fn messages<'a>(
+    /// Returns the messages that any of these IDs identify.
+    pub(crate) fn messages<'a>(
         &self,
         ids: impl IntoIterator<Item = &'a String>,
     ) -> BTreeSet<MessageName> {
@@ -52,7 +43,7 @@ impl Aliases {
             .collect()
     }
 
-    /// The messages of one subject: by its own ids, else by the inherited ones.
+    /// Returns the messages of a subject's own IDs, or else of its inherited IDs.
     pub(super) fn of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         let own = self.messages(&subject.ids);
         if own.is_empty() {
@@ -63,11 +54,11 @@ impl Aliases {
     }
 }
 
-/// Longer ids stand in no other text by chance, whatever is next to them.
+/// An ID of at least this length does not occur in other text by chance.
 const UNMISTAKABLE: usize = 16;
 
-/// The messages that an id means, or that the ids in a text mean.
-pub(super) fn meanings<'k>(
+/// Returns the message of an ID, or the messages of the IDs in a text.
+pub(crate) fn meanings<'k>(
     known: &'k BTreeMap<String, MessageName>,
     id: &str,
 ) -> Vec<&'k MessageName> {
@@ -98,8 +89,8 @@ pub(super) fn meanings<'k>(
     sure.filter_map(|find| known.get(&find.id)).collect()
 }
 
-/// Whether a text holds an id, as it is or encoded.
-pub(super) fn holds(text: &str, id: &str) -> bool {
+/// Returns whether a text contains an ID, plain or encoded.
+pub(crate) fn holds(text: &str, id: &str) -> bool {
     let known = BTreeMap::from([(id.to_owned(), MessageName::new(""))]);
     !meanings(&known, text).is_empty()
 }

@@ -1,8 +1,9 @@
-//! Calls by their shape: while somebody asks for them, all that were made.
+//! Collects the shape of every call, for exploration and for faults that name a call.
 
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::Coordinator;
+use super::fault_log::FaultLog;
+use super::shared::Shared;
 use crate::call::{Answers, Subject};
 use crate::checkpoint;
 use crate::fault::Point;
@@ -10,67 +11,36 @@ use crate::ids::{CallId, DependencyName, Incarnation, MessageName};
 use crate::shape::Shape;
 use crate::tap::{Call, Reply};
 
-/// A call that a process made.
-#[derive(Clone, Debug)]
-pub struct Site {
-    /// Its number in the history.
-    pub call: CallId,
-    pub incarnation: Incarnation,
-    pub shape: Shape,
-    /// Whom it concerned, as far as could be told before it was made.
-    pub before: Vec<MessageName>,
-    /// Whom it concerned once it took effect; none: it did not.
-    pub after: Option<Vec<MessageName>>,
-    /// Whether it changed something for good.
-    pub durable: bool,
-    /// Whether an id in the call tells whom it concerned, and not just what its author had in hand.
-    pub named: bool,
+/// The calls that were made since the survey began.
+#[derive(Clone)]
+pub(crate) struct Survey {
+    shared: Arc<Shared>,
+    log: FaultLog,
+    sites: Arc<Mutex<Option<Vec<Kept>>>>,
 }
 
-impl Site {
-    /// Whom it concerned, as far as could ever be told.
-    pub fn messages(&self) -> &[MessageName] {
-        match &self.after {
-            Some(after) if !after.is_empty() => after,
-            _ => &self.before,
+impl Survey {
+    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
+        Self {
+            shared,
+            log,
+            sites: Arc::default(),
         }
     }
-}
 
-/// A call as it is kept until the messages are known that its ids mean.
-#[derive(Clone, Debug)]
-pub(super) struct Kept {
-    call: CallId,
-    incarnation: Incarnation,
-    shape: Shape,
-    before: Concerned,
-    after: Option<Concerned>,
-    durable: bool,
-}
-
-/// Whom a call may concern.
-#[derive(Clone, Debug)]
-struct Concerned {
-    subjects: Vec<Subject>,
-    /// The one message that its author had in hand then.
-    in_hand: Option<MessageName>,
-}
-
-impl Coordinator {
-    /// From now on every call is kept.
-    pub(in crate::rehearsal) fn begin_survey(&self) {
+    /// Starts keeping every call.
+    pub(crate) fn begin_survey(&self) {
         self.sites().get_or_insert_default();
     }
 
-    /// The calls that were kept, with the messages that they were about as far as that is
-    /// known by now.
-    pub(in crate::rehearsal) fn survey(&self) -> Vec<Site> {
+    /// Returns the kept calls, with their messages as far as they are known now.
+    pub(crate) fn survey(&self) -> Vec<Site> {
         let kept = self.sites().clone().unwrap_or_default();
-        let state = self.state();
+        let state = self.shared.state();
         let messages = |concerned: &Concerned| -> Vec<MessageName> {
             let subjects = concerned.subjects.iter();
             let mut messages: Vec<MessageName> = subjects
-                .flat_map(|subject| state.aliases.of_subject(subject))
+                .flat_map(|subject| state.correlator.messages_of_subject(subject))
                 .collect();
             if messages.is_empty() {
                 messages.extend(concerned.in_hand.clone());
@@ -85,7 +55,7 @@ impl Coordinator {
                 named: std::iter::once(&kept.before)
                     .chain(&kept.after)
                     .flat_map(|concerned| &concerned.subjects)
-                    .flat_map(|subject| state.aliases.of_subject(subject))
+                    .flat_map(|subject| state.correlator.messages_of_subject(subject))
                     .next()
                     .is_some(),
                 before: messages(&kept.before),
@@ -106,8 +76,8 @@ impl Coordinator {
             incarnation,
             shape: shape.clone(),
             before: Concerned {
-                subjects: call.concerned(&self.0.manifest),
-                in_hand: self.state().sole_in_hand(&call.author),
+                subjects: call.concerned(self.shared.manifest()),
+                in_hand: self.shared.state().journal.sole_in_hand(&call.author),
             },
             after: None,
             durable: false,
@@ -121,10 +91,10 @@ impl Coordinator {
         if self.surveyed(call).is_none() {
             return;
         }
-        let Some(subjects) = call.concerned_after(&self.0.manifest, reply) else {
+        let Some(subjects) = call.concerned_after(self.shared.manifest(), reply) else {
             return;
         };
-        let in_hand = self.state().sole_in_hand(&call.author);
+        let in_hand = self.shared.state().journal.sole_in_hand(&call.author);
         let durable = changes(call, reply) || reply.answers().is_some_and(Answers::ran_code);
         let mut sites = self.sites();
         let known = sites
@@ -136,7 +106,7 @@ impl Coordinator {
         }
     }
 
-    /// Who made a call that is to be kept.
+    /// Returns the author of a call if the call must be kept.
     fn surveyed(&self, call: &Call) -> Option<Incarnation> {
         if self.sites().is_none() || is_announcement(&call.dependency) {
             return None;
@@ -144,11 +114,11 @@ impl Coordinator {
         call.author.incarnation().cloned()
     }
 
-    /// Says of each fault whose call was never made which calls came nearest.
-    pub(in crate::rehearsal) fn note_unmet(&self) {
+    /// Records a miss, with the most similar calls, for each fault whose call was never made.
+    pub(crate) fn note_unmet(&self) {
         let sites = self.sites().clone().unwrap_or_default();
         let unmet: Vec<_> = {
-            let state = self.state();
+            let state = self.shared.state();
             state
                 .unmet()
                 .filter_map(|armed| match &armed.fault.scope.point {
@@ -169,7 +139,7 @@ impl Coordinator {
                 let reason = format!(
                     "the {role} made {made} such calls, and none was the one that is waited for"
                 );
-                self.miss(fault, reason);
+                self.log.miss(fault, reason);
                 continue;
             }
             let nearest: Vec<String> = wanted
@@ -185,21 +155,69 @@ impl Coordinator {
                     nearest.join(", ")
                 )
             };
-            self.miss(fault, reason);
+            self.log.miss(fault, reason);
         }
     }
 
     fn sites(&self) -> MutexGuard<'_, Option<Vec<Kept>>> {
-        self.0.sites.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sites.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Announced stages are no calls of the system.
+/// A call that a process made.
+#[derive(Clone, Debug)]
+pub struct Site {
+    /// Its number in the history.
+    pub call: CallId,
+    pub incarnation: Incarnation,
+    pub shape: Shape,
+    /// Correlation it concerned, as far as could be told before it was made.
+    pub before: Vec<MessageName>,
+    /// Correlation it concerned once it took effect; none: it did not.
+    pub after: Option<Vec<MessageName>>,
+    /// Whether it changed something for good.
+    pub durable: bool,
+    /// Whether an ID in the call identifies its messages, rather than the delivery that its author
+    /// held.
+    pub named: bool,
+}
+
+impl Site {
+    /// Returns the messages of the call, as far as they ever became known.
+    pub fn messages(&self) -> &[MessageName] {
+        match &self.after {
+            Some(after) if !after.is_empty() => after,
+            _ => &self.before,
+        }
+    }
+}
+
+/// A call, stored until its IDs are known.
+#[derive(Clone, Debug)]
+struct Kept {
+    call: CallId,
+    incarnation: Incarnation,
+    shape: Shape,
+    before: Concerned,
+    after: Option<Concerned>,
+    durable: bool,
+}
+
+/// The evidence for correlating a call.
+#[derive(Clone, Debug)]
+struct Concerned {
+    subjects: Vec<Subject>,
+    /// The only message that the author held at the time.
+    in_hand: Option<MessageName>,
+}
+
+/// Returns whether this is the endpoint for announced stages, whose requests are not calls of the
+/// system.
 pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
     dependency.as_str() == checkpoint::DEPENDENCY
 }
 
-/// Whether a call changed something that outlives its author.
+/// Returns whether a call made a durable change.
 pub(super) fn changes(call: &Call, reply: &Reply) -> bool {
     call.request.asks().may_change()
         || reply.answers().is_some_and(Answers::may_have_written)

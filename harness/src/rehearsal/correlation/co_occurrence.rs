@@ -1,19 +1,21 @@
-//! Which values went together: before a client is told its job's id, the id has stood
-//! beside the message's name or key, as when the system wrote its job down.
+//! Infers the message of an ID from the values that appeared with it.
+//!
+//! Before the API returns a job ID, the ID often appears next to the name or key of its message, for
+//! example in the row that stores the job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::aliases::Aliases;
 use crate::ids::MessageName;
 
-/// Values, each with the message beside which it stood. None: it stood beside several, and is
-/// no id of any.
+/// Maps each value to the message that it appeared with. `None` means that it appeared with several
+/// messages and identifies none.
 #[derive(Debug, Default)]
-pub(super) struct Company(BTreeMap<String, Option<MessageName>>);
+pub(crate) struct CoOccurrences(BTreeMap<String, Option<MessageName>>);
 
-impl Company {
-    /// Values that stood together: in a row, in a body.
-    pub(super) fn note(&mut self, together: &[String], aliases: &Aliases) {
+impl CoOccurrences {
+    /// Notes values that appeared together, such as in one row or one body.
+    pub(crate) fn note(&mut self, together: &[String], aliases: &Aliases) {
         let messages = aliases.messages(together);
         if messages.is_empty() {
             return;
@@ -27,7 +29,7 @@ impl Company {
         }
     }
 
-    /// The one message of these that such an id can mean by the company it kept.
+    /// Returns the one message in `among` that these IDs appeared with.
     pub(super) fn presume<'a>(
         &self,
         ids: impl IntoIterator<Item = &'a String>,
@@ -59,7 +61,7 @@ mod tests {
         aliases.learn("M1", &"M1".into());
         aliases.learn("M2", &"M2".into());
         let among = BTreeSet::from(["M1".into(), "M2".into()]);
-        let mut company = Company::default();
+        let mut company = CoOccurrences::default();
         company.note(&texts(&["7f", "pending", "M1"]), &aliases);
         company.note(&texts(&["8a", "pending", "M2"]), &aliases);
         company.note(&texts(&["pending", "else"]), &aliases);

@@ -10,7 +10,7 @@ use crate::ids::MessageName;
 const LOOKUP: usize = 1_000;
 
 /// The known ids that occur anywhere in `content`.
-pub(super) fn occurrences<'k>(
+pub(crate) fn occurrences<'k>(
     known: &'k KnownIds,
     content: &[u8],
 ) -> BTreeMap<&'k String, &'k MessageName> {

@@ -1,36 +1,73 @@
-//! Whether what a passage of an end is about was written: the wire tells of some statements
-//! how many rows they wrote, and of others nothing.
+//! Decides which hits of a terminal stage count as a durable end of a message.
+//!
+//! A database reports the number of written rows for some statements and nothing for others. A hit
+//! that cannot be confirmed becomes a doubt.
 
-use super::Coordinator;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::journal::Journal;
 use crate::call::{Effect, Subject};
 use crate::ids::{MessageName, StageName};
-use crate::manifest::{Binding, Pattern, Stage};
+use crate::manifest::{Binding, Manifest, Pattern, Stage};
 use crate::protocol::postgres::{PgReply, Statement};
 use crate::sql::{Found, Sql};
 use crate::stage;
 use crate::tap::{Call, Reply};
 
-impl Coordinator {
-    /// Of the messages of a passage those for which it counts. What cannot be told of an end
-    /// is a doubt.
-    pub(super) fn written(
-        &self,
+/// The terminal stages that each message has reached.
+pub(crate) struct TerminalStages {
+    manifest: Arc<Manifest>,
+    journal: Journal,
+    ended: BTreeSet<(StageName, MessageName)>,
+    /// The value that the latest idempotent end of a message wrote, for each subscriber.
+    settled: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
+    /// Descriptions of ends that only a row count confirms.
+    uncertain: BTreeSet<String>,
+}
+
+impl TerminalStages {
+    pub(crate) fn new(manifest: Arc<Manifest>, journal: Journal) -> Self {
+        Self {
+            manifest,
+            journal,
+            ended: BTreeSet::new(),
+            settled: BTreeMap::new(),
+            uncertain: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn has_ended(&self, stage: &StageName, message: &MessageName) -> bool {
+        self.ended.contains(&(stage.clone(), message.clone()))
+    }
+
+    /// Notes that a message has reached a stage, if the stage is terminal.
+    pub(crate) fn note_hit(&mut self, stage: &StageName, message: &MessageName) {
+        if self.manifest.is_end(stage) {
+            self.ended.insert((stage.clone(), message.clone()));
+        }
+    }
+
+    pub(crate) fn uncertain(&self) -> impl Iterator<Item = &String> {
+        self.uncertain.iter()
+    }
+
+    /// Returns the messages of a hit for which the hit counts. Records a doubt if an end cannot be
+    /// confirmed.
+    pub(crate) fn written(
+        &mut self,
         stage: &StageName,
         subject: &Subject,
         passing: Vec<Option<MessageName>>,
     ) -> Vec<Option<MessageName>> {
-        let manifest = &self.0.manifest;
+        let manifest = Arc::clone(&self.manifest);
         if manifest.replay.as_ref() == Some(stage) {
-            let mut known = self.state();
             for message in passing.iter().flatten() {
                 for end in manifest.terminal.values() {
-                    known
-                        .ends
-                        .settled
-                        .remove(&(message.clone(), end.subscriber));
+                    self.settled.remove(&(message.clone(), end.subscriber));
                 }
                 for end in manifest.stages.keys() {
-                    known.ends.ended.remove(&(end.clone(), message.clone()));
+                    self.ended.remove(&(end.clone(), message.clone()));
                 }
             }
         }
@@ -41,7 +78,7 @@ impl Coordinator {
         let names_nothing = subject.ids.is_empty() && subject.inherited.is_empty();
         if names_nothing && passing.iter().all(Option::is_none) {
             let how = manifest.how_to_recognise_at(stage);
-            self.doubt_once(&format!(
+            self.journal.doubt_once(&format!(
                 "the stage `{stage}` ended a message that nothing in its call names: {how}"
             ));
         }
@@ -49,43 +86,40 @@ impl Coordinator {
             Effect::Whole => passing,
             Effect::Untold(sql) => {
                 if !manifest.is_backed(stage) {
-                    self.doubt_once(&untold(stage, sql));
+                    self.journal.doubt_once(&untold(stage, sql));
                 }
-                // Where its row stood already it met a conflict, or the claim shows another.
+                // If the row already existed the insert hit a conflict, or the claim will show a
+                // second row.
                 self.without(&passing, |end| end == stage)
             }
             Effect::Rows(rows) => self.fresh(stage, *rows, passing),
         };
         let messages = passing.iter().flatten();
         let ended = messages.map(|message| (stage.clone(), message.clone()));
-        self.state().ends.ended.extend(ended);
+        self.ended.extend(ended);
         passing
     }
 
-    /// Whether an end makes only again what the message's latest end made already.
-    pub(super) fn repeats(
-        &self,
+    /// Returns whether an end only repeats the value that the message's latest end wrote.
+    pub(crate) fn repeats(
+        &mut self,
         stage: &StageName,
         subject: &Subject,
         message: Option<&MessageName>,
     ) -> bool {
-        let Some(message) = message.filter(|_| self.0.manifest.is_end(stage)) else {
+        let Some(message) = message.filter(|_| self.manifest.is_end(stage)) else {
             return false;
         };
-        let whose = (message.clone(), self.0.manifest.subscriber_ending_at(stage));
-        let mut known = self.state();
+        let whose = (message.clone(), self.manifest.subscriber_ending_at(stage));
         let latest = match &subject.settles {
-            Some(made) => known
-                .ends
-                .settled
-                .insert(whose, (stage.clone(), made.clone())),
-            None => known.ends.settled.remove(&whose),
+            Some(made) => self.settled.insert(whose, (stage.clone(), made.clone())),
+            None => self.settled.remove(&whose),
         };
         latest.is_some_and(|(end, made)| end == *stage && subject.settles.as_ref() == Some(&made))
     }
 
-    /// Of more messages than rows were written those that had not ended: the others met a
-    /// conflict.
+    /// If a statement names more messages than it wrote rows, returns those that had not ended yet.
+    /// The others hit a conflict.
     fn fresh(
         &self,
         stage: &StageName,
@@ -96,11 +130,11 @@ impl Coordinator {
         if few(passing.len()) {
             return passing;
         }
-        let whose = |end: &StageName| self.0.manifest.subscriber_ending_at(end);
+        let whose = |end: &StageName| self.manifest.subscriber_ending_at(end);
         let own = whose(stage);
         let fresh = self.without(&passing, |end| whose(end) == own);
         if !few(fresh.len()) {
-            self.doubt_once(&format!(
+            self.journal.doubt_once(&format!(
                 "a statement of the stage `{stage}` names {} messages and wrote {rows} rows: \
                  which of them ended is not told; let it report the rows one by one, or write \
                  one row a statement",
@@ -116,16 +150,15 @@ impl Coordinator {
         }
     }
 
-    /// Those of the messages that have not passed such an end.
+    /// Returns the messages that have not reached a stage that matches `such`.
     fn without(
         &self,
         passing: &[Option<MessageName>],
         such: impl Fn(&StageName) -> bool,
     ) -> Vec<Option<MessageName>> {
-        let state = self.state();
         let ended = |message: &MessageName| {
-            let mut ends = self.0.manifest.stages.keys().filter(|end| such(end));
-            ends.any(|end| state.ends.ended.contains(&(end.clone(), message.clone())))
+            let mut ends = self.manifest.stages.keys().filter(|end| such(end));
+            ends.any(|end| self.ended.contains(&(end.clone(), message.clone())))
         };
         passing
             .iter()
@@ -134,12 +167,12 @@ impl Coordinator {
             .collect()
     }
 
-    /// Ends that a block of code may have made, of which no wire tells. Where a claim counts
-    /// them, a difference would convict somebody of what was not seen.
-    pub(super) fn doubt_hidden(&self, call: &Call, reply: &Reply) {
-        for stage in stage::hidden(&self.0.manifest, call, reply) {
-            if self.0.manifest.is_end(&stage) && self.0.manifest.is_backed(&stage) {
-                self.doubt_once(&format!(
+    /// Records a doubt if a `DO` block may have made an end that the protocol does not show. A
+    /// claim would count that end and cause a false failure.
+    pub(crate) fn doubt_hidden(&self, call: &Call, reply: &Reply) {
+        for stage in stage::hidden(&self.manifest, call, reply) {
+            if self.manifest.is_end(&stage) && self.manifest.is_backed(&stage) {
+                self.journal.doubt_once(&format!(
                     "a DO block names what the stage `{stage}` waits for, and no wire tells \
                      whether it did it: have the statement executed by itself, or bind the \
                      stage to one that is"
@@ -147,16 +180,19 @@ impl Coordinator {
             }
         }
     }
-}
 
-impl Coordinator {
-    /// Ends of which the system alone tells whether they stand, where it is not asked: rows that
-    /// are deleted again, rows that a condition chose, and rows in a schema that is not told.
-    pub(super) fn doubt_unbacked(&self, reply: &Reply) {
+    /// Records a doubt for ends that only the system could confirm, if the manifest does not ask
+    /// it: rows that are deleted again, rows that a condition selects, and rows in an unknown
+    /// schema.
+    pub(crate) fn doubt_unbacked(
+        &mut self,
+        reply: &Reply,
+        messages_of: impl Fn(&[String]) -> BTreeSet<MessageName>,
+    ) {
         let Some(reply) = reply.get::<PgReply>().filter(|it| !it.durable.is_empty()) else {
             return;
         };
-        let manifest = &self.0.manifest;
+        let manifest = &self.manifest;
         for end in manifest.terminal.values().map(|end| &end.stage) {
             let Some(stage) = manifest.stages.get(end) else {
                 continue;
@@ -169,12 +205,12 @@ impl Coordinator {
             if manifest.is_claimed(end) {
                 if let Some(statement) = chosen {
                     let uncertain = counted_alone(end, &statement.sql);
-                    self.state().ends.uncertain.insert(uncertain);
+                    self.uncertain.insert(uncertain);
                 }
                 continue;
             }
             if let Some(statement) = chosen {
-                self.doubt_once(&untold(end, &statement.sql));
+                self.journal.doubt_once(&untold(end, &statement.sql));
             }
             let unqualified = |statement: &&Statement| {
                 statement.wrote.is_some_and(|rows| rows > 0)
@@ -182,7 +218,8 @@ impl Coordinator {
                         == Some(Found::Unqualified)
             };
             if let Some(statement) = reply.durable.iter().find(unqualified) {
-                self.doubt_once(&in_which_schema(end, &statement.sql));
+                self.journal
+                    .doubt_once(&in_which_schema(end, &statement.sql));
             }
             let Some(deletion) = deletion_of(stage) else {
                 continue;
@@ -193,9 +230,8 @@ impl Coordinator {
             for statement in reply.durable.iter().filter(deletes) {
                 let ids = statement.values();
                 let gone = {
-                    let known = self.state();
-                    let messages = known.aliases.messages(&ids);
-                    let ended = &known.ends.ended;
+                    let messages = messages_of(&ids);
+                    let ended = &self.ended;
                     if messages.is_empty() {
                         let first = ended.range((end.clone(), MessageName::from(""))..).next();
                         first.filter(|(of, _)| of == end).map(|(_, it)| it.clone())
@@ -205,7 +241,7 @@ impl Coordinator {
                     }
                 };
                 if let Some(message) = gone {
-                    self.doubt_once(&format!(
+                    self.journal.doubt_once(&format!(
                         "what the stage `{end}` wrote, which ended {message}, was deleted again \
                          (`{}`), and nothing tells whether the end still stands: put a \
                          `claim` behind a total that counts the stage",
@@ -217,8 +253,8 @@ impl Coordinator {
     }
 }
 
-/// Whether an insert of this stage takes its row from where a condition holds: its values
-/// say what was asked for, and not for whom a row was written.
+/// Returns whether an insert of this stage is conditional. Its values then do not show which rows
+/// it wrote.
 fn chooses_its_rows(stage: &Stage, statement: &Statement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;
@@ -234,7 +270,7 @@ fn chooses_its_rows(stage: &Stage, statement: &Statement) -> bool {
         && is_conditional()
 }
 
-/// The text by which the statements of a stage are known.
+/// Returns the SQL text that identifies the statements of a stage.
 fn text_of(stage: &Stage) -> Option<&Sql> {
     match &stage.binding {
         Binding::Boundary {
@@ -245,7 +281,7 @@ fn text_of(stage: &Stage) -> Option<&Sql> {
     }
 }
 
-/// The statement that takes back what an end of this stage wrote.
+/// Returns the statement that would undo an end of this stage.
 fn deletion_of(stage: &Stage) -> Option<Sql> {
     let text = text_of(stage)?.to_string();
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -278,7 +314,7 @@ fn untold(stage: &StageName, sql: &str) -> String {
     )
 }
 
-/// As many rows as messages may be other messages' rows.
+/// A matching row count does not show which messages the rows belong to.
 fn counted_alone(stage: &StageName, sql: &str) -> String {
     let shown = shortened(sql);
     format!(
