@@ -1,66 +1,48 @@
-//! How much waits for somebody, asked of the system itself: past all taps, and without a
-//! trace in the history, as often as quiet needs it.
+//! Asks the system how much work is waiting. These queries bypass the proxies and the history.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::client::{http_client, innermost};
-use super::{ProcessError, Rehearsal, RehearsalError};
+use super::dependencies::Dependencies;
+use super::environment::Environment;
+use super::error::{BacklogError, RehearsalError};
+use super::process_error::ProcessError;
+use super::processes::Processes;
+use super::resources::Resources;
 use crate::deployment::{Child, Logs, Start};
 use crate::ids::RoleName;
-use crate::manifest::{Backlog, Command, PathStep};
+use crate::manifest::{Backlog, Command, Manifest, PathStep};
 use crate::place;
 use crate::redact::redactor;
 
 /// How long an answer of a process may take.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Nobody could tell how much waits.
-#[derive(Debug, thiserror::Error)]
-pub enum BacklogError {
-    /// The command did not succeed.
-    #[error("`{command}`, a backlog of the manifest, {outcome}: {output}")]
-    Command {
-        command: String,
-        /// How it ended.
-        outcome: String,
-        /// What it printed.
-        output: String,
-    },
-    /// The command did not end in time.
-    #[error(
-        "`{command}`, a backlog of the manifest, was not over after {within:?} (`limits.quiet`): {output}"
-    )]
-    Late {
-        command: String,
-        /// How long it had.
-        within: Duration,
-        /// What it had printed.
-        output: String,
-    },
-    /// What it gave is no number.
-    #[error("{asked}, a backlog of the manifest, gave `{seen}`; expected one whole number")]
-    NotANumber {
-        /// The question.
-        asked: String,
-        /// The answer.
-        seen: String,
-    },
-    /// A process did not answer.
-    #[error("GET {path} of the {role}, a backlog of the manifest, gave no answer: {reason}")]
-    Request {
-        /// Who was asked.
-        role: RoleName,
-        path: String,
-        /// Why not.
-        reason: String,
-    },
+/// Measures the backlogs that the manifest declares.
+pub(super) struct BacklogProbe {
+    manifest: Arc<Manifest>,
+    environment: Arc<Environment>,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    directory: PathBuf,
 }
 
-impl Rehearsal {
+impl BacklogProbe {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            environment: Arc::clone(&resources.environment),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            directory: resources.directory.clone(),
+        }
+    }
+
     /// How much waits, by this backlog; none: who is asked is not there.
     pub(super) async fn waiting(&self, backlog: &Backlog) -> Result<Option<i64>, RehearsalError> {
         match backlog {

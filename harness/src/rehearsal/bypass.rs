@@ -1,14 +1,33 @@
-//! Connections that reached a dependency and came through no tap: of what they did
-//! nothing was witnessed, so nothing follows from the history.
+//! Detects connections that bypassed the proxies, and queues that the manifest does not declare.
 //!
-//! Each dependency that the harness provides keeps a record of its own of who came. It is
-//! held against the ports of the taps' connections once all processes are gone.
+//! Each provided dependency keeps its own record of its clients. That record is compared with the ports
+//! of the proxies after all processes have exited.
 
-use super::Rehearsal;
+use std::sync::Arc;
+
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::environment::Environment;
+use super::resources::Resources;
 use crate::dependency::Unlisted;
 use crate::history::Event;
 
-impl Rehearsal {
+/// Checks that the history saw everything that the dependencies saw.
+pub(super) struct Audit {
+    environment: Arc<Environment>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+}
+
+impl Audit {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            environment: Arc::clone(&resources.environment),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+        }
+    }
+
     /// Notes everybody who came past the taps as trouble.
     pub(super) async fn note_bypasses(&self) {
         for (name, provided) in &self.dependencies.provided {

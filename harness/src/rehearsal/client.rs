@@ -1,10 +1,7 @@
-//! The harness in the part of the system's client: it submits messages and reads
-//! their state, through a tap like everybody else.
+//! The harness as the client of the system. Its requests pass through a proxy like all others.
 
-mod answer;
-
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::{StreamExt as _, future};
@@ -12,13 +9,21 @@ use reqwest::Method;
 use reqwest::redirect::Policy;
 use serde_json::Value;
 
-use self::answer::understood;
-pub(super) use self::answer::{is_submission, told_job};
-use super::messages::{key_of, uuid_of};
-use super::{ProcessError, Refusal, Rehearsal, RehearsalError};
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::messages::{Contents, key_of, uuid_of};
+use super::observer::{Observer, Refusal};
+use super::plan::Plan;
+use super::process_error::ProcessError;
+use super::processes::Processes;
+use super::resources::Resources;
+use super::submission::answered_job;
 use crate::history::Event;
 use crate::ids::{MessageName, RoleName};
-use crate::manifest::{PathStep, Submit, SubmitPut, UnknownPlaceholder, render_json};
+use crate::manifest::{
+    Manifest, PathStep, Place, Submit, SubmitPut, UnknownPlaceholder, render_json,
+};
 use crate::place;
 
 /// How long the client waits for an answer that the scenario may be keeping from it.
@@ -81,12 +86,32 @@ impl ClientAnswer {
     }
 }
 
-impl Rehearsal {
-    /// Submits a message once.
-    ///
-    /// # Errors
-    /// When the process that takes submissions does not run.
-    pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
+/// Submits messages and reads their state.
+pub(super) struct Client {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    contents: Arc<Contents>,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    observer: Arc<Observer>,
+    /// How long the client waits for a reply.
+    patience: Option<Duration>,
+}
+
+impl Client {
+    pub(super) fn new(resources: &Resources, plan: &Plan, observer: Arc<Observer>) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            contents: Arc::clone(&resources.contents),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            observer,
+            patience: plan.patience(),
+        }
+    }
+
+    pub(super) async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
         self.coordinator.messages().submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {
@@ -105,18 +130,14 @@ impl Rehearsal {
         submission
     }
 
-    /// Submits messages, so many at a time, and begins no more of them once one was not
-    /// accepted. Gives back the first of those that were not, with its outcome.
-    ///
-    /// # Errors
-    /// When the process that takes submissions does not run.
-    pub async fn submit_all(
+    pub(super) async fn submit_all(
         &self,
         messages: &[MessageName],
         at_a_time: usize,
     ) -> Result<Option<(MessageName, Submission)>, RehearsalError> {
         let goes_on = AtomicBool::new(true);
-        let begins = || goes_on.load(Ordering::Relaxed) && self.unexpected_stop().is_none();
+        let begins =
+            || goes_on.load(Ordering::Relaxed) && self.observer.unexpected_stop().is_none();
         // Those that were begun are waited for: their answers tell what their ids mean.
         let outcomes = futures::stream::iter(messages)
             .take_while(|_| future::ready(begins()))
@@ -138,9 +159,7 @@ impl Rehearsal {
         first
     }
 
-    /// Whether the order of submissions may mean something, although the scenario does not
-    /// ask for one: to a FIFO queue, or to a fault that waits for submissions.
-    pub fn submits_in_order(&self) -> bool {
+    pub(super) fn submits_in_order(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         let has_fifo = dependencies.any(|dependency| dependency.config.keeps_order());
         has_fifo || self.coordinator.log().waits_for_submissions()
@@ -157,11 +176,7 @@ impl Rehearsal {
         })
     }
 
-    /// Sends one submission; what the client learns is the caller's to tell.
-    ///
-    /// # Errors
-    /// When the process that takes submissions does not run.
-    pub async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
+    pub(super) async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
         self.coordinator.history().append(Event::Submitting {
             message: posting.content.clone(),
             probe: true,
@@ -221,7 +236,9 @@ impl Rehearsal {
     /// Resolves after [`PATIENCE`] if the scenario may be the reason that no answer came.
     async fn kept_waiting(&self, message: &MessageName) {
         tokio::time::sleep(PATIENCE).await;
-        if self.refusal(message, None) == Refusal::System && self.own_doings().is_empty() {
+        if self.observer.refusal(message, None) == Refusal::System
+            && self.observer.own_doings().is_empty()
+        {
             future::pending::<()>().await;
         }
     }
@@ -265,12 +282,8 @@ impl Rehearsal {
         })
     }
 
-    /// Submits a message several times at the same moment, under its one key.
-    ///
-    /// # Errors
-    /// When the process that takes submissions does not run.
-    pub async fn submit_at_once(
-        &mut self,
+    pub(super) async fn submit_at_once(
+        &self,
         message: &MessageName,
         times: usize,
     ) -> Result<Vec<ClientAnswer>, RehearsalError> {
@@ -362,6 +375,37 @@ pub(super) fn innermost(error: &dyn std::error::Error) -> String {
         error = source;
     }
     error.to_string()
+}
+
+async fn understood(job: &Place, path: String, answer: reqwest::Response) -> ClientAnswer {
+    let status = answer.status();
+    let headers: Vec<(String, String)> = answer
+        .headers()
+        .iter()
+        .filter_map(|(name, value)| {
+            Some((name.as_str().to_owned(), value.to_str().ok()?.to_owned()))
+        })
+        .collect();
+    let body = match answer.bytes().await {
+        Ok(body) => body,
+        Err(error) => return ClientAnswer::none(innermost(&error)),
+    };
+    let said = String::from_utf8_lossy(&body).into_owned();
+    let job = status
+        .is_success()
+        .then(|| answered_job(job, path, headers.into(), body))
+        .flatten();
+    let said = match &job {
+        None if status.is_success() => {
+            format!("{status} without a job id where `messages.submit.job` says: {said}")
+        }
+        _ => format!("{status}: {said}"),
+    };
+    ClientAnswer {
+        status: Some(status.as_u16()),
+        job,
+        said,
+    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,22 @@
-//! What outlives the processes once everything is quiet: rows that name a message, writes
-//! that outside services performed, what lies in queues. Ids are replaced by the messages
-//! that they mean, so that two rehearsals can be compared.
+//! The state that outlives the processes: rows, writes to external services, and queue contents.
+//!
+//! IDs are replaced with message names, so that two rehearsals can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+use super::coordinator::Coordinator;
 use super::correlation::occurrences::occurrences;
 use super::correlation::search::KnownIds;
-use super::{Rehearsal, RehearsalError};
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::resources::Resources;
 use crate::dependency::postgres::Database;
 use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
+use crate::manifest::Manifest;
 use crate::shape::Shape;
 
 /// A number with fewer digits is no id by itself.
@@ -52,89 +57,6 @@ pub struct Write {
     pub request: String,
     /// For which message, as far as that is known.
     pub message: Option<MessageName>,
-}
-
-impl Rehearsal {
-    /// Whether a fault that has to strike has not been triggered yet.
-    pub fn awaits_fault(&self) -> bool {
-        self.coordinator.log().awaits_fault()
-    }
-
-    /// Gives timers that the manifest does not name `limits.linger` to do their work. A fault
-    /// that waits for such a timer gets twice that time to strike first.
-    pub async fn linger(&self) {
-        let linger = self.manifest.limits.linger;
-        let mut changes = self.coordinator.history().watch();
-        let struck = async { while self.awaits_fault() && changes.changed().await.is_ok() {} };
-        // One that does not strike is reported by the judge.
-        let _ = tokio::time::timeout(linger.saturating_mul(2), struck).await;
-        tokio::time::sleep(linger).await;
-    }
-
-    /// What is durable at this moment; meant for when everything is quiet.
-    ///
-    /// # Errors
-    /// When a dependency cannot be asked.
-    pub async fn durable(&self) -> Result<Durable, RehearsalError> {
-        let names = Names::new(self.coordinator.messages().ids());
-        let mut durable = Durable {
-            writes: self.outside_writes(),
-            ..Durable::default()
-        };
-        let databases = self.dependencies.leases::<Database>();
-        let several = databases.len() > 1;
-        for (dependency, _) in databases {
-            for (table, rows) in self.dependencies.tables(dependency).await? {
-                let table = if several {
-                    format!("{dependency}:{table}")
-                } else {
-                    table
-                };
-                durable.tables.insert(table.clone());
-                let rows = rows.into_iter().map(|row| names.row(&table, row));
-                let (unnamed, of_messages): (Vec<Row>, Vec<Row>) =
-                    rows.partition(|row| row.messages.is_empty());
-                durable.rows.extend(of_messages);
-                durable.unnamed.extend(unnamed);
-            }
-        }
-        for (name, dependency) in &self.manifest.dependencies {
-            for queue in dependency.config.queues() {
-                let counts = self.dependencies.counts(name, queue).await?;
-                durable
-                    .queues
-                    .insert(format!("{name}/{queue}"), counts.all());
-            }
-        }
-        Ok(durable)
-    }
-
-    fn outside_writes(&self) -> Vec<Write> {
-        let names = Names::new(self.coordinator.messages().ids());
-        let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
-            let performed = entries.iter().filter_map(|entry| match &entry.event {
-                Event::Performed {
-                    dependency,
-                    request,
-                    write: true,
-                    message,
-                    job,
-                    ..
-                } => {
-                    let meant = job.as_deref().and_then(|job| names.meaning(job));
-                    Some(Write {
-                        service: dependency.clone(),
-                        request: Shape::of_request(&self.manifest, dependency, request),
-                        message: message.clone().or(meant),
-                    })
-                }
-                _ => None,
-            });
-            performed.collect()
-        });
-        writes.sort();
-        writes
-    }
 }
 
 /// Which ids mean which message.
@@ -225,6 +147,84 @@ impl Names {
             }
         }
         text
+    }
+}
+
+/// Reads the durable state of a rehearsal.
+pub(super) struct DurableReader {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+}
+
+impl DurableReader {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+        }
+    }
+
+    pub(super) async fn durable(&self) -> Result<Durable, RehearsalError> {
+        let names = Names::new(self.coordinator.messages().ids());
+        let mut durable = Durable {
+            writes: self.outside_writes(),
+            ..Durable::default()
+        };
+        let databases = self.dependencies.leases::<Database>();
+        let several = databases.len() > 1;
+        for (dependency, _) in databases {
+            for (table, rows) in self.dependencies.tables(dependency).await? {
+                let table = if several {
+                    format!("{dependency}:{table}")
+                } else {
+                    table
+                };
+                durable.tables.insert(table.clone());
+                let rows = rows.into_iter().map(|row| names.row(&table, row));
+                let (unnamed, of_messages): (Vec<Row>, Vec<Row>) =
+                    rows.partition(|row| row.messages.is_empty());
+                durable.rows.extend(of_messages);
+                durable.unnamed.extend(unnamed);
+            }
+        }
+        for (name, dependency) in &self.manifest.dependencies {
+            for queue in dependency.config.queues() {
+                let counts = self.dependencies.counts(name, queue).await?;
+                durable
+                    .queues
+                    .insert(format!("{name}/{queue}"), counts.all());
+            }
+        }
+        Ok(durable)
+    }
+
+    fn outside_writes(&self) -> Vec<Write> {
+        let names = Names::new(self.coordinator.messages().ids());
+        let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
+            let performed = entries.iter().filter_map(|entry| match &entry.event {
+                Event::Performed {
+                    dependency,
+                    request,
+                    write: true,
+                    message,
+                    job,
+                    ..
+                } => {
+                    let meant = job.as_deref().and_then(|job| names.meaning(job));
+                    Some(Write {
+                        service: dependency.clone(),
+                        request: Shape::of_request(&self.manifest, dependency, request),
+                        message: message.clone().or(meant),
+                    })
+                }
+                _ => None,
+            });
+            performed.collect()
+        });
+        writes.sort();
+        writes
     }
 }
 

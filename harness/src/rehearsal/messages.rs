@@ -1,4 +1,4 @@
-//! The messages of a scenario: what they carry, and how they are told apart.
+//! The content and the names of the messages of a scenario.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,13 +6,14 @@ use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use sha2::{Digest, Sha256};
+use sha2::{Digest as _, Sha256};
 use uuid::Builder;
 
-use super::coordinator::Late;
+use super::coordinator::{Coordinator, Late};
+use super::error::RehearsalError;
 use super::plan::PlannedMessage;
-use super::{Rehearsal, RehearsalError};
-use crate::dependency::stub::{self, StubContent};
+use crate::dependency::stub;
+use crate::dependency::stub::StubContent;
 use crate::history::{Blob, Event, Shared};
 use crate::ids::MessageName;
 
@@ -56,6 +57,55 @@ impl Contents {
             .get(message)
             .map(|carried| carried.content.clone())
     }
+
+    /// Makes a message known to the coordinator and to the services that the harness plays.
+    pub(super) fn declare(
+        &self,
+        coordinator: &Coordinator,
+        message: &PlannedMessage,
+    ) -> Result<(), RehearsalError> {
+        let manifest = coordinator.manifest();
+        let kind = &manifest.messages.kinds[&message.kind];
+        let name = &message.name;
+        let history = coordinator.history();
+        let described = |bytes: Vec<u8>| {
+            Arc::new(Carried {
+                kind: message.kind.clone(),
+                blob: history.blob(&bytes).into(),
+                content: StubContent {
+                    bytes: Bytes::from(bytes),
+                    media_type: kind.media_type.clone(),
+                },
+            })
+        };
+        let carried = match &kind.content {
+            None => described(name.as_str().into()),
+            Some(content) => match self.known().files.entry(message.kind.clone()) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(new) => {
+                    let path = manifest.root.join(content);
+                    let read = fs::read(&path).map_err(|source| RehearsalError::Content {
+                        kind: message.kind.clone(),
+                        path,
+                        source,
+                    });
+                    new.insert(described(read?)).clone()
+                }
+            },
+        };
+        history.append(Event::Declared {
+            message: name.clone(),
+            kind: message.kind.clone(),
+            kills: kind.kills.as_ref().map(ToString::to_string),
+            content: carried.blob.clone(),
+        });
+        self.known().by_name.insert(name.clone(), carried);
+        let (key, uuid) = (key_of(name), uuid_of(name));
+        coordinator
+            .messages()
+            .declare(name, &[name.as_str(), &key, &uuid]);
+        Ok(())
+    }
 }
 
 /// What a service that the harness plays knows of messages.
@@ -83,59 +133,6 @@ impl stub::Contents for Served {
         let told = self.contents.known().jobs.get(job).cloned();
         let message = told.or_else(|| self.coordinator.get()?.messages().job_can_only_be(job))?;
         self.contents.get(&message)
-    }
-}
-
-impl Rehearsal {
-    /// Makes a message known to the coordinator and to the services that the harness plays.
-    pub(super) fn declare(&mut self, message: &PlannedMessage) -> Result<(), RehearsalError> {
-        let kind = &self.manifest.messages.kinds[&message.kind];
-        let name = &message.name;
-        let history = self.coordinator.history();
-        let described = |bytes: Vec<u8>| {
-            Arc::new(Carried {
-                kind: message.kind.clone(),
-                blob: history.blob(&bytes).into(),
-                content: StubContent {
-                    bytes: Bytes::from(bytes),
-                    media_type: kind.media_type.clone(),
-                },
-            })
-        };
-        let carried = match &kind.content {
-            None => described(name.as_str().into()),
-            Some(content) => match self.contents.known().files.entry(message.kind.clone()) {
-                Entry::Occupied(known) => known.get().clone(),
-                Entry::Vacant(new) => {
-                    let path = self.manifest.root.join(content);
-                    let read = fs::read(&path).map_err(|source| RehearsalError::Content {
-                        kind: message.kind.clone(),
-                        path,
-                        source,
-                    });
-                    new.insert(described(read?)).clone()
-                }
-            },
-        };
-        history.append(Event::Declared {
-            message: name.clone(),
-            kind: message.kind.clone(),
-            kills: kind.kills.as_ref().map(ToString::to_string),
-            content: carried.blob.clone(),
-        });
-        self.contents.known().by_name.insert(name.clone(), carried);
-        let (key, uuid) = (key_of(name), uuid_of(name));
-        self.coordinator
-            .messages()
-            .declare(name, &[name.as_str(), &key, &uuid]);
-        Ok(())
-    }
-
-    /// What a message carries.
-    pub fn content_of(&self, message: &MessageName) -> Option<Vec<u8>> {
-        self.contents
-            .get(message)
-            .map(|content| content.bytes.to_vec())
     }
 }
 

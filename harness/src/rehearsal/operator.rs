@@ -1,21 +1,29 @@
-//! Operator commands: run to their end like any process, with taps of their own, so
-//! that what an operator does stands in the history too.
+//! Runs operator commands. Each command has its own proxies, so its calls appear in the history.
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
 use serde_json::Value;
 
-use super::messages::names_of;
+use super::client::Client;
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::messages::{Contents, names_of};
+use super::observer::Observer;
+use super::process_error::ProcessError;
+use super::processes::Processes;
+use super::resources::Resources;
 use super::wiring::Wiring;
-use super::{ProcessError, Rehearsal, RehearsalError};
-use crate::deployment::Start;
-use crate::deployment::{ExitOutcome, Logs, Room};
+use crate::deployment::{ExitOutcome, Logs, Room, Start};
 use crate::history::{DeathCause, Event};
 use crate::ids::{Incarnation, MessageName};
-use crate::manifest::{OPERATOR, Observation};
+use crate::manifest::{Manifest, OPERATOR, Observation};
 use crate::place;
 
 /// How long an operator's command may take.
@@ -66,22 +74,44 @@ pub enum OperatorError {
     NoJob(MessageName),
 }
 
-impl Rehearsal {
-    /// Runs an operator's command to its end.
-    ///
-    /// # Errors
-    /// When it cannot be run. How it ends is part of the answer.
-    pub async fn operate(
-        &mut self,
+/// Runs operator commands and reads observations.
+pub(super) struct Operator {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    contents: Arc<Contents>,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    directory: PathBuf,
+    observer: Arc<Observer>,
+    client: Arc<Client>,
+    commands_run: AtomicU32,
+}
+
+impl Operator {
+    pub(super) fn new(resources: &Resources, observer: Arc<Observer>, client: Arc<Client>) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            contents: Arc::clone(&resources.contents),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            directory: resources.directory.clone(),
+            observer,
+            client,
+            commands_run: AtomicU32::new(0),
+        }
+    }
+
+    pub(super) async fn operate(
+        &self,
         name: &str,
         message: Option<&MessageName>,
         argument: Option<&str>,
     ) -> Result<OperatorAnswer, RehearsalError> {
-        self.operators += 1;
         let incarnation = Incarnation {
             role: OPERATOR.into(),
             instance: 1,
-            start: self.operators,
+            start: self.commands_run.fetch_add(1, Ordering::Relaxed) + 1,
         };
         let command = self.manifest.operator[name].command.clone();
         let near_side = self.processes.driver().near_side();
@@ -97,7 +127,10 @@ impl Rehearsal {
             for (name, value) in names_of(message) {
                 around.set(name, value);
             }
-            around.set("message.job", self.job_of(message).unwrap_or_default());
+            around.set(
+                "message.job",
+                self.observer.job_of(message).unwrap_or_default(),
+            );
         }
         around.set("argument", argument.unwrap_or_default().to_owned());
         let base = self
@@ -178,16 +211,12 @@ impl Rehearsal {
         Ok((outcome, code))
     }
 
-    /// Reads one value about a message.
-    ///
-    /// # Errors
-    /// When it cannot be asked; the inner error says that the system gave no answer.
-    pub async fn observe(
-        &mut self,
+    pub(super) async fn observe(
+        &self,
         name: &str,
         message: &MessageName,
     ) -> Result<Result<Option<Vec<u8>>, OperatorError>, RehearsalError> {
-        let Some(job) = self.job_of(message) else {
+        let Some(job) = self.observer.job_of(message) else {
             return Ok(Err(OperatorError::NoJob(message.clone())));
         };
         let observation = self.manifest.observations[name].clone();
@@ -243,7 +272,7 @@ impl Rehearsal {
                         role: role.clone(),
                         source,
                     })?;
-                let answer = self.ask(&role, &path, &json).await?;
+                let answer = self.client.ask(&role, &path, &json).await?;
                 Ok(answer
                     .map(|value| value.map(String::into_bytes))
                     .map_err(OperatorError::Answer))

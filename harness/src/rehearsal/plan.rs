@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::ids::{DependencyName, MessageName, RoleName};
 use crate::manifest::{Manifest, Process};
 
-use super::{ExpectedDeath, Overrides};
+use super::overrides::Overrides;
 
 /// A message of the scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,4 +209,12 @@ impl Plan {
             })
             .collect()
     }
+}
+
+/// A role, or one instance of it, that is expected to die by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpectedDeath {
+    pub role: RoleName,
+    /// Which instance; none: any.
+    pub instance: Option<u32>,
 }

@@ -1,7 +1,7 @@
 //! What can be told before anything runs: whether a redrive policy leaves room for the
 //! attempts that the system allows, and whether ends can be counted by the system too.
 
-use super::Plan;
+use super::plan::Plan;
 use crate::fault::{Effect, Fault, Point, Times};
 use crate::manifest::{Binding, Manifest, Pattern, Template};
 use crate::protocol::sqs::{DeadLetter, SqsConfig};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use super::RehearsalError;
 use super::coordinator::Late;
+use super::error::RehearsalError;
 use super::messages::{Contents, Served};
 use crate::dependency::stub::{Performed, PlayedRoute, Stub, Witnessed};
 use crate::ids::DependencyName;

@@ -1,19 +1,23 @@
-//! All figures, counted once when everything is quiet: what the harness witnessed
-//! beside what the system says.
+//! Counts all totals once the system is idle, and records the system's own figures beside them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use super::{Rehearsal, RehearsalError};
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::observer::Observer;
+use super::operator::Operator;
+use super::queue_admin::QueueAdmin;
+use super::resources::Resources;
 use crate::history::{CountSource, Event};
 use crate::ids::MessageName;
-use crate::judge::{
-    Account, COPIES, Evidence, Figure, Ledger, count, count_each, performed_writes, repeated_writes,
-};
-use crate::manifest::Total;
+use crate::judge;
+use crate::judge::{COPIES, Figure, Ledger, count, performed_writes, repeated_writes};
 use crate::manifest::built_in_totals::{
     DEAD_LETTERS, LEFT_IN_QUEUE, OUTSIDE_REPETITIONS, OUTSIDE_REQUESTS,
 };
+use crate::manifest::{Manifest, Total};
 
 /// All totals at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,48 +39,34 @@ impl Snapshot {
     }
 }
 
-impl Rehearsal {
-    /// The snapshot of the present moment: waits until everything is quiet and counts,
-    /// unless nothing happened since the last one.
-    ///
-    /// # Errors
-    /// When it cannot be counted. The inner error says that it did not become quiet.
-    pub async fn snapshot(&mut self) -> Result<Result<Snapshot, super::Unrest>, RehearsalError> {
-        if let Some((at, snapshot)) = &self.snapshot
-            && self.unchanged_since(*at)
-        {
-            return Ok(Ok(snapshot.clone()));
+/// Takes snapshots of the totals and of the final state of each message.
+pub(super) struct Accounting {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+    observer: Arc<Observer>,
+    queues: Arc<QueueAdmin>,
+    operator: Arc<Operator>,
+}
+
+impl Accounting {
+    pub(super) fn new(
+        resources: &Resources,
+        observer: Arc<Observer>,
+        queues: Arc<QueueAdmin>,
+        operator: Arc<Operator>,
+    ) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+            observer,
+            queues,
+            operator,
         }
-        if let Err(not_quiet) = self.quiet().await? {
-            return Ok(Err(not_quiet));
-        }
-        let snapshot = self.take_snapshot().await?;
-        self.snapshot = Some((self.coordinator.history().last(), snapshot.clone()));
-        Ok(Ok(snapshot))
     }
 
-    /// Whether nothing but questions of timers stands in the history since then.
-    pub(super) fn unchanged_since(&self, at: u64) -> bool {
-        self.coordinator.history().read(|entries| {
-            entries
-                .iter()
-                .rev()
-                .take_while(|entry| entry.seq > at)
-                .all(|entry| {
-                    matches!(
-                        entry.event,
-                        Event::Called { .. }
-                            | Event::Receiving { .. }
-                            | Event::Replied { .. }
-                            | Event::Step { .. }
-                            | Event::Connected { .. }
-                            | Event::Disconnected { .. }
-                    )
-                })
-        })
-    }
-
-    async fn take_snapshot(&mut self) -> Result<Snapshot, RehearsalError> {
+    pub(super) async fn take_snapshot(&self) -> Result<Snapshot, RehearsalError> {
         let mut snapshot = Snapshot::default();
         let manifest = Arc::clone(&self.manifest);
         for (name, total) in &manifest.totals {
@@ -84,7 +74,7 @@ impl Rehearsal {
             snapshot.totals.insert(name.clone(), figure);
         }
         let (left, dead) = self.count_queues().await?;
-        let outside = self.evidence(performed_writes);
+        let outside = self.observer.evidence(performed_writes);
         for (name, value) in [
             (LEFT_IN_QUEUE, left),
             (DEAD_LETTERS, dead),
@@ -97,7 +87,8 @@ impl Rehearsal {
         self.note_exhausted().await?;
         self.note_observed().await?;
         if self.honours_keys() {
-            let repetitions = Figure::from([(String::new(), self.evidence(repeated_writes))]);
+            let repetitions =
+                Figure::from([(String::new(), self.observer.evidence(repeated_writes))]);
             let name = OUTSIDE_REPETITIONS.to_owned();
             snapshot.totals.insert(name, repetitions);
         }
@@ -117,7 +108,7 @@ impl Rehearsal {
         let witnessed = total
             .witness
             .as_ref()
-            .map(|witness| self.evidence(|evidence| count(evidence, witness)));
+            .map(|witness| self.observer.evidence(|evidence| count(evidence, witness)));
         self.note_figure(name, total, CountSource::Witness, witnessed.as_ref());
         let claimed = match &total.claim {
             Some(claim) => Some(
@@ -157,27 +148,11 @@ impl Rehearsal {
         });
     }
 
-    /// What source queues and dead-letter queues hold.
-    pub(super) async fn held_by_queues(&self) -> Result<(i64, i64), RehearsalError> {
-        let (mut left, mut dead) = (0, 0);
-        for (name, dependency) in &self.manifest.dependencies {
-            for queue in dependency.config.queues() {
-                let counts = self.dependencies.counts(name, queue).await?;
-                if dependency.config.is_dead_letter(queue) {
-                    dead += counts.all();
-                } else {
-                    left += counts.all();
-                }
-            }
-        }
-        Ok((left, dead))
-    }
-
     /// The same, recorded together with what the history says must be there.
     async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
-        let (left, dead) = self.held_by_queues().await?;
+        let (left, dead) = self.queues.held_by_queues().await?;
         // Where nobody can tell whether a deletion took place, the queues say.
-        let (least, most) = self.ledger(Ledger::copies_left);
+        let (least, most) = self.observer.ledger(Ledger::copies_left);
         let held = left + dead;
         self.note(COPIES, "", CountSource::Witness, held.clamp(least, most));
         self.note(COPIES, "", CountSource::Claim, held);
@@ -186,44 +161,118 @@ impl Rehearsal {
         Ok((left, dead))
     }
 
-    /// A total of each of these messages, by its witness; none if it has none.
-    pub fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
-        let of_account = |look: fn(&Account) -> usize| {
-            self.ledger(|ledger| {
-                let figure = |message| ledger.accounts.get(message).map_or(0, look);
-                let figures = messages.iter().map(figure);
-                figures
-                    .map(|figure| i64::try_from(figure).unwrap_or(i64::MAX))
-                    .collect()
-            })
+    /// Reads what the system keeps of each message that ended at the limit of its
+    /// attempts, for the judge. What cannot be read, or told, is doubted.
+    async fn note_exhausted(&self) -> Result<(), RehearsalError> {
+        let attempts = self.manifest.attempts.clone();
+        let Some(exhausted) = attempts.and_then(|attempts| attempts.exhausted) else {
+            return Ok(());
         };
-        match name {
-            OUTSIDE_REQUESTS => return Some(of_account(|account| account.writes.len())),
-            OUTSIDE_REPETITIONS => return Some(of_account(|account| account.repetitions.len())),
-            _ => {}
+        let messages = self.observer.evidence(judge::exhausted);
+        let lookup = |name: &str| self.dependencies.settings().get(name).cloned();
+        let written = exhausted.limit.render(&lookup).unwrap_or_default();
+        for message in messages.into_keys() {
+            let Ok(limit) = written.trim().parse() else {
+                self.coordinator
+                    .doubt(format!("`{written}` is no limit of attempts"));
+                return Ok(());
+            };
+            let counted = self.on_record(exhausted.counted.as_ref(), &message).await?;
+            let content = self.on_record(exhausted.content.as_ref(), &message).await?;
+            let last_stage = self
+                .on_record(exhausted.last_stage.as_ref(), &message)
+                .await?;
+            let (Some(counted), Some(content), Some(last_stage)) = (counted, content, last_stage)
+            else {
+                continue;
+            };
+            let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+            let counted = match counted.map(text) {
+                None => None,
+                Some(figure) => {
+                    let Ok(number) = figure.trim().parse() else {
+                        self.coordinator.doubt(format!(
+                            "the attempts that counted of {message} are {figure:?}, which is no number"
+                        ));
+                        continue;
+                    };
+                    Some(number)
+                }
+            };
+            let history = self.coordinator.history();
+            history.append(Event::Exhausted {
+                limit,
+                counted,
+                content: content.map(|content| history.blob(&content).into()),
+                last_stage: last_stage.map(text),
+                message,
+            });
         }
-        let witness = self.manifest.totals.get(name)?.witness.as_ref()?;
-        let each = self.evidence(|evidence| count_each(evidence, witness));
-        let figure = |message| each.get(message).map_or(0, |figure| figure.values().sum());
-        Some(messages.iter().map(figure).collect())
+        Ok(())
     }
 
-    /// Looks at the ledger of all that happened so far.
-    pub fn ledger<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
-        let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
-        self.evidence(|evidence| ledger.catch_up(evidence));
-        look(&ledger)
+    /// Reads what the system says of each message that has an end to which an observation
+    /// belongs, for the judge; and of those that have none, whether it says that they ended.
+    async fn note_observed(&self) -> Result<(), RehearsalError> {
+        let ends = self.manifest.terminal.clone();
+        for (end, observed) in ends
+            .iter()
+            .filter_map(|(end, it)| Some((end, it.observed.as_ref()?)))
+        {
+            let subscriber = ends[end].subscriber;
+            let subscriber = subscriber.map(|place| self.manifest.subscribers[place].name.as_str());
+            let (ended, unsettled) = self.observer.ledger(|ledger| {
+                let ended = ledger.ended(end);
+                let mut unsettled = ledger.unsettled(subscriber);
+                unsettled.retain(|message| !ended.contains(message));
+                let ended: Vec<MessageName> = ended.into_iter().cloned().collect();
+                (ended, unsettled.into_iter().cloned().collect::<Vec<_>>())
+            });
+            let observation = &observed.observation;
+            let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+            for message in ended {
+                if let Some(value) = self.on_record(Some(observation), &message).await? {
+                    self.coordinator.history().append(Event::Observed {
+                        message,
+                        end: end.clone(),
+                        observation: observation.clone(),
+                        value: value.map(text),
+                    });
+                }
+            }
+            for message in unsettled {
+                let value = self.on_record(Some(observation), &message).await?;
+                let value = value.flatten().map(text);
+                if observed.reads.is_some() && observed.is_met_by(value.as_deref()) {
+                    self.coordinator.doubt_once(&format!(
+                        "the system says of {message} that it ended (`{observation}` reads {:?}), \
+                         and `{}` was never seen to be passed with it: is that stage written right?",
+                        value.unwrap_or_default(),
+                        ends[end].stage
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
-    /// What the queue delivered of a message, the first time.
-    pub fn delivered_body(&self, message: &MessageName) -> Option<String> {
-        self.coordinator.messages().delivered_body(message)
-    }
-
-    pub(super) fn evidence<T>(&self, look: impl FnOnce(Evidence<'_>) -> T) -> T {
-        let manifest = &*self.manifest;
-        self.coordinator
-            .history()
-            .read(|entries| look(Evidence { manifest, entries }))
+    /// One observation; the outer none: it could not be made.
+    async fn on_record(
+        &self,
+        observation: Option<&String>,
+        message: &MessageName,
+    ) -> Result<Option<Option<Vec<u8>>>, RehearsalError> {
+        let Some(observation) = observation else {
+            return Ok(Some(None));
+        };
+        match self.operator.observe(observation, message).await? {
+            Ok(value) => Ok(Some(value)),
+            Err(error) => {
+                self.coordinator.doubt(format!(
+                    "the {observation} of {message} could not be read: {error}"
+                ));
+                Ok(None)
+            }
+        }
     }
 }

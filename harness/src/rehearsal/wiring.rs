@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
-use super::processes::ProcessError;
+use super::process_error::ProcessError;
 use crate::checkpoint::{self, Checkpoint};
 use crate::deployment::{Logs, Placement, Start, Variables};
 use crate::ids::{Author, DependencyName, Incarnation};

@@ -9,10 +9,10 @@ use crate::dependency::stub::Performed;
 use crate::history::{Event, Other};
 use crate::ids::{Author, DependencyName, MessageName};
 use crate::protocol::http::{HttpRequest, ReplyBody, Route, lookup};
-use crate::rehearsal::client::told_job;
 use crate::rehearsal::correlation::Open;
 use crate::rehearsal::correlation::deferred::About;
 use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
+use crate::rehearsal::submission::told_job;
 use crate::tap::{Call, Reply};
 use crate::url::match_path;
 

@@ -67,6 +67,7 @@ use crate::tap::{After, Before, Call, Director, Discard, Extent, Gate, Reply, Si
 
 pub(crate) use self::quiescence::{LONG_REST, REST};
 pub use self::recording::Passed;
+pub use self::redelivery::Unended;
 pub(crate) use self::shared::Injector;
 pub use self::survey::Site;
 

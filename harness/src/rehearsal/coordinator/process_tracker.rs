@@ -8,8 +8,8 @@ use super::shared::Shared;
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
 use crate::model::Delivery;
-use crate::rehearsal::ExpectedDeath;
 use crate::rehearsal::correlation::deferred::About;
+use crate::rehearsal::plan::ExpectedDeath;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 use crate::tap::Gate;
 

@@ -7,7 +7,7 @@ use crate::call::ProvenEffect;
 use crate::history::Event;
 use crate::ids::MessageName;
 use crate::model::Delivery;
-use crate::rehearsal::Unended;
+
 use crate::tap::{Call, Reply};
 
 /// Takes deliveries away from the processes that hold them.
@@ -95,6 +95,34 @@ impl Redelivery {
     pub(super) fn give_back(&self, orphans: Vec<Delivery>) {
         if let (false, Some(injector)) = (orphans.is_empty(), self.shared.injector()) {
             tokio::spawn(injector.expire(orphans));
+        }
+    }
+}
+
+/// Why a visibility did not end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unended {
+    /// Nobody has it in hand.
+    NotInHand,
+    /// There is no such copy; there are so many.
+    NoCopy(usize),
+    /// This queue has no visibility that the harness could end.
+    NoVisibility(String),
+    /// The queue was asked, and left it with its owner.
+    Kept,
+}
+
+impl Unended {
+    /// As a sentence about a message, or a copy of one.
+    pub fn of(&self, what: &impl std::fmt::Display) -> String {
+        match self {
+            Self::NotInHand => format!("nobody has {what} in hand"),
+            Self::NoCopy(count) => format!("there is no {what}: queues took {count} of it"),
+            Self::NoVisibility(queue) => format!(
+                "{what} came from `{queue}`, which has no visibility that the harness can end: \
+                 pause its owner until the system takes it back, or give a table an `expire`"
+            ),
+            Self::Kept => format!("{what} stayed with its owner when its visibility was to end"),
         }
     }
 }

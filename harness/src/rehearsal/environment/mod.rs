@@ -3,23 +3,31 @@
 
 mod command;
 mod error;
-mod passed;
-mod provide;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use self::command::{run_command, shown};
 pub use self::error::EnvironmentError;
+use super::dependencies::Dependencies;
+use super::plan::Plan;
+use crate::dependency::Tenant;
 use crate::dependency::postgres::{Search, Tell, TemplateDatabase, refused_queries};
+use crate::dependency::stub::Stub;
 use crate::dependency::{Encryption, Means, ProvideError, Supply};
 use crate::deployment::container::Engine;
 use crate::deployment::{
     self, Driver, DriverKind, Opening, Reexecute, Registry, RunGuard, RunOptions, Variables,
 };
+use crate::history::Entry;
+use crate::history::Event;
+use crate::history::History;
+use crate::ids::DependencyName;
 use crate::ids::{RunId, StageName};
+use crate::manifest::Binding;
 use crate::manifest::{Manifest, Provide};
 use crate::private_dir::create_output_dir;
 use crate::redact::redactor;
@@ -238,6 +246,95 @@ impl Environment {
             }
             None => Vec::new(),
         }
+    }
+
+    /// Every dependency, for one rehearsal alone. If one cannot be had, none is left.
+    pub(super) async fn provide(
+        &self,
+        plan: &Plan,
+        settings: BTreeMap<String, String>,
+        stubs: BTreeMap<DependencyName, Arc<Stub>>,
+    ) -> Result<Dependencies, EnvironmentError> {
+        let tenant = Tenant {
+            number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
+            own: plan.owned().clone(),
+            settings,
+            stubs,
+        };
+        let means = &self.supply.means;
+        let mut dependencies = Dependencies {
+            provided: BTreeMap::new(),
+            stubs: tenant.stubs.values().cloned().collect(),
+            settings: tenant.settings.clone(),
+            manifest: Arc::clone(&means.manifest),
+            encryption: Arc::clone(&means.encryption),
+        };
+        if let Err(error) = self.provide_each(&tenant, &mut dependencies).await {
+            dependencies.withdraw().await;
+            return Err(error);
+        }
+        Ok(dependencies)
+    }
+
+    async fn provide_each(
+        &self,
+        tenant: &Tenant,
+        dependencies: &mut Dependencies,
+    ) -> Result<(), EnvironmentError> {
+        for name in self.manifest().dependencies.keys() {
+            let server = self.supply.server_for(name, tenant).await?;
+            let provided = dependencies.provided.entry(name.clone()).or_insert(server);
+            // A server of its own has a template too: whatever prepares that is no visitor
+            // of the rehearsal's database.
+            if provided.own.is_some()
+                && let Some(template) = self.supply.template(name, &*provided.server)
+            {
+                template.make().await?;
+                let log = format!("prepare-{}.log", tenant.number);
+                self.prepare(Some(&template), &log).await?;
+            }
+            self.supply.lease(name, tenant, provided).await?;
+        }
+        Ok(())
+    }
+
+    /// A rehearsal has ended.
+    pub fn note_passed(&self, history: &History) {
+        let submits = |entry: &Entry| matches!(entry.event, Event::Submitting { .. });
+        if history.read(|entries| entries.iter().any(submits)) {
+            self.submitted.store(true, Ordering::Relaxed);
+        }
+        let mut passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
+        history.tally(|tally| passed.extend(tally.stages().cloned()));
+    }
+
+    /// Something was taken from what was seen, because the manifest does not say it.
+    pub(super) fn note_inferred(&self, told: &str) {
+        let mut inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
+        inferred.insert(told.to_owned());
+    }
+
+    /// All that was taken from what was seen.
+    pub fn inferred(&self) -> Vec<String> {
+        let inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
+        inferred.iter().cloned().collect()
+    }
+
+    /// The stages that nobody ever passed, each with what it is bound to. None of a system
+    /// that was never asked for anything.
+    pub fn never_passed(&self) -> Vec<String> {
+        if !self.submitted.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
+        let stages = self.manifest.stages.iter();
+        stages
+            .filter(|(name, _)| !passed.contains(*name))
+            .map(|(name, stage)| match &stage.binding {
+                Binding::Boundary { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
+                Binding::Checkpoint(announced) => format!("`{name}` (announced as `{announced}`)"),
+            })
+            .collect()
     }
 }
 

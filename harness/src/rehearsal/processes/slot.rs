@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
+use super::super::process_error::ProcessError;
 use super::super::wiring::Wiring;
-use super::{ProcessError, locked};
+use super::locked;
 use crate::deployment::{Child, Placement};
 use crate::history::DeathCause;
 use crate::ids::{Incarnation, RoleName};

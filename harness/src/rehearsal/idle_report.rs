@@ -1,16 +1,37 @@
-//! What the history knows of each thing that keeps it from being quiet: since when it is
-//! so, and which refusal came with it.
+//! Explains each reason why the system is not idle, using the history.
+//!
+//! An explanation says how long the reason has applied, which error came with it, and whether only a
+//! visibility timeout can end it.
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::Rehearsal;
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
 use super::index::{Index, Refused};
+use super::resources::Resources;
 use super::unrest::{Reason, Told, seconds};
 use crate::history::{Entry, Event};
 use crate::manifest::Manifest;
+use crate::model::Delivery;
 
-impl Rehearsal {
+/// Adds context from the history to the reasons why the system is not idle.
+pub(super) struct IdleReport {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+}
+
+impl IdleReport {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+        }
+    }
+
     pub(super) fn told(&self, reasons: Vec<Reason>) -> Vec<Told> {
         let hidden = |reason: Reason| (self.coordinator.quiescence().hidden(&reason), reason);
         let reasons: Vec<_> = reasons.into_iter().map(hidden).collect();
@@ -47,6 +68,53 @@ impl Rehearsal {
                 })
                 .collect()
         })
+    }
+
+    /// Returns the time until a visibility timeout ends this reason, or `None` if a process has to
+    /// act. `hidden` holds the deliveries that the reason refers to.
+    fn by_clock(
+        &self,
+        index: &Index<'_>,
+        reason: &Reason,
+        hidden: &[Delivery],
+    ) -> Option<Duration> {
+        match reason {
+            Reason::InHand { owner, receipt, .. } => {
+                let asked = index.has_asked(owner, index.taken(receipt)?.place);
+                let delivery = hidden.first().filter(|_| asked)?;
+                self.remains(index, delivery)
+            }
+            Reason::Queue {
+                visible: 0,
+                in_flight,
+                delayed,
+                ..
+            } => {
+                let known = i64::try_from(hidden.len()).is_ok_and(|known| known >= *in_flight);
+                let remain = hidden.iter().map(|one| self.remains(index, one));
+                let remain: Vec<Duration> = remain.collect::<Option<_>>()?;
+                let latest = remain.into_iter().max().unwrap_or_default();
+                (known && in_flight + delayed > 0).then_some(latest)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the remaining visibility timeout of a delivery, or `None` if it has expired or
+    /// exceeds the allowed timeout.
+    fn remains(&self, index: &Index<'_>, delivery: &Delivery) -> Option<Duration> {
+        let Delivery {
+            dependency,
+            queue,
+            receipt,
+            ..
+        } = delivery;
+        let allowed = self.dependencies.hides(&self.manifest, dependency, queue)?;
+        let (since, hides) = hidden(index, receipt, allowed)?;
+        let now = index.entries.last()?.at_us;
+        let over = since + hides.checked_mul(1_000_000)?;
+        let remains = over.checked_sub(now).filter(|_| hides <= allowed)?;
+        Some(Duration::from_micros(remains))
     }
 }
 
@@ -96,7 +164,8 @@ fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
     }
 }
 
-/// Where a message ended that is still in the hand of an owner who asked for more after it.
+/// Returns the sequence number of a message's end if its owner still holds it and has polled again
+/// since.
 fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
     let Reason::InHand {
         owner,
@@ -107,7 +176,7 @@ fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
         return None;
     };
     let end = index.end(message, owner)?;
-    // A further copy of what has its end may just have come.
+    // Another copy of a finished message may have just arrived.
     let taken = index.taken(receipt)?;
     let asked = index.has_asked(owner, end.max(taken.place));
     asked.then_some(index.entries[end].seq)
@@ -119,9 +188,16 @@ fn since(entries: &[Entry], entry: &Entry) -> String {
     format!(" for {} (history: {})", seconds(ago), entry.seq)
 }
 
+/// Returns the start and the length in seconds of a delivery's latest visibility timeout.
+fn hidden(index: &Index<'_>, receipt: &str, usual: u64) -> Option<(u64, u64)> {
+    let taken = index.taken(receipt)?;
+    Some((taken.since, taken.hides.unwrap_or(usual)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::history::Event;
     use crate::judge::story::{MANIFEST, Story, packer};
 
     fn in_hand(receipt: &str) -> Reason {
@@ -199,5 +275,27 @@ mod tests {
     fn a_delivery_that_nobody_saw_tells_nothing() {
         let told = more_of(&Story::new(), "none");
         assert_eq!(told, "");
+    }
+
+    #[test]
+    fn a_delivery_hides_for_as_long_as_was_said_last() {
+        let story = Story::new().delivered("M1", "copy");
+        let call = story.last_call();
+        let receipt = format!("copy-{}", call.0);
+        let hides = |story: &Story| {
+            hidden(&Index::of(&MANIFEST, &story.entries()), &receipt, 30).map(|(_, hides)| hides)
+        };
+        assert_eq!(hides(&story), Some(30));
+        let story = story.then(Event::VisibilityChanged {
+            call,
+            receipt: receipt.as_str().into(),
+            message: None,
+            seconds: 5,
+        });
+        assert_eq!(hides(&story), Some(5));
+        assert_eq!(
+            hidden(&Index::of(&MANIFEST, &story.entries()), "none", 30),
+            None
+        );
     }
 }

@@ -1,46 +1,95 @@
-//! Waiting until nothing more will happen by itself.
+//! Waits until the system is idle.
 //!
-//! Quiet means: no fault at work, no call held, nothing in hand of a living owner; each
-//! consumer began a receive after its last effect and the queues hold nothing for it;
-//! each background timer ticked since the last effect of anybody else. A message that was
-//! accepted and is nowhere keeps it waiting for as long as it may take.
+//! The system is idle when all of these hold:
+//!
+//! - No fault is in progress, no call is held, and no live process holds a delivery.
+//! - Each consumer has begun a receive since its last effect, and its queues are empty.
+//! - Each background timer has ticked since the last effect.
+//!
+//! A message that was accepted and cannot be found extends the wait up to the time limit.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::coordinator::REST;
+use super::backlog::BacklogProbe;
+use super::consumption::ConsumptionMode;
+use super::coordinator::{Coordinator, LONG_REST, REST};
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::idle_report::IdleReport;
+use super::observer::Observer;
+use super::plan::Plan;
+use super::process_error::ProcessError;
+use super::processes::Processes;
 use super::progress::Progress;
+use super::queue_admin::QueueAdmin;
+use super::resources::Resources;
 use super::settling::Settling;
-use super::unrest::{NotQuiet, Pace, Reason, Unrest, lasting};
-use super::{Rehearsal, RehearsalError};
+use super::unrest::{NotQuiet, Pace, Reason, Unrest};
 use crate::history::{CountSource, Event};
 use crate::ids::{DependencyName, Incarnation};
 use crate::judge::{Ledger, OWNERLESS};
-use crate::manifest::Backlog;
+use crate::manifest::{Backlog, Manifest};
 use crate::protocol::Receiving;
 
-/// Between two looks at queue attributes of a service that tells of no changes.
+/// The polling interval for queues that do not report changes.
 const TICK: Duration = Duration::from_millis(20);
-/// After a look, however much goes on: each entry is a change, and thousands come in a second.
+
+/// The minimum pause between two checks. A busy system appends thousands of entries per second.
 const PAUSE: Duration = Duration::from_millis(4);
-/// A long wait pauses for this part of what it has taken, a tick at most.
+
+/// A long wait pauses for this fraction of its elapsed time, up to `TICK`.
 const PAUSE_PART: u32 = 100;
 
-impl Rehearsal {
-    /// Waits until everything is quiet.
-    ///
-    /// # Errors
-    /// When a dependency cannot be asked. The inner error says that it did not become
-    /// quiet in time, and what went on.
-    pub async fn quiet(&mut self) -> Result<Result<(), Unrest>, RehearsalError> {
+/// Waits until nothing more will happen without a step.
+pub(super) struct IdleWaiter {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    observer: Arc<Observer>,
+    queues: Arc<QueueAdmin>,
+    backlog: Arc<BacklogProbe>,
+    consumption: Arc<ConsumptionMode>,
+    explainer: Arc<IdleReport>,
+    /// A process that deleted a message early counts as idle after only receiving for this long.
+    rest: Duration,
+}
+
+impl IdleWaiter {
+    pub(super) fn new(
+        resources: &Resources,
+        plan: &Plan,
+        observer: Arc<Observer>,
+        queues: Arc<QueueAdmin>,
+        backlog: Arc<BacklogProbe>,
+        consumption: Arc<ConsumptionMode>,
+        explainer: Arc<IdleReport>,
+    ) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            observer,
+            queues,
+            backlog,
+            consumption,
+            explainer,
+            rest: plan.rest().unwrap_or(LONG_REST),
+        }
+    }
+
+    pub(super) async fn quiet(&self) -> Result<Result<(), Unrest>, RehearsalError> {
         let within = self.manifest.limits.quiet;
         let begun = Instant::now();
         // A system that goes on working gets more time, as far as the step allows.
         let step = self.manifest.limits.step.mul_f64(0.9);
         let last = begun + (2 * within).min(step).max(within);
-        // While somebody is starting nothing can be asked of it.
+        // A process that is still starting gets more time.
         let last_start = begun + step.max(within);
         let mut deadline = begun + within;
         let mut effect = self.coordinator.quiescence().last_effect();
@@ -56,9 +105,9 @@ impl Rehearsal {
                 deadline = (Instant::now() + within).min(last);
             }
             if let Some(error) = self.processes.broken() {
-                return Err(super::ProcessError::Broken(error).into());
+                return Err(ProcessError::Broken(error).into());
             }
-            if let Some(stop) = self.unexpected_stop() {
+            if let Some(stop) = self.observer.unexpected_stop() {
                 return Ok(Err(Unrest::Stopped(stop)));
             }
             let before = self.coordinator.history().last();
@@ -82,14 +131,15 @@ impl Rehearsal {
             }
             let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
             let late = Instant::now() >= deadline;
-            // Who asks without a pause never leaves the record as it was.
+            // A consumer that polls without a pause changes the history all the time.
             let still = self.coordinator.history().last() == before
                 || (late
                     && self.coordinator.quiescence().last_effect() == now
-                    && self.unchanged_since(before));
+                    && self.observer.unchanged_since(before));
             if reasons.is_empty() && still {
-                // Whoever answers before it sends may be about to send.
+                // An API that replies before it enqueues may be about to enqueue.
                 if late || !(ahead || self.any_on_its_way()) {
+                    tracing::debug!(waited = ?begun.elapsed(), "the system is idle");
                     self.note_quiet().await?;
                     return Ok(Ok(()));
                 }
@@ -100,12 +150,14 @@ impl Rehearsal {
                 }
                 continue;
             }
+            tracing::trace!(reasons = reasons.len(), "not idle yet");
             if late && !reasons.is_empty() {
+                log_timeout(&reasons);
                 let not_quiet = NotQuiet {
                     within,
                     pace: start.map_or_else(|| progress.pace(within), |seq| Pace::GetsOn { seq }),
-                    own: self.own_doings(),
-                    reasons: self.told(reasons),
+                    own: self.observer.own_doings(),
+                    reasons: self.explainer.told(reasons),
                 };
                 return Ok(Err(Box::new(not_quiet).into()));
             }
@@ -119,8 +171,7 @@ impl Rehearsal {
         }
     }
 
-    /// Where only long polls are waited for, nothing happens before their time is over: each
-    /// is ended, once.
+    /// If only long polls prevent idleness, ends each of them once.
     async fn release_stale_polls(
         &self,
         reasons: &[Reason],
@@ -130,14 +181,14 @@ impl Rehearsal {
         if !reasons.is_empty() && reasons.iter().all(polls) {
             for poll in self.coordinator.quiescence().stale_polls() {
                 if released.insert(poll.clone()) {
-                    self.release_polls(&poll.0, &poll.1).await?;
+                    self.queues.release_polls(&poll.0, &poll.1).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// What keeps it from being quiet at this moment.
+    /// Returns the reasons why the system is not idle now.
     async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
         let mut reasons = self.coordinator.quiescence().busy(&starting);
@@ -151,7 +202,7 @@ impl Rehearsal {
         if !reasons.is_empty() {
             let mut at_rest = self.coordinator.quiescence().busy_at_rest(&starting);
             at_rest.retain(|reason| !idle.contains(reason));
-            if at_rest.is_empty() && self.rests().await? {
+            if at_rest.is_empty() && self.consumption.rests().await? {
                 reasons.clear();
             }
         }
@@ -161,26 +212,15 @@ impl Rehearsal {
         Ok(reasons)
     }
 
-    pub(super) fn own_doings(&self) -> Vec<String> {
-        let mut own = self.coordinator.outages().outages_in_force();
-        own.extend(self.coordinator.quiescence().standing());
-        own
-    }
-
-    /// [`NotQuiet::own`] in words, after a line break; nothing if there is none.
-    pub fn still_on(&self) -> String {
-        lasting(&self.own_doings())
-    }
-
-    /// Whether a message was accepted and is nowhere to be seen: still on its way, or lost.
-    /// One that was deleted before its end may be in the hands of whoever deleted it.
+    /// Returns whether an accepted message has not been enqueued yet, or was deleted before its
+    /// end by a process that may still be working on it.
     fn any_on_its_way(&self) -> bool {
         let works = |by: &Incarnation| {
             self.coordinator.processes().is_registered(by)
                 && !self.coordinator.processes().is_left_standing(by)
                 && !self.coordinator.quiescence().is_at_rest(by, self.rest)
         };
-        self.ledger(|ledger| {
+        self.observer.ledger(|ledger| {
             ledger.shares().any(|share| {
                 let account = share.account;
                 let deleted = || {
@@ -192,8 +232,8 @@ impl Rehearsal {
         })
     }
 
-    /// Whether a row has left its queue and the history does not say so yet: a table shows a
-    /// commit before the tap has its reply. What cannot be counted is for the snapshot to tell.
+    /// Returns whether a row has left a table queue that the history still counts. A table shows a
+    /// commit before the proxy sees the reply.
     async fn is_a_table_ahead(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
             dependency.protocol.receiving() == Some(Receiving::Claimed)
@@ -202,13 +242,12 @@ impl Rehearsal {
         if !has_tables {
             return false;
         }
-        let (witnessed, _) = self.ledger(Ledger::copies_left);
+        let (witnessed, _) = self.observer.ledger(Ledger::copies_left);
         let fewer = |(left, dead): (i64, i64)| left + dead < witnessed;
-        witnessed > 0 && self.held_by_queues().await.is_ok_and(fewer)
+        witnessed > 0 && self.queues.held_by_queues().await.is_ok_and(fewer)
     }
 
-    /// What waits for timers whose process is alive, unless the scenario keeps it from
-    /// them for good.
+    /// Returns the backlogs of live timers, except those that a lasting fault blocks.
     async fn backlogs(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for background in &self.manifest.background {
@@ -223,7 +262,7 @@ impl Rehearsal {
                 continue;
             }
             let role = role.clone();
-            match self.waiting(backlog).await? {
+            match self.backlog.waiting(backlog).await? {
                 None => reasons.push(Reason::Unanswered { role }),
                 Some(waiting) => {
                     progress.waits(&role, waiting);
@@ -236,10 +275,9 @@ impl Rehearsal {
         Ok(reasons)
     }
 
-    /// Timers that have nothing to do: nothing waits for them, they have no transaction or
-    /// call open, and they have looked since the last effect, or made no call for a while:
-    /// what is woken by something else than time (a notice, say) does not look again by
-    /// itself. Beside them: what waits for those that have come to rest all the same.
+    /// Returns the reasons that belong to idle timers, and the backlogs of timers that stopped
+    /// although work is waiting. A timer is idle if its backlog is empty, it has nothing open, and
+    /// it has either ticked since the last effect or been silent for a while.
     async fn idle_timers(
         &self,
         reasons: &[Reason],
@@ -253,7 +291,7 @@ impl Rehearsal {
                 continue;
             };
             let backlog = self.manifest.background[*timer].backlog.as_ref();
-            // A query costs little; whoever is asked otherwise is asked of those at rest alone.
+            // A query is cheap. Other backlogs are read only for timers that are at rest.
             let rests = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
                     && self
@@ -265,7 +303,7 @@ impl Rehearsal {
             let Some(backlog) = backlog.filter(|backlog| rests(backlog)) else {
                 continue;
             };
-            match self.waiting(backlog).await? {
+            match self.backlog.waiting(backlog).await? {
                 Some(0) => idle.push(reason.clone()),
                 Some(waiting) => backlogs.push(Reason::Backlog {
                     role: incarnation.role.clone(),
@@ -278,9 +316,9 @@ impl Rehearsal {
     }
 
     async fn note_quiet(&self) -> Result<(), RehearsalError> {
-        if let Some(mode) = self.mode().await? {
+        if let Some(mode) = self.consumption.mode().await? {
             self.note_ownerless(&mode).await?;
-            let configured = self.configured_in_hand();
+            let configured = self.consumption.configured_in_hand();
             self.coordinator
                 .history()
                 .append(Event::Consumption { mode, configured });
@@ -289,7 +327,8 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// A consumer judges the dead when it asks for more; one that rests does not.
+    /// Records the number of ownerless jobs. Only a consumer in normal mode is expected to reclaim
+    /// them.
     async fn note_ownerless(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);
@@ -309,7 +348,7 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// Messages in queues that somebody alive consumes.
+    /// Returns the non-empty queues that have a live consumer or lack a required one.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for (dependency, queue) in self.coordinator.quiescence().without_consumer() {
@@ -342,5 +381,15 @@ impl Rehearsal {
             }
         }
         Ok(reasons)
+    }
+}
+
+/// Logs the kind of each reason. The details can contain the text of calls, so they are
+/// left to the report.
+fn log_timeout(reasons: &[Reason]) {
+    for reason in reasons {
+        let described = format!("{reason:?}");
+        let kind = described.split(' ').next().unwrap_or_default();
+        tracing::debug!(kind, "not idle at the time limit");
     }
 }
