@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, Item, ProvenEffect, QueueEffect, Reply, Subject};
+use super::{Call, IdCandidate, Item, ProvenEffect, QueueEffect, Reply, Subject};
 use crate::ids::DependencyName;
 use crate::manifest::{Manifest, Pattern, Stage};
 use crate::shape::{Asked, Shape};
@@ -22,11 +22,11 @@ pub struct Wire<'a> {
 /// Whom a request concerns.
 pub trait Concerns {
     /// The ids that it carries, whatever stage it belongs to.
-    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String>;
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate>;
 
     /// The values that stand together in it: in each row, in each message, in a request.
     fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
-        vec![self.ids(manifest, dependency)]
+        vec![IdCandidate::exact_values(self.ids(manifest, dependency))]
     }
 
     /// Whom it concerns before its dependency got it: one subject for each part of it.
@@ -50,12 +50,12 @@ pub trait Concerns {
         manifest: &Manifest,
         dependency: &DependencyName,
         _reply: &Reply,
-    ) -> Vec<String> {
+    ) -> Vec<IdCandidate> {
         self.ids(manifest, dependency)
     }
 
     /// The ids in an element that it put on a queue, or took from one.
-    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<String> {
+    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<IdCandidate> {
         Vec::new()
     }
 
@@ -127,7 +127,7 @@ pub trait Concerns {
 
 impl Call {
     /// The ids that it carries, whatever stage it belongs to.
-    pub(crate) fn ids(&self, manifest: &Manifest) -> Vec<String> {
+    pub(crate) fn ids(&self, manifest: &Manifest) -> Vec<IdCandidate> {
         self.request.asks().ids(manifest, &self.dependency)
     }
 
@@ -154,7 +154,7 @@ impl Call {
     }
 
     /// The ids of all that it made durable: a COMMIT stands for its whole transaction.
-    pub(crate) fn durable_ids(&self, manifest: &Manifest, reply: &Reply) -> Vec<String> {
+    pub(crate) fn durable_ids(&self, manifest: &Manifest, reply: &Reply) -> Vec<IdCandidate> {
         let concerns = self.request.asks();
         concerns.durable_ids(manifest, &self.dependency, reply)
     }
@@ -204,7 +204,7 @@ impl Call {
 }
 
 /// A subject for each list of ids.
-pub fn subjects_of(items: impl Iterator<Item = Vec<String>>) -> Vec<Subject> {
+pub fn subjects_of(items: impl Iterator<Item = Vec<IdCandidate>>) -> Vec<Subject> {
     let subject = |ids| Subject {
         ids,
         ..Subject::default()

@@ -16,8 +16,8 @@ pub use self::proven::ProvenEffect;
 pub use self::queue::{Item, QueueEffect};
 pub use self::reply::{Answers, Reply};
 pub use self::request::{Asks, Request};
-pub use self::subject::{Effect, Subject};
-pub(crate) use self::subject::{TELLING, WITHIN, is_telling, text_with_ids, text_with_telling_ids};
+pub(crate) use self::subject::is_telling;
+pub use self::subject::{Effect, IdCandidate, Subject};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
 
 /// One call. Its protocol says what that is: a request, a round trip, a command.

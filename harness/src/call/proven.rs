@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::{Item, QueueEffect};
+use super::{IdCandidate, Item, QueueEffect};
 
 /// See the module. An `item` is the message as SQS writes it, whatever the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum ProvenEffect {
     Sent {
         queue: String,
         message_id: String,
-        ids: Vec<String>,
+        ids: Vec<IdCandidate>,
         item: Value,
     },
     /// What was sent has this place in a group of its FIFO queue.
@@ -25,7 +25,7 @@ pub enum ProvenEffect {
         queue: String,
         message_id: String,
         receipt: String,
-        ids: Vec<String>,
+        ids: Vec<IdCandidate>,
         item: Value,
     },
     Deleted {
@@ -48,7 +48,7 @@ pub enum ProvenEffect {
 
 impl ProvenEffect {
     /// `ids` tells the ids in an element.
-    pub(super) fn of(effect: &QueueEffect, ids: impl Fn(&Item) -> Vec<String>) -> Self {
+    pub(super) fn of(effect: &QueueEffect, ids: impl Fn(&Item) -> Vec<IdCandidate>) -> Self {
         match effect {
             QueueEffect::Sent(item) => Self::Sent {
                 queue: item.queue.clone(),

@@ -7,9 +7,9 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
     /// Ids that may name a message: job ids, message ids, receipts.
-    pub ids: Vec<String>,
+    pub ids: Vec<IdCandidate>,
     /// Ids in the rest of the transaction, which count where `ids` name no message.
-    pub inherited: Arc<[String]>,
+    pub inherited: Arc<[IdCandidate]>,
     /// Values picked for the stage.
     pub captured: BTreeMap<String, String>,
     /// What the dependency told of the effect.
@@ -46,20 +46,44 @@ impl Subject {
     }
 }
 
-/// What stands before a text that is no id by itself, but may have known ids in it.
-pub(crate) const WITHIN: char = '\0';
-
-/// A text in which known ids are sought.
-pub(crate) fn text_with_ids(text: &[u8]) -> String {
-    format!("{WITHIN}{}", String::from_utf8_lossy(text))
+/// A value in a call that may identify a message.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum IdCandidate {
+    /// A whole value. It matches a known ID only if the two are equal.
+    Exact(String),
+    /// A text that may contain known IDs, plain or encoded.
+    Text(String),
+    /// A text in which small numbers do not count as IDs, because it may be a date or `worker-1`.
+    TextWithoutSmallNumbers(String),
 }
 
-/// Behind [`WITHIN`]: small numbers in this text are no ids.
-pub(crate) const TELLING: char = '\u{e000}';
+impl IdCandidate {
+    /// Returns a [`Self::Text`] for content that may not be UTF-8.
+    pub fn text(content: &[u8]) -> Self {
+        Self::Text(String::from_utf8_lossy(content).into_owned())
+    }
 
-/// A text in which only [telling](is_telling) ids are sought. It may be a date or `worker-1`.
-pub(crate) fn text_with_telling_ids(text: &str) -> String {
-    format!("{WITHIN}{TELLING}{text}")
+    /// Returns an [`Self::Exact`] for each value.
+    pub fn each(values: impl IntoIterator<Item = String>) -> Vec<Self> {
+        values.into_iter().map(Self::Exact).collect()
+    }
+
+    /// Returns the value, unless this is a text to search.
+    pub fn as_exact(&self) -> Option<&String> {
+        match self {
+            Self::Exact(value) => Some(value),
+            Self::Text(_) | Self::TextWithoutSmallNumbers(_) => None,
+        }
+    }
+
+    /// Returns the whole values and drops the texts.
+    pub fn exact_values(candidates: Vec<Self>) -> Vec<String> {
+        let value = |candidate| match candidate {
+            Self::Exact(value) => Some(value),
+            Self::Text(_) | Self::TextWithoutSmallNumbers(_) => None,
+        };
+        candidates.into_iter().filter_map(value).collect()
+    }
 }
 
 /// Whether a value that is a known id is so hardly by chance: it is no small number.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use rehearsal::call::{Answers, Asks, Concerns, Subject, Wire};
+use rehearsal::call::{Answers, Asks, Concerns, IdCandidate, Subject, Wire};
 use rehearsal::history::Said;
 use rehearsal::ids::DependencyName;
 use rehearsal::manifest::{Manifest, Pattern, Stage};
@@ -104,8 +104,8 @@ impl Asks for LineRequest {
 }
 
 impl Concerns for LineRequest {
-    fn ids(&self, _: &Manifest, _: &DependencyName) -> Vec<String> {
-        self.id.iter().cloned().collect()
+    fn ids(&self, _: &Manifest, _: &DependencyName) -> Vec<IdCandidate> {
+        IdCandidate::each(self.id.clone())
     }
 
     fn asked(&self, _: Wire<'_>) -> Asked {

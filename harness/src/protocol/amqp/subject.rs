@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::call::{AmqpReply, AmqpRequest, Operation};
 use super::method::GET;
-use crate::call::{Concerns, Item, Subject, WITHIN, Wire, subjects_of, text_with_ids};
+use crate::call::{Concerns, IdCandidate, Item, Subject, Wire, subjects_of};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
 use crate::place;
@@ -12,17 +12,15 @@ use crate::shape::Asked;
 use crate::tap::Reply;
 
 impl Concerns for AmqpRequest {
-    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
         let subjects = self.concerned(manifest, dependency).into_iter();
         subjects.flat_map(|subject| subject.ids).collect()
     }
 
     fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         let items = self.operations.iter().filter_map(|one| one.item.as_ref());
-        let of_each = items.map(|item| ids_in_item(manifest, dependency, item).into_iter());
-        of_each
-            .map(|ids| ids.filter(|id| !id.starts_with(WITHIN)).collect())
-            .collect()
+        let of_each = items.map(|item| ids_in_item(manifest, dependency, item));
+        of_each.map(IdCandidate::exact_values).collect()
     }
 
     fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
@@ -78,7 +76,7 @@ impl Concerns for AmqpRequest {
         manifest: &Manifest,
         dependency: &DependencyName,
         item: &Item,
-    ) -> Vec<String> {
+    ) -> Vec<IdCandidate> {
         ids_in_item(manifest, dependency, item)
     }
 
@@ -151,20 +149,21 @@ fn item<'c>(operation: &'c Operation, reply: Option<&'c Reply>) -> Option<&'c It
     }
 }
 
-fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) -> Vec<String> {
+fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) -> Vec<IdCandidate> {
     let Some(item) = item else { return Vec::new() };
     let mut ids = ids_in_item(manifest, dependency, item);
-    ids.extend((!item.copy.is_empty()).then(|| item.copy.clone()));
+    ids.extend((!item.copy.is_empty()).then(|| IdCandidate::Exact(item.copy.clone())));
     ids
 }
 
 /// The ids that stand in a message.
-fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<String> {
+fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
     match manifest.messages.recognise.get(dependency) {
-        Some(Recognise::AnyValue) => values(item).map(|text| text_with_ids(text)).collect(),
+        Some(Recognise::AnyValue) => values(item).map(|text| IdCandidate::text(text)).collect(),
         Some(Recognise::Places(places)) => places
             .iter()
             .flat_map(|place| at_place(item, place))
+            .map(IdCandidate::Exact)
             .collect(),
         Some(Recognise::Binds(_) | Recognise::AnyBind) | None => Vec::new(),
     }

@@ -1,7 +1,7 @@
 //! Whom requests concern: ids in their bodies, headers and paths.
 
 use super::HttpRequest;
-use crate::call::{Concerns, Subject, Wire};
+use crate::call::{Concerns, IdCandidate, Subject, Wire};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage};
 use crate::protocol::http::lookup;
@@ -10,12 +10,16 @@ use crate::timeless::timeless;
 use crate::url::match_path;
 
 impl Concerns for HttpRequest {
-    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
         let Some(Recognise::Places(places)) = manifest.messages.recognise.get(dependency) else {
             return Vec::new();
         };
         let found = |place| at_place(manifest, dependency, place, self);
-        places.iter().flat_map(found).collect()
+        places
+            .iter()
+            .flat_map(found)
+            .map(IdCandidate::Exact)
+            .collect()
     }
 
     fn matches(&self, _wire: Wire<'_>, pattern: &Pattern) -> bool {

@@ -2,7 +2,7 @@
 
 use super::PgReply;
 use super::subject::columns;
-use crate::call::{Item, QueueEffect, Reply, Subject};
+use crate::call::{IdCandidate, Item, QueueEffect, Reply, Subject};
 use crate::manifest::{Pattern, RowChange, Stage};
 use crate::protocol::table;
 
@@ -17,7 +17,7 @@ fn item(effect: &QueueEffect) -> Option<&Item> {
 }
 
 /// The ids of the rows that a call did something to.
-pub(super) fn affected_ids(reply: &Reply) -> Vec<String> {
+pub(super) fn affected_ids(reply: &Reply) -> Vec<IdCandidate> {
     let Some(reply) = reply.get::<PgReply>() else {
         return Vec::new();
     };
@@ -25,9 +25,9 @@ pub(super) fn affected_ids(reply: &Reply) -> Vec<String> {
     items.flat_map(item_ids).collect()
 }
 
-fn item_ids(item: &Item) -> Vec<String> {
+fn item_ids(item: &Item) -> Vec<IdCandidate> {
     let mut ids = table::ids_in_item(item);
-    ids.push(item.copy.clone());
+    ids.push(IdCandidate::Exact(item.copy.clone()));
     ids
 }
 
@@ -63,7 +63,7 @@ pub(super) fn became(
         (RowChange::Released, QueueEffect::Released(receipt)) => {
             let of_queue = receipt.starts_with(&table::copy_id(queue, ""));
             of_queue.then(|| Subject {
-                ids: vec![receipt.clone()],
+                ids: vec![IdCandidate::Exact(receipt.clone())],
                 ..Subject::default()
             })
         }

@@ -9,7 +9,7 @@ use super::queued::{affected_ids, became};
 use super::settled;
 use super::spelled::{self, SpelledRow};
 use super::{PgRequest, Statement};
-use crate::call::{Concerns, Effect, Item, Subject, Wire};
+use crate::call::{Concerns, Effect, IdCandidate, Item, Subject, Wire};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Stage};
 use crate::protocol::postgres::{PgConfig, PgReply};
@@ -42,7 +42,7 @@ impl PgRequest {
 }
 
 impl Concerns for PgRequest {
-    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
         ids(manifest, dependency, self.statements.iter())
     }
 
@@ -64,7 +64,7 @@ impl Concerns for PgRequest {
         manifest: &Manifest,
         dependency: &DependencyName,
         reply: &Reply,
-    ) -> Vec<String> {
+    ) -> Vec<IdCandidate> {
         match reply.get::<PgReply>() {
             Some(answer) => {
                 let mut all = ids(manifest, dependency, answer.durable.iter());
@@ -136,7 +136,7 @@ impl Concerns for PgRequest {
         }
     }
 
-    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, item: &Item) -> Vec<String> {
+    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, item: &Item) -> Vec<IdCandidate> {
         crate::protocol::table::ids_in_item(item)
     }
 
@@ -179,7 +179,8 @@ fn transaction(
     if matching.is_empty() {
         return None;
     }
-    let inherited: Arc<[String]> = ids(wire.manifest, wire.dependency, all.iter().copied()).into();
+    let inherited: Arc<[IdCandidate]> =
+        ids(wire.manifest, wire.dependency, all.iter().copied()).into();
     let common = captured_by_any(stage, &matching);
     let mut found = Vec::new();
     for (statement, effect) in matching.iter().zip(effects) {
@@ -221,7 +222,7 @@ fn again(wire: Wire<'_>, statement: &Statement, first: &Subject) -> Vec<Subject>
     }
     let places = IdPlaces::of(wire.manifest, wire.dependency, statement);
     let subject = |row: &SpelledRow| Subject {
-        ids: places.in_row(row),
+        ids: IdCandidate::each(places.in_row(row)),
         captured: first.captured.clone(),
         repeats_row: true,
         ..Subject::default()
@@ -246,11 +247,15 @@ fn ids<'s>(
     manifest: &Manifest,
     dependency: &DependencyName,
     statements: impl IntoIterator<Item = &'s Statement>,
-) -> Vec<String> {
+) -> Vec<IdCandidate> {
     let of = |statement| {
         IdPlaces::of(manifest, dependency, statement).in_rows(&spelled::rows(statement))
     };
-    statements.into_iter().flat_map(of).collect()
+    statements
+        .into_iter()
+        .flat_map(of)
+        .map(IdCandidate::Exact)
+        .collect()
 }
 
 /// The values of each row that statements spell out.
@@ -303,7 +308,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -
             let mut captured = of_all.clone();
             captured.extend(columns(stage, value));
             Subject {
-                ids,
+                ids: IdCandidate::each(ids),
                 captured,
                 ..Subject::default()
             }
@@ -312,7 +317,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -
     }
     if stage.capture.is_empty() || rows.len() < 2 {
         return vec![Subject {
-            ids: places.in_rows(&rows),
+            ids: IdCandidate::each(places.in_rows(&rows)),
             captured: captured(&rows),
             settles: settled::by(statement).map(Arc::from),
             ..Subject::default()
@@ -320,7 +325,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -
     }
     rows.iter()
         .map(|row| Subject {
-            ids: places.in_row(row),
+            ids: IdCandidate::each(places.in_row(row)),
             captured: captured(std::slice::from_ref(row)),
             ..Subject::default()
         })

@@ -12,7 +12,7 @@ use super::key::KeyPattern;
 use super::queue::{KeyKind, RedisQueue};
 use super::value::RespValue;
 use super::view::Item;
-use crate::call::{Concerns, Subject, WITHIN, Wire, text_with_ids};
+use crate::call::{Concerns, IdCandidate, Subject, Wire};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
 use crate::place;
@@ -21,15 +21,14 @@ use crate::shape::Asked;
 use crate::tap::Reply;
 
 impl Concerns for RedisRequest {
-    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
         ids(manifest, dependency, self)
     }
 
     fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         let subjects = subjects(manifest, dependency, self, None).into_iter();
-        let named = subjects.map(|subject| subject.ids.into_iter());
-        named
-            .map(|ids| ids.filter(|id| !id.starts_with(WITHIN)).collect())
+        subjects
+            .map(|subject| IdCandidate::exact_values(subject.ids))
             .collect()
     }
 
@@ -55,7 +54,7 @@ impl Concerns for RedisRequest {
         manifest: &Manifest,
         dependency: &DependencyName,
         reply: &Reply,
-    ) -> Vec<String> {
+    ) -> Vec<IdCandidate> {
         match reply.get::<RedisReply>() {
             Some(reply) => effective_ids(manifest, dependency, self, reply),
             _ => self.ids(manifest, dependency),
@@ -120,7 +119,7 @@ impl Concerns for RedisRequest {
         manifest: &Manifest,
         dependency: &DependencyName,
         item: &Item,
-    ) -> Vec<String> {
+    ) -> Vec<IdCandidate> {
         ids_in_item(manifest, dependency, item)
     }
 
@@ -147,7 +146,7 @@ pub(crate) fn ids(
     manifest: &Manifest,
     dependency: &DependencyName,
     request: &RedisRequest,
-) -> Vec<String> {
+) -> Vec<IdCandidate> {
     let parts = request.commands.iter().flat_map(Command::parts);
     parts
         .flat_map(|part| part_ids(manifest, dependency, &part))
@@ -160,7 +159,7 @@ pub(crate) fn effective_ids(
     dependency: &DependencyName,
     request: &RedisRequest,
     reply: &RedisReply,
-) -> Vec<String> {
+) -> Vec<IdCandidate> {
     let parts = request
         .effective(reply)
         .flat_map(|(command, answer)| answered(command, answer));
@@ -227,7 +226,7 @@ fn passed(
     }
     let (manifest, dependency) = (wire.manifest, wire.dependency);
     // A transaction is about the messages of all its commands where the matching name none.
-    let inherited: Arc<[String]> = if request.transaction {
+    let inherited: Arc<[IdCandidate]> = if request.transaction {
         ids(manifest, dependency, request).into()
     } else {
         Arc::default()
@@ -240,7 +239,10 @@ fn passed(
             // Of a key pattern that names the id only the keys that match are meant.
             if let Some(pattern) = key.filter(|pattern| pattern.has_id()) {
                 let keys = part.keys.iter().map(|key| String::from_utf8_lossy(key));
-                ids.extend(keys.filter_map(|key| pattern.matches(&key).flatten()));
+                ids.extend(
+                    keys.filter_map(|key| pattern.matches(&key).flatten())
+                        .map(IdCandidate::Exact),
+                );
             }
             subjects.push(Subject {
                 ids,
@@ -275,20 +277,21 @@ pub(crate) fn part_ids(
     manifest: &Manifest,
     dependency: &DependencyName,
     part: &Part,
-) -> Vec<String> {
-    let mut ids: Vec<String> = match manifest.messages.recognise.get(dependency) {
+) -> Vec<IdCandidate> {
+    let mut ids: Vec<IdCandidate> = match manifest.messages.recognise.get(dependency) {
         Some(Recognise::AnyValue) => {
             let fields = part.fields.iter().flat_map(|(name, value)| [name, value]);
             let all = part.keys.iter().chain(&part.texts).chain(fields);
-            all.map(|text| text_with_ids(text)).collect()
+            all.map(|text| IdCandidate::text(text)).collect()
         }
         Some(Recognise::Places(places)) => places
             .iter()
             .flat_map(|place| at_place(part, place))
+            .map(IdCandidate::Exact)
             .collect(),
         Some(Recognise::Binds(_) | Recognise::AnyBind) | None => Vec::new(),
     };
-    ids.extend(copy_named(manifest, dependency, part));
+    ids.extend(copy_named(manifest, dependency, part).map(IdCandidate::Exact));
     ids
 }
 
@@ -316,7 +319,7 @@ pub(crate) fn ids_in_item(
     manifest: &Manifest,
     dependency: &DependencyName,
     item: &Item,
-) -> Vec<String> {
+) -> Vec<IdCandidate> {
     let part = Part {
         texts: if item.entry.is_none() {
             vec![item.text.clone()]

@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 use super::{Deletion, SqsReply, SqsRequest};
-use crate::call::ProvenEffect;
+use crate::call::{IdCandidate, ProvenEffect};
 
 /// `ids` tells the ids in a message.
 pub(super) fn proven(
     request: &SqsRequest,
     answer: &SqsReply,
-    ids: impl Fn(&Value) -> Vec<String>,
+    ids: impl Fn(&Value) -> Vec<IdCandidate>,
 ) -> Vec<ProvenEffect> {
     if answer.error.is_some() || answer.status >= 300 {
         return Vec::new();

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::SqsRequest;
-use crate::call::{Concerns, ProvenEffect, Subject, WITHIN, Wire, subjects_of, text_with_ids};
+use crate::call::{Concerns, IdCandidate, ProvenEffect, Subject, Wire, subjects_of};
 use crate::ids::DependencyName;
 use crate::manifest::{CapturePlace, Manifest, Pattern, Recognise, Stage};
 use crate::place;
@@ -13,7 +13,7 @@ use crate::shape::Asked;
 use crate::tap::Reply;
 
 impl Concerns for SqsRequest {
-    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<String> {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
         let items = items(&self.body).into_iter();
         items
             .flat_map(|item| ids(manifest, dependency, item))
@@ -23,8 +23,8 @@ impl Concerns for SqsRequest {
     fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         let items = items(&self.body).into_iter();
         items
-            .map(|item| ids_in_message(manifest, dependency, item).into_iter())
-            .map(|ids| ids.filter(|id| !id.starts_with(WITHIN)).collect())
+            .map(|item| ids_in_message(manifest, dependency, item))
+            .map(IdCandidate::exact_values)
             .collect()
     }
 
@@ -130,10 +130,15 @@ fn items(body: &Value) -> Vec<&Value> {
     vec![body]
 }
 
-pub(crate) fn ids(manifest: &Manifest, dependency: &DependencyName, item: &Value) -> Vec<String> {
-    let mut ids: Vec<String> = ["MessageId", "ReceiptHandle"]
+pub(crate) fn ids(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    item: &Value,
+) -> Vec<IdCandidate> {
+    let mut ids: Vec<IdCandidate> = ["MessageId", "ReceiptHandle"]
         .iter()
         .filter_map(|member| Some(item.get(member)?.as_str()?.to_owned()))
+        .map(IdCandidate::Exact)
         .collect();
     ids.extend(ids_in_message(manifest, dependency, item));
     ids
@@ -203,18 +208,19 @@ fn ids_in_message(
     manifest: &Manifest,
     dependency: &DependencyName,
     message: &Value,
-) -> Vec<String> {
+) -> Vec<IdCandidate> {
     match manifest.messages.recognise.get(dependency) {
         Some(Recognise::Places(places)) => places
             .iter()
             .flat_map(|place| place::lookup_message(place, message))
+            .map(IdCandidate::Exact)
             .collect(),
         Some(Recognise::AnyValue) => {
             let attributes = message.get("MessageAttributes").and_then(Value::as_object);
             let attributes = attributes.into_iter().flatten();
             let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
             let all = place::message_body(message).into_iter().chain(texts);
-            all.map(|text| text_with_ids(text.as_bytes())).collect()
+            all.map(|text| IdCandidate::text(text.as_bytes())).collect()
         }
         _ => Vec::new(),
     }

@@ -33,8 +33,7 @@ use serde_json::Value;
 pub(crate) use self::config::read_queues;
 pub(crate) use self::evidence::Returned;
 pub(crate) use self::watch::{Seen, Watch};
-use crate::call::Item;
-use crate::call::{is_telling, text_with_telling_ids};
+use crate::call::{IdCandidate, Item, is_telling};
 use crate::protocol::postgres::Statement;
 
 /// Into so many parts the ids of a queue's rows fall. A power of two.
@@ -163,11 +162,11 @@ pub(crate) fn copy_id(queue: &str, row: &str) -> String {
 }
 
 /// The ids in a row: its own, and whatever stands in it.
-pub(crate) fn ids_in_item(item: &Item) -> Vec<String> {
-    let mut ids: Vec<String> = item
+pub(crate) fn ids_in_item(item: &Item) -> Vec<IdCandidate> {
+    let mut ids: Vec<IdCandidate> = item
         .entry
         .iter()
-        .map(|id| String::from_utf8_lossy(id).into_owned())
+        .map(|id| IdCandidate::Exact(String::from_utf8_lossy(id).into_owned()))
         .collect();
     if let Ok(row) = serde_json::from_slice(&item.text) {
         collect(&row, &mut ids);
@@ -185,21 +184,21 @@ pub(crate) fn column(item: &Item, name: &str) -> Option<String> {
     }
 }
 
-fn collect(value: &Value, into: &mut Vec<String>) {
+fn collect(value: &Value, into: &mut Vec<IdCandidate>) {
     match value {
         Value::Null | Value::Bool(_) => {}
         Value::Number(number) => {
             let text = number.to_string();
             if is_telling(&text) {
-                into.push(text);
+                into.push(IdCandidate::Exact(text));
             }
         }
         Value::String(text) => {
             match serde_json::from_str::<Value>(text) {
                 Ok(inner @ (Value::Object(_) | Value::Array(_))) => collect(&inner, into),
-                _ => into.push(text_with_telling_ids(text)),
+                _ => into.push(IdCandidate::TextWithoutSmallNumbers(text.clone())),
             }
-            into.push(text.clone());
+            into.push(IdCandidate::Exact(text.clone()));
         }
         Value::Array(items) => items.iter().for_each(|item| collect(item, into)),
         Value::Object(members) => members.values().for_each(|item| collect(item, into)),

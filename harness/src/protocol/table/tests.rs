@@ -2,7 +2,7 @@ use super::change::{Suspects, apply, is_changed};
 use super::evidence::{Evidence, Returned, may_write};
 use super::state::{Row, RowAt, Rows};
 use super::*;
-use crate::call::QueueEffect;
+use crate::call::{IdCandidate, QueueEffect};
 use crate::ids::{Author, ConnectionId, Incarnation};
 
 fn queue() -> TableQueue {
@@ -223,7 +223,7 @@ fn the_ids_in_a_row_are_its_own_and_all_that_stands_in_it_but_small_numbers() {
     };
     let copy = rows.come("jobs", "17", &now);
     assert!(matches!(copy.at, RowAt::Waiting));
-    let ids = ids_in_item(&copy.item("jobs"));
+    let ids = IdCandidate::exact_values(ids_in_item(&copy.item("jobs")));
     for id in ["17", "o-77", "k-1", "1234567"] {
         assert!(ids.iter().any(|one| one == id), "{id}");
     }

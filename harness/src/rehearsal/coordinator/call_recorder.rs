@@ -116,7 +116,7 @@ impl CallRecorder {
                 let announcement = Announcement::read(request);
                 state
                     .correlator
-                    .messages_of(announcement.job.iter().chain(&announcement.message_id))
+                    .messages_of_values(announcement.job.iter().chain(&announcement.message_id))
             }
             _ => state.correlator.messages_of(&ids),
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::fault_schedule::FaultSchedule;
 use super::shared::{Shared, State};
+use crate::call::IdCandidate;
 use crate::dependency::stub::Performed;
 use crate::history::{Event, Other};
 use crate::ids::{Author, DependencyName, MessageName};
@@ -188,7 +189,9 @@ impl MessageTracker {
             status: performed.status,
         });
         if let Some(job) = unnamed {
-            state.correlator.defer_entry(entry, &[job], About::Entry);
+            state
+                .correlator
+                .defer_entry(entry, &[IdCandidate::Exact(job)], About::Entry);
         }
     }
 
@@ -278,7 +281,7 @@ impl MessageTracker {
         let values = request.headers.iter().map(|(_, value)| value);
         let named = state
             .correlator
-            .messages_of(values.filter(|value| crate::call::is_telling(value)));
+            .messages_of_values(values.filter(|value| crate::call::is_telling(value)));
         let mut named = named.into_iter();
         match (named.next(), named.next()) {
             (Some(one), None) => Some(one),

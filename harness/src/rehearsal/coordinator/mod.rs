@@ -55,7 +55,7 @@ use self::shared::{HeldGuard, Shared};
 use self::stage_recorder::StageRecorder;
 use self::survey::Survey;
 use self::triggers::{Matched, Spot, Triggers};
-use crate::call::{QueueEffect, text_with_telling_ids};
+use crate::call::{IdCandidate, QueueEffect};
 use crate::fault::inject;
 use crate::history::{Event, Handling, History, hex};
 use crate::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
@@ -292,7 +292,7 @@ impl Coordinator {
             state.ends.doubt_hidden(call, reply);
             state
                 .ends
-                .doubt_unbacked(reply, |ids| state.correlator.messages_of(ids));
+                .doubt_unbacked(reply, |ids| state.correlator.messages_of_values(ids));
         }
         let matched = self.0.triggers.match_call(call, Some(reply));
         if !deliverable || self.0.shared.is_ending(&call.author) {
@@ -451,7 +451,7 @@ impl Director for Coordinator {
     }
 
     fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
-        let ids = [text_with_telling_ids(payload)];
+        let ids = [IdCandidate::TextWithoutSmallNumbers(payload.to_owned())];
         let messages = self.0.shared.state().correlator.messages_of(&ids);
         self.0.shared.history().append(Event::Notified {
             author: author.clone(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::shared::Shared;
+use crate::call::IdCandidate;
 use crate::history::{DeathCause, Event};
 use crate::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
 use crate::model::Delivery;
@@ -182,7 +183,9 @@ impl ProcessTracker {
             in_hand: in_hand.into_iter().collect(),
         });
         for copy in unnamed {
-            state.correlator.defer_entry(entry, &[copy], About::Entry);
+            state
+                .correlator
+                .defer_entry(entry, &[IdCandidate::Exact(copy)], About::Entry);
         }
         cause
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::message_tracker::MessageTracker;
 use super::shared::{Shared, State};
-use crate::call::{ProvenEffect, WITHIN};
+use crate::call::{IdCandidate, ProvenEffect};
 use crate::history::Event;
 use crate::model::{DeliveredCopy, Delivery};
 use crate::place;
@@ -119,16 +119,16 @@ impl QueueRecorder {
         let QueuedCopy {
             queue,
             message_id,
-            mut ids,
+            ids,
             item,
         } = copy;
         let kind = Sighting::Sent {
             queue: queue.clone(),
         };
         let mut all = ids.clone();
-        all.push(message_id.clone());
+        all.push(IdCandidate::Exact(message_id.clone()));
         let message = state.correlator.name_or_note(call, kind, &all, &item);
-        ids.retain(|id| !id.starts_with(WITHIN));
+        let mut ids = IdCandidate::exact_values(ids);
         if message.is_some() && ids.len() < 2 {
             ids.clear();
         }
@@ -169,7 +169,7 @@ impl QueueRecorder {
         } = copy;
         state.activity.note_delivery(call, &queue);
         let body = place::message_body(&item).unwrap_or_default();
-        ids.push(message_id.clone());
+        ids.push(IdCandidate::Exact(message_id.clone()));
         if state.correlator.messages_of(&ids).is_empty()
             && let Some(message) = state.correlator.take_foreign(body)
         {
@@ -214,12 +214,12 @@ impl QueueRecorder {
 struct QueuedCopy {
     queue: String,
     message_id: String,
-    ids: Vec<String>,
+    ids: Vec<IdCandidate>,
     item: serde_json::Value,
 }
 
 /// The IDs that may correlate an entry later, if its message is not known yet.
-type Unnamed = Option<(Vec<String>, About)>;
+type Unnamed = Option<(Vec<IdCandidate>, About)>;
 
 fn deleted(
     state: &State,
@@ -271,5 +271,8 @@ fn visibility_changed(
 /// Returns what to defer for a queue entry whose message is not known yet.
 fn of_copy(known: Option<&DeliveredCopy>) -> Unnamed {
     let known = known.filter(|known| known.message.is_none())?;
-    Some((vec![known.message_id.to_string()], About::Entry))
+    Some((
+        vec![IdCandidate::Exact(known.message_id.to_string())],
+        About::Entry,
+    ))
 }

@@ -7,7 +7,7 @@ use super::fault_schedule::FaultSchedule;
 use super::message_tracker::MessageTracker;
 use super::shared::Shared;
 use super::survey::is_announcement;
-use crate::call::{Effect, Subject};
+use crate::call::{Effect, IdCandidate, Subject};
 use crate::checkpoint::Announcement;
 use crate::history::Event;
 use crate::ids::{Incarnation, MessageName, StageName};
@@ -58,6 +58,7 @@ impl StageRecorder {
             .job
             .into_iter()
             .chain(announcement.message_id)
+            .map(IdCandidate::Exact)
             .collect();
         let subjects = vec![Subject {
             ids,

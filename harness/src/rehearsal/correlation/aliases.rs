@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::occurrences::occurrences;
 use super::search;
-use crate::call::{Subject, TELLING, WITHIN, is_telling};
+use crate::call::{IdCandidate, Subject, is_telling};
 use crate::ids::MessageName;
 
 /// Maps IDs to messages. An ID never changes its meaning.
@@ -35,12 +35,31 @@ impl Aliases {
     /// Returns the messages that any of these IDs identify.
     pub(crate) fn messages<'a>(
         &self,
-        ids: impl IntoIterator<Item = &'a String>,
+        ids: impl IntoIterator<Item = &'a IdCandidate>,
     ) -> BTreeSet<MessageName> {
         ids.into_iter()
             .flat_map(|id| meanings(&self.known, id))
             .cloned()
             .collect()
+    }
+
+    /// Returns the messages that any of these whole values identify.
+    pub(super) fn of_values<'a>(
+        &self,
+        values: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<MessageName> {
+        values
+            .into_iter()
+            .filter_map(|value| self.get(value))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns whether a candidate is a whole value that is a known ID.
+    pub(super) fn knows(&self, candidate: &IdCandidate) -> bool {
+        candidate
+            .as_exact()
+            .is_some_and(|id| self.known.contains_key(id))
     }
 
     /// Returns the messages of a subject's own IDs, or else of its inherited IDs.
@@ -60,14 +79,14 @@ const UNMISTAKABLE: usize = 16;
 /// Returns the message of an ID, or the messages of the IDs in a text.
 pub(crate) fn meanings<'k>(
     known: &'k BTreeMap<String, MessageName>,
-    id: &str,
+    candidate: &IdCandidate,
 ) -> Vec<&'k MessageName> {
-    let Some(text) = id.strip_prefix(WITHIN) else {
-        return known.get(id).into_iter().collect();
+    let (text, small_numbers_count) = match candidate {
+        IdCandidate::Exact(id) => return known.get(id).into_iter().collect(),
+        IdCandidate::Text(text) => (text.as_str(), true),
+        IdCandidate::TextWithoutSmallNumbers(text) => (text.as_str(), false),
     };
-    let telling = text.strip_prefix(TELLING);
-    let text = telling.unwrap_or(text);
-    let counts = |id: &str| telling.is_none() || is_telling(id);
+    let counts = |id: &str| small_numbers_count || is_telling(id);
     if let Some(whole) = known.get(text) {
         return vec![whole];
     }
@@ -90,7 +109,7 @@ pub(crate) fn meanings<'k>(
 }
 
 /// Returns whether a text contains an ID, plain or encoded.
-pub(crate) fn holds(text: &str, id: &str) -> bool {
+pub(crate) fn holds(text: &IdCandidate, id: &str) -> bool {
     let known = BTreeMap::from([(id.to_owned(), MessageName::new(""))]);
     !meanings(&known, text).is_empty()
 }
@@ -114,7 +133,7 @@ mod tests {
         let mut aliases = Aliases::default();
         aliases.learn("M1", &"M1".into());
         aliases.learn("0190b2c4-7d1e-7c3f", &"M2".into());
-        let find = |text: &[u8]| aliases.messages(&[crate::call::text_with_ids(text)]);
+        let find = |text: &[u8]| aliases.messages(&[IdCandidate::text(text)]);
         assert_eq!(
             find(b"\x80\x04\x8c\x02M1\x94."),
             BTreeSet::from(["M1".into()])
@@ -133,18 +152,31 @@ mod tests {
     }
 
     #[test]
+    fn only_a_text_is_searched_and_small_numbers_can_be_excluded() {
+        let mut aliases = Aliases::default();
+        aliases.learn("7", &"M1".into());
+        let matches = |candidate| !aliases.messages(&[candidate]).is_empty();
+        assert!(matches(IdCandidate::Text("worker-7".to_owned())));
+        assert!(!matches(IdCandidate::TextWithoutSmallNumbers(
+            "worker-7".to_owned()
+        )));
+        assert!(!matches(IdCandidate::Exact("worker-7".to_owned())));
+        assert!(!matches(IdCandidate::Exact("\0worker-7".to_owned())));
+    }
+
+    #[test]
     fn own_ids_decide_before_inherited_ones() {
         let mut aliases = Aliases::default();
         assert!(aliases.learn("a", &"M1".into()));
         assert!(aliases.learn("b", &"M2".into()));
         assert!(!aliases.learn("a", &"M2".into()));
         let mut subject = Subject {
-            ids: vec!["b".to_owned()],
-            inherited: ["a".to_owned()].into(),
+            ids: IdCandidate::each(["b".to_owned()]),
+            inherited: IdCandidate::each(["a".to_owned()]).into(),
             ..Subject::default()
         };
         assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M2".into()]));
-        subject.ids = vec!["unknown".to_owned()];
+        subject.ids = IdCandidate::each(["unknown".to_owned()]);
         assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M1".into()]));
     }
 }

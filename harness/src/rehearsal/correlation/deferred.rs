@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use super::aliases::holds;
 use super::delivered_message::DeliveredMessage;
-use crate::call::WITHIN;
+use crate::call::IdCandidate;
 use crate::ids::{FaultId, Incarnation, MessageName, StageName};
 
 /// The deferred records, indexed by the IDs that they wait for.
@@ -19,7 +19,7 @@ pub(crate) struct Deferrals {
     all: BTreeMap<u64, Deferred>,
     by_id: HashMap<String, Vec<u64>>,
     /// Records by a text that may contain an ID.
-    by_text: BTreeMap<String, Vec<u64>>,
+    by_text: BTreeMap<IdCandidate, Vec<u64>>,
     /// Records of queue entries, by the entry's ID.
     by_copy: HashMap<String, Vec<u64>>,
     /// Records with an ID that has just become known.
@@ -77,11 +77,10 @@ impl Deferrals {
     }
 
     /// Makes a record wait for an ID.
-    pub(super) fn await_id(&mut self, id: &str, number: u64) {
-        let waiting = if id.starts_with(WITHIN) {
-            self.by_text.entry(id.to_owned()).or_default()
-        } else {
-            self.by_id.entry(id.to_owned()).or_default()
+    pub(super) fn await_id(&mut self, candidate: &IdCandidate, number: u64) {
+        let waiting = match candidate.as_exact() {
+            Some(id) => self.by_id.entry(id.clone()).or_default(),
+            None => self.by_text.entry(candidate.clone()).or_default(),
         };
         if waiting.last() != Some(&number) {
             waiting.push(number);
@@ -121,7 +120,7 @@ impl Deferrals {
     }
 
     /// Returns the IDs that a queue entry was sent or received with.
-    pub(super) fn ids_of_copy(&self, wanted: &str) -> Vec<String> {
+    pub(super) fn ids_of_copy(&self, wanted: &str) -> Vec<IdCandidate> {
         let numbers = self.by_copy.get(wanted).into_iter().flatten();
         let all = numbers.filter_map(|number| self.all.get(number));
         all.flat_map(|deferred| deferred.ids.iter().cloned())
@@ -134,9 +133,9 @@ impl Deferrals {
 pub(crate) struct Deferred {
     /// The history entries that wait for a message.
     pub(crate) entries: VecDeque<u64>,
-    pub(crate) ids: Vec<String>,
+    pub(crate) ids: Vec<IdCandidate>,
     /// Fallback IDs, used if none of `ids` is known.
-    pub(crate) instead: Vec<String>,
+    pub(crate) instead: Vec<IdCandidate>,
     /// The provisional message of the first entry.
     pub(crate) guessed: Option<MessageName>,
     /// The messages that `ids` have identified so far.

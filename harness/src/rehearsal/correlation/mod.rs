@@ -54,7 +54,7 @@ use self::deferred::{About, Deferrals, Deferred, Strike, Waiting};
 use self::delivered_message::DeliveredMessage;
 use self::search::KnownIds;
 use self::unattributed::{Content, Diagnosis, Sighting, Unattributed};
-use crate::call::{Effect, Subject};
+use crate::call::{Effect, IdCandidate, Subject};
 use crate::dependency::stub::Performed;
 use crate::fault::armed::Faults;
 use crate::history::Event;
@@ -94,12 +94,17 @@ impl Correlation {
 
 #[derive(Debug)]
 pub(crate) struct Open {
-    pub(crate) ids: Vec<String>,
-    pub(crate) instead: Vec<String>,
+    pub(crate) ids: Vec<IdCandidate>,
+    pub(crate) instead: Vec<IdCandidate>,
     /// Whether the messages are provisional.
     pub(crate) guessed: bool,
     /// The maximum number of further messages.
     pub(crate) more: usize,
+}
+
+/// Returns the candidates that are whole values.
+fn exact(candidates: &[IdCandidate]) -> impl Iterator<Item = &String> {
+    candidates.iter().filter_map(IdCandidate::as_exact)
 }
 
 /// Everything that is known about the identity of messages.
@@ -144,9 +149,17 @@ impl Correlator {
     /// Returns the messages that any of these IDs identify.
     pub(crate) fn messages_of<'a>(
         &self,
-        ids: impl IntoIterator<Item = &'a String>,
+        ids: impl IntoIterator<Item = &'a IdCandidate>,
     ) -> BTreeSet<MessageName> {
         self.aliases.messages(ids)
+    }
+
+    /// Returns the messages that any of these whole values identify.
+    pub(crate) fn messages_of_values<'a>(
+        &self,
+        values: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<MessageName> {
+        self.aliases.of_values(values)
     }
 
     /// Applies rules 1 and 2 only.
@@ -236,8 +249,10 @@ impl Correlator {
             messages.extend(self.journal.sole_in_hand(&call.author));
         }
         let untold = self.journal.untold();
-        let unknown = |ids: &[String]| -> Vec<String> {
-            let unknown = |id: &&String| !id.is_empty() && self.aliases.get(id).is_none();
+        let unknown = |ids: &[IdCandidate]| -> Vec<IdCandidate> {
+            let unknown = |id: &&IdCandidate| {
+                !id.as_exact().is_some_and(String::is_empty) && !self.aliases.knows(id)
+            };
             ids.iter().filter(unknown).cloned().collect()
         };
         let ids = unknown(&subject.ids);
@@ -245,7 +260,7 @@ impl Correlator {
         if messages.is_empty() {
             instead = unknown(&subject.inherited);
             if let [one] = self.journal.glance_at_hand(&call.author).as_slice() {
-                instead.push(one.message_id.clone());
+                instead.push(IdCandidate::Exact(one.message_id.clone()));
             }
         }
         let nothing = ids.is_empty() && instead.is_empty();
@@ -318,7 +333,7 @@ impl Correlator {
     /// Returns whether a part of a call has an unrelated ID and no ID that is or may become a
     /// message's.
     pub(crate) fn is_nobodys(&self, subject: &Subject) -> bool {
-        let ids = || subject.ids.iter().chain(&*subject.inherited);
+        let ids = || exact(&subject.ids).chain(exact(&subject.inherited));
         !self.unrelated.is_empty()
             && ids().any(|id| self.unrelated.contains(id))
             && self.aliases.of_subject(subject).is_empty()
@@ -350,16 +365,14 @@ impl Correlator {
     }
 
     /// Assigns these IDs to a message whose submission got no reply, if they co-occurred with it.
-    fn adopt(&mut self, ids: &[String]) -> Option<MessageName> {
+    fn adopt(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
         let company = &self.co_occurrences;
         let message = self
             .journal
-            .read(|model| company.presume(ids, model.unanswered()))?;
+            .read(|model| company.presume(exact(ids), model.unanswered()))?;
         tracing::debug!(%message, "correlated a job with an unanswered submission");
         let of = BTreeSet::from([message.clone()]);
-        let meant = ids
-            .iter()
-            .filter(|id| company.presume([*id], &of).is_some());
+        let meant = exact(ids).filter(|id| company.presume([*id], &of).is_some());
         for id in meant.cloned().collect::<Vec<_>>() {
             if self.learn(&id, &message) {
                 self.journal.append(Event::Alias {
@@ -374,7 +387,7 @@ impl Correlator {
     /// Applies [`Self::adopt`] to every uncorrelated queue entry.
     pub(crate) fn adopt_copies(&mut self) {
         let copies = self.deferred.pending();
-        let ids: Vec<Vec<String>> = copies
+        let ids: Vec<Vec<IdCandidate>> = copies
             .filter(|deferred| matches!(deferred.about, About::Copy { .. }))
             .map(|deferred| deferred.ids.clone())
             .collect();
@@ -388,7 +401,7 @@ impl Correlator {
         &mut self,
         call: &Call,
         kind: Sighting,
-        ids: &[String],
+        ids: &[IdCandidate],
         item: &serde_json::Value,
     ) -> Option<MessageName> {
         let message = self.aliases.messages(ids).into_iter().next();
@@ -406,7 +419,7 @@ impl Correlator {
     }
 
     /// Notes whether an HTTP call was correlated by an ID.
-    pub(crate) fn note_recognition(&mut self, call: &Call, ids: &[String], by_id: bool) {
+    pub(crate) fn note_recognition(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
         let Some(request) = call.request.get::<HttpRequest>() else {
             return;
         };
@@ -458,7 +471,7 @@ impl Correlator {
         self.unattributed.note(
             (dependency.clone(), kind),
             dependency.to_string(),
-            performed.job.iter().cloned().collect(),
+            IdCandidate::each(performed.job.clone()),
             || Content::Request(request.clone()),
             self.aliases.known(),
         );
@@ -502,7 +515,7 @@ impl Correlator {
     }
 
     /// Keeps a history entry without a message open until one of these IDs is known.
-    pub(crate) fn defer_entry(&mut self, entry: u64, ids: &[String], about: About) {
+    pub(crate) fn defer_entry(&mut self, entry: u64, ids: &[IdCandidate], about: About) {
         self.deferred.add(Deferred {
             entries: VecDeque::from([entry]),
             ids: ids.to_vec(),
@@ -602,10 +615,7 @@ impl Correlator {
         if is_over {
             self.deferred.forget(number, &deferred);
         } else {
-            let unknown = deferred
-                .ids
-                .iter()
-                .filter(|id| self.aliases.get(id).is_none());
+            let unknown = deferred.ids.iter().filter(|id| !self.aliases.knows(id));
             for id in unknown {
                 self.deferred.await_id(id, number);
             }
@@ -707,14 +717,14 @@ impl Correlator {
     pub(super) fn presume(
         &self,
         author: &Author,
-        ids: &[String],
-        instead: &[String],
+        ids: &[IdCandidate],
+        instead: &[IdCandidate],
     ) -> Option<MessageName> {
         let untold = self.journal.untold();
         let company = &self.co_occurrences;
         let by_company = company
-            .presume(ids, &untold)
-            .or_else(|| company.presume(instead, &untold));
+            .presume(exact(ids), &untold)
+            .or_else(|| company.presume(exact(instead), &untold));
         if by_company.is_some() {
             return by_company;
         }
@@ -726,7 +736,7 @@ impl Correlator {
             _ => return None,
         };
         let sent_with = copy.map(|copy| self.deferred.ids_of_copy(copy));
-        let by_copy = sent_with.and_then(|ids| company.presume(&ids, &untold));
+        let by_copy = sent_with.and_then(|ids| company.presume(exact(&ids), &untold));
         by_copy.or_else(|| match untold.len() {
             1 => untold.first().cloned(),
             _ => None,

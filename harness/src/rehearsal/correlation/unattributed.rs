@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::aliases::meanings;
 use super::search;
 use super::search::{Find, KnownIds, Root};
+use crate::call::IdCandidate;
 use crate::ids::DependencyName;
 use crate::manifest::{Dependency, Manifest, Place, Recognise};
 use crate::place;
@@ -42,7 +43,7 @@ pub(crate) enum Content {
 /// One piece of traffic that was uncorrelated when it passed.
 #[derive(Clone, Debug)]
 struct Sample {
-    ids: Vec<String>,
+    ids: Vec<IdCandidate>,
     content: Content,
 }
 
@@ -50,7 +51,7 @@ struct Sample {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     /// The ids of each, by which it may be named yet.
-    all: Vec<Vec<String>>,
+    all: Vec<Vec<IdCandidate>>,
     who: BTreeSet<String>,
     samples: Vec<Sample>,
 }
@@ -68,7 +69,7 @@ impl Unattributed {
         &mut self,
         (dependency, kind): (DependencyName, Sighting),
         who: String,
-        ids: Vec<String>,
+        ids: Vec<IdCandidate>,
         content: impl FnOnce() -> Content,
         known: &KnownIds,
     ) {
@@ -142,7 +143,7 @@ impl Unattributed {
     }
 }
 
-fn is_unnamed(ids: &[String], known: &KnownIds) -> bool {
+fn is_unnamed(ids: &[IdCandidate], known: &KnownIds) -> bool {
     ids.iter().all(|id| meanings(known, id).is_empty())
 }
 

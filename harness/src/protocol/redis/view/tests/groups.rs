@@ -160,7 +160,11 @@ fn a_command_that_names_an_entry_names_a_copy_of_it() {
     ] {
         let (_, request) = told.requested(&[line]);
         let ids = subject::ids(&manifest, &"redis".into(), &request);
-        assert_eq!(ids, [copies[copy].as_str()], "{line}");
+        assert_eq!(
+            ids,
+            [crate::call::IdCandidate::Exact(copies[copy].clone())],
+            "{line}"
+        );
     }
 }
 
