@@ -120,7 +120,7 @@ impl Client {
                 self.coordinator.messages().accepted(message, job);
             }
             Ok(Submission::Refused { reason, .. }) => {
-                self.coordinator.messages().refused(message, reason)
+                self.coordinator.messages().refused(message, reason);
             }
             Err(error) => self
                 .coordinator

@@ -143,11 +143,8 @@ impl IdleWaiter {
                     self.note_quiet().await?;
                     return Ok(Ok(()));
                 }
-                tokio::select! {
-                    _ = watch.changed() => {}
-                    () = tokio::time::sleep(5 * TICK) => {}
-                    () = tokio::time::sleep_until(deadline) => {}
-                }
+                let until = deadline.min(Instant::now() + 5 * TICK);
+                let _ = tokio::time::timeout_at(until, watch.changed()).await;
                 continue;
             }
             tracing::trace!(reasons = reasons.len(), "not idle yet");

@@ -146,7 +146,7 @@ impl FaultSchedule {
         drop(state);
         match server {
             Some(server) if restarts => {
-                drop(tokio::spawn(self.outages.clone().restart(id, server)))
+                drop(tokio::spawn(self.outages.clone().restart(id, server)));
             }
             Some(server) if fault.effect == Effect::Freeze => server.thaw(),
             _ => {}
