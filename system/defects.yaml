@@ -1,6 +1,7 @@
-# What can be built into the document service on purpose (`cargo build --features defects`), one at a time
-# by `DEFECT`: the rules of the service that it breaks, a sentence, and the scenarios meant for it, as
-# `FEATURE: A PART OF ITS NAME`. `rehearse prove --only defects` runs them and says who sees what.
+# The mutants of the document service. Their code is in mutants/patches/; see mutants/README.md.
+#   rules:     the rules in docs/rules.md that the mutant breaks
+#   what:      a description for reports
+#   scenarios: the scenarios that should catch it, as `FEATURE: PART OF THE SCENARIO NAME`
 
 answered-before-durable:
   rules: [1]

@@ -53,11 +53,7 @@ impl DocumentStore {
             .expect("checked when the client was made")
             .pop_if_empty()
             .extend(["documents", reference]);
-        let unwell = |error: reqwest::Error| match (error.is_timeout(), error.is_connect()) {
-            (true, _) if defect!("slow-read-is-the-documents") => DocumentError::Refused(408),
-            (false, false) if defect!("reset-read-is-the-documents") => DocumentError::Refused(400),
-            _ => DocumentError::Unwell(crate::text(error)),
-        };
+        let unwell = |error: reqwest::Error| DocumentError::Unwell(crate::text(error));
         let answer = self.client.get(url).send().await.map_err(unwell)?;
         let status = answer.status();
         if status.as_u16() == 429 {

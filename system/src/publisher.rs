@@ -47,9 +47,6 @@ pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherErro
             }
         }
     }
-    if defect!("publisher-leaves-with-an-error") {
-        std::process::exit(1);
-    }
     Ok(())
 }
 
@@ -63,41 +60,10 @@ async fn publish(
         return Ok(0);
     };
     let bodies: Vec<&str> = entries.iter().map(|entry| entry.body.as_str()).collect();
-    if defect!("marked-before-sent") {
-        for entry in &entries {
-            claim.delivered(entry, "").await?;
-        }
-        claim.settle().await?;
-        queue.send(&bodies).await;
-        return Ok(entries.len());
-    }
-    if defect!("each-row-sent-twice") {
-        queue.send(&bodies).await;
-    }
-    let mut outcomes = queue.send(&bodies).await;
-    if defect!("batch-marked-as-a-whole")
-        && outcomes
-            .iter()
-            .any(|sent| matches!(sent, Sent::Accepted(_)))
-    {
-        outcomes.fill(Sent::Accepted(String::new()));
-    }
+    let outcomes = queue.send(&bodies).await;
     for (entry, outcome) in entries.iter().zip(outcomes) {
         match outcome {
             Sent::Accepted(message_id) => claim.delivered(entry, &message_id).await?,
-            Sent::Failed(why) if defect!("sent-ten-times-at-most") && entry.failures >= 9 => {
-                let spent = outbox::Entry {
-                    refusals: outbox::REFUSALS,
-                    ..entry.clone()
-                };
-                claim.refused(&spent, &why).await?;
-            }
-            Sent::Failed(why) if defect!("passing-failure-is-a-refusal") => {
-                claim.refused(entry, &why).await?;
-            }
-            Sent::Refused(_) if defect!("refused-row-marked-delivered") => {
-                claim.delivered(entry, "").await?;
-            }
             Sent::Refused(why) => {
                 tracing::warn!(
                     row = entry.id,
@@ -109,14 +75,7 @@ async fn publish(
             }
             Sent::Failed(why) => {
                 tracing::warn!(row = entry.id, "not sent: {why}");
-                let mut wait = backoff(settings.backoff, entry.failures);
-                if defect!("no-pause-between-sends") {
-                    wait = Duration::ZERO;
-                }
-                if defect!("failing-row-blocks-its-neighbours") {
-                    tokio::time::sleep(wait).await;
-                    return Ok(0);
-                }
+                let wait = backoff(settings.backoff, entry.failures);
                 claim.failed(entry.id, &why, wait).await?;
             }
         }
@@ -127,10 +86,7 @@ async fn publish(
 
 /// Doubles with every failure, up to a minute.
 fn backoff(first: Duration, failures: i32) -> Duration {
-    let mut doublings = u32::try_from(failures).unwrap_or(0).min(16);
-    if defect!("pauses-between-sends-do-not-grow") {
-        doublings = 0;
-    }
+    let doublings = u32::try_from(failures).unwrap_or(0).min(16);
     first.saturating_mul(1 << doublings).min(LONGEST_BACKOFF)
 }
 

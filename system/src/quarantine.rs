@@ -54,19 +54,7 @@ impl Quarantine<'_> {
         ground: Ground,
         document: &str,
     ) -> Result<HandedOver, StoreError> {
-        let mut read = self.documents.read(document).await;
-        if let Ok(document) = &mut read {
-            if defect!("content-reencoded") {
-                let text = String::from_utf8_lossy(&document.content);
-                document.content = text.into_owned().into_bytes();
-            }
-            if defect!("content-cut") {
-                document.content.truncate(64);
-            }
-            if defect!("content-without-its-last-byte") {
-                document.content.pop();
-            }
-        }
+        let read = self.documents.read(document).await;
         let mut record = record(delivery, ground.label, "");
         record.failures = ground.failures;
         let why_not;
@@ -117,10 +105,6 @@ impl Quarantine<'_> {
                     tracing::error!("the fleet is stopped; see `operator status`");
                     return Ok(HandedOver::Stopped);
                 }
-                Err(_) if defect!("refused-record-drops-its-message") => {
-                    return Ok(HandedOver::Done);
-                }
-                Err(_) if defect!("refused-record-stops-nobody") => return Ok(HandedOver::Waits),
                 Err(error) => tracing::warn!("{}", crate::text(error)),
             }
             if self.store.answers().await.is_ok() {
@@ -141,11 +125,7 @@ fn record<'a>(delivery: &'a Delivery, label: &'static str, diagnostics: &'a str)
     HandOver {
         message_id: &delivery.message_id,
         label,
-        body: if defect!("body-not-kept") {
-            b""
-        } else {
-            delivery.body.as_bytes()
-        },
+        body: delivery.body.as_bytes(),
         content: delivery.body.as_bytes(),
         media_type: None,
         diagnostics,

@@ -121,9 +121,7 @@ impl Queue {
             let middle = start.midpoint(end);
             match self.send_part(bodies, part.clone(), &mut outcomes).await {
                 Ok(()) => {}
-                Err(Sent::Refused(_))
-                    if part.len() > 1 && !defect!("refused-row-condemns-its-batch") =>
-                {
+                Err(Sent::Refused(_)) if part.len() > 1 => {
                     parts.push((middle, end));
                     parts.push((start, middle));
                 }
@@ -162,12 +160,11 @@ impl Queue {
                 failed.message().unwrap_or_default()
             );
             if let Some(outcome) = entry(outcomes, failed.id()) {
-                *outcome =
-                    if failed.sender_fault() && !defect!("refused-entry-is-a-passing-failure") {
-                        Sent::Refused(why)
-                    } else {
-                        Sent::Failed(why)
-                    };
+                *outcome = if failed.sender_fault() {
+                    Sent::Refused(why)
+                } else {
+                    Sent::Failed(why)
+                };
             }
         }
         Ok(())
@@ -291,8 +288,7 @@ where
         .and_then(ProvideErrorMetadata::code)
         .unwrap_or_default();
     // SQS says `AWS.SimpleQueueService.…` for some codes, and a shape's name for others.
-    let refusal = REFUSALS.iter().any(|known| code.ends_with(known))
-        && !(defect!("too-large-is-a-passing-failure") && code == "InvalidParameterValue");
+    let refusal = REFUSALS.iter().any(|known| code.ends_with(known));
     let why = DisplayErrorContext(error).to_string();
     if refusal {
         Sent::Refused(why)

@@ -86,9 +86,6 @@ pub(crate) async fn run(settings: config::ReconcilerRole) -> Result<(), Reconcil
             }
         }
     }
-    if defect!("reconciler-leaves-with-an-error") {
-        std::process::exit(1);
-    }
     reconciler.close().await
 }
 
@@ -125,9 +122,6 @@ impl Reconciler {
             all.failed += round.failed;
             all.quarantined += round.quarantined;
             all.waiting += round.waiting;
-            if defect!("one-batch-reconciled") {
-                return Ok(all);
-            }
         }
     }
 
@@ -140,20 +134,12 @@ impl Reconciler {
     }
 
     async fn receive(&self, wait: Duration) -> Result<Vec<Delivery>, QueueError> {
-        let again = if defect!("open-dead-letter-asked-at-once") {
-            Duration::ZERO
-        } else {
-            self.settings.again
-        };
-        self.queue.receive(10, wait, again).await
+        self.queue.receive(10, wait, self.settings.again).await
     }
 
     async fn settle(&self, batch: Vec<Delivery>) -> Result<Reconciled, StoreError> {
         let mut round = Reconciled::default();
         for delivery in batch {
-            if defect!("dead-letter-deleted-first") {
-                let _ = self.queue.delete(&delivery.receipt).await;
-            }
             let Some(count) = self.reconcile(&delivery, &mut round).await? else {
                 // It comes back by itself after `again`.
                 round.waiting += 1;
@@ -191,10 +177,8 @@ impl Reconciler {
             .await?;
         tracing::info!(%job, message_id = delivery.message_id, ?finding);
         Ok(match finding {
-            Finding::Ended if defect!("finished-dead-letter-left") => None,
             Finding::Ended => Some(&mut round.ended),
             Finding::Failed => Some(&mut round.failed),
-            Finding::Open if defect!("open-dead-letter-deleted") => Some(&mut round.waiting),
             Finding::Open => None,
             Finding::OutcomeUnknown { document } => {
                 let quarantine = self.quarantine();
@@ -226,11 +210,6 @@ impl Reconciler {
             .store
             .insist(|| self.store.unread(message_id, 1))
             .await?;
-        let unread = if defect!("unread-body-read-by-the-reconciler") {
-            Unread::MayBeRead
-        } else {
-            unread
-        };
         Ok(match unread {
             Unread::MayBeRead => message::job(&delivery.body).map_err(|error| error.to_string()),
             Unread::Of(job) => Ok(job),

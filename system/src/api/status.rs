@@ -18,30 +18,9 @@ pub(super) async fn status(
     let Ok(job) = Uuid::parse_str(&job) else {
         return Ok(unknown());
     };
-    let Some(mut status) = api.store.status(job).await? else {
+    let Some(status) = api.store.status(job).await? else {
         return Ok(unknown());
     };
-    if defect!("label-not-told") {
-        status.label = None;
-    }
-    if defect!("text-not-told") {
-        status.text = None;
-    }
-    if defect!("text-told-in-part") {
-        status.text = status.text.map(|text| text.chars().take(40).collect());
-    }
-    if defect!("error-not-told") {
-        status.error = None;
-    }
-    if defect!("metadata-lost") {
-        status.metadata = None;
-    }
-    if defect!("failed-told-as-pending") && status.state == "failed" {
-        status.state = "pending".into();
-    }
-    if defect!("quarantined-told-as-failed") && status.state == "quarantined" {
-        status.state = "failed".into();
-    }
     let mut answer = json!({ "job_id": job, "state": status.state });
     if let Some(label) = status.label {
         answer["label"] = label.into();

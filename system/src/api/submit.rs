@@ -43,11 +43,7 @@ pub(super) async fn submit(
         Ok(read) => read,
         Err(why) => return Ok(problem(StatusCode::BAD_REQUEST, &why)),
     };
-    let digest = if defect!("order-of-members-matters") {
-        body.to_vec()
-    } else {
-        canonical::digest(&meaning)
-    };
+    let digest = canonical::digest(&meaning);
     let submitted = api
         .store
         .submit(key, &digest, &request.document, request.metadata.as_ref())
@@ -59,11 +55,7 @@ pub(super) async fn submit(
         )
             .into_response(),
         Submitted::Other => problem(
-            if defect!("other-content-is-a-server-error") {
-                StatusCode::INTERNAL_SERVER_ERROR
-            } else {
-                StatusCode::UNPROCESSABLE_ENTITY
-            },
+            StatusCode::UNPROCESSABLE_ENTITY,
             "this `Idempotency-Key` belongs to a request with other content",
         ),
     })

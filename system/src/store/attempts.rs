@@ -54,14 +54,12 @@ impl Store {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
             for received in batch {
-                sqlx::query(altered!(
+                sqlx::query(
                     "insert into attempts (message_id, number, delivery, incarnation, receive_count)
                      select $1, coalesce(max(number), 0) + 1, $2, $3, $4
                      from attempts where message_id = $1
                      on conflict (delivery) do nothing",
-                    "receive-recorded-twice": "+ 1, $2, $3" => "+ 1, case when bool_or(delivery = $2) then gen_random_uuid() else $2 end, $3",
-                    "numbers-go-on-from-any-message": "from attempts where message_id = $1" => "from attempts",
-                ))
+                )
                 .bind(received.message_id)
                 .bind(received.delivery)
                 .bind(incarnation)
@@ -89,15 +87,14 @@ impl Store {
     /// while it was well before.
     pub(crate) async fn enter_processing(&self, attempt: &AttemptKey) -> Result<Step, StoreError> {
         self.limit(async {
-            let entered = sqlx::query(altered!(
+            let entered = sqlx::query(
                 "with well as (
                      update dependencies set failing = false, outage = false, last_success_at = clock_timestamp(),
                          outage_ended_at = case when outage then clock_timestamp() else outage_ended_at end
                      where name = $3 and failing)
                  update attempts set stage = 'processing'
                  where message_id = $1 and number = $2 and state = 'started' and may_act(incarnation)",
-                "success-elsewhere-ends-failures": "where name = $3 and failing" => "where $3::text is not null and failing",
-            ))
+            )
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .bind(Dependency::DocumentStore.name())
@@ -133,12 +130,11 @@ impl Store {
         ending: &Ending,
     ) -> Result<(), StoreError> {
         self.limit(async {
-            sqlx::query(altered!(
+            sqlx::query(
                 "update attempts set state = $3, counted = $4, reason = $5, diagnostics = $6,
                      ended_at = clock_timestamp()
                  where message_id = $1 and number = $2 and state in ('received', 'started')",
-                "late-end-overwrites-a-judgement": " and state in ('received', 'started')" => "",
-            ))
+            )
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .bind(ending.state)
@@ -172,11 +168,10 @@ pub(super) async fn step_back(
     attempt: &AttemptKey,
     reason: &str,
 ) -> Result<(), sqlx::Error> {
-    sqlx::query(altered!(
+    sqlx::query(
         "update attempts set state = 'stepped_back', reason = $3, ended_at = clock_timestamp()
          where message_id = $1 and number = $2 and state in ('received', 'started')",
-        "step-back-charged": "reason = $3," => "reason = $3, counted = job_id is not null,",
-    ))
+    )
     .bind(&attempt.message_id)
     .bind(attempt.number)
     .bind(reason)

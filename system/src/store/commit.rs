@@ -28,26 +28,21 @@ impl Store {
             .bind(job)
             .execute(&mut *transaction)
             .await?;
-            let ended = sqlx::query(altered!(
+            let ended = sqlx::query(
                 "update attempts set state = 'succeeded', stage = 'committed', ended_at = clock_timestamp()
                  where message_id = $1 and number = $2 and state = 'started' and may_act(incarnation)",
-                "success-counted": "set state = 'succeeded'" => "set counted = true, state = 'succeeded'",
-            ))
+            )
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .execute(&mut *transaction)
             .await?;
-            if ended.rows_affected() == 0 && !defect!("ended-job-committed") {
+            if ended.rows_affected() == 0 {
                 transaction.rollback().await?;
                 return self.why_refused(attempt).await;
             }
-            if finished.rows_affected() == 0 && !defect!("ended-job-committed") {
+            if finished.rows_affected() == 0 {
                 transaction.rollback().await?;
                 return Ok(Step::Superseded);
-            }
-            if defect!("result-apart-from-its-job") {
-                transaction.commit().await?;
-                transaction = self.pool.begin().await?;
             }
             sqlx::query(
                 "insert into results (job_id, text, message_id, number) values ($1, $2, $3, $4)",

@@ -43,7 +43,7 @@ impl Deadline {
         age: Duration,
     ) -> Result<(), sqlx::Error> {
         let is_suspect = self.last_missed().is_some_and(|at| at.elapsed() <= age);
-        if is_suspect && !defect!("silent-connection-is-kept") {
+        if is_suspect {
             self.limit(connection.ping()).await?;
         }
         Ok(())

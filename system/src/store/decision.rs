@@ -70,12 +70,10 @@ struct Situation<'a> {
 
 impl Situation<'_> {
     fn decide(&self, document: String) -> Decision {
-        let again = defect!("finished-job-started-again")
-            || self.state == "failed" && defect!("failed-job-started-again");
-        if self.state != "pending" && !again {
+        if self.state != "pending" {
             return Decision::Duplicate;
         }
-        if self.others_alive && !defect!("living-owner-ignored") {
+        if self.others_alive {
             return Decision::OwnerAlive;
         }
         // Whatever the count: a write whose outcome is unknown is never repeated.
@@ -89,25 +87,12 @@ impl Situation<'_> {
         if self.several_deaths {
             return Decision::Pause;
         }
-        let mut limit = i64::from(self.limit);
-        if defect!("limit-one-later") {
-            limit += 1;
-        }
-        if defect!("limit-one-earlier") {
-            limit -= 1;
-        }
-        if defect!("malformed-given-up-at-once") && self.last_failure == Some("malformed document")
-        {
-            limit = 1;
-        }
-        if self.failures >= limit {
-            let probed = self.probed || defect!("no-probe-before-the-limit");
-            if let (Some(dependency), false) = (self.last_dependency, probed) {
+        if self.failures >= i64::from(self.limit) {
+            if let (Some(dependency), false) = (self.last_dependency, self.probed) {
                 return Decision::ProbeFirst(dependency);
             }
             let label = match self.last_failure {
-                Some("timed out") if !defect!("time-outs-called-attempt-limit") => "timed out",
-                _ if defect!("attempt-limit-called-timed-out") => "timed out",
+                Some("timed out") => "timed out",
                 _ => "attempt limit",
             };
             return Decision::HandOver {
@@ -118,7 +103,7 @@ impl Situation<'_> {
         }
         Decision::Start {
             document,
-            performed: self.write == Some("performed") && !defect!("answered-write-repeated"),
+            performed: self.write == Some("performed"),
         }
     }
 }
@@ -181,7 +166,7 @@ async fn decide(
             .bind(job)
             .fetch_optional(&mut *connection)
             .await?;
-    let (mut failures, last_failure, last_dependency): (i64, Option<String>, Option<String>) =
+    let (failures, last_failure, last_dependency): (i64, Option<String>, Option<String>) =
         sqlx::query_as(
             "select count(*), (array_agg(reason order by ended_at desc))[1],
                 (array_agg(dependency order by ended_at desc))[1]
@@ -191,29 +176,6 @@ async fn decide(
         .bind(series)
         .fetch_one(&mut *connection)
         .await?;
-    if defect!("deaths-and-failures-apart") {
-        let of_a_kind = "select coalesce(max(n), 0) from (select count(*) as n from attempts
-                         where job_id = $1 and series = $2 and counted group by state) kinds";
-        failures = sqlx::query_scalar(of_a_kind)
-            .bind(job)
-            .bind(series)
-            .fetch_one(&mut *connection)
-            .await?;
-    }
-    if defect!("counted-for-each-copy") {
-        let of_copy = "select count(*) from attempts where message_id = $1 and counted";
-        failures = sqlx::query_scalar(of_copy)
-            .bind(&attempt.message_id)
-            .fetch_one(&mut *connection)
-            .await?;
-    }
-    if defect!("replay-keeps-the-count") {
-        let of_job = "select count(*) from attempts where job_id = $1 and counted";
-        failures = sqlx::query_scalar(of_job)
-            .bind(job)
-            .fetch_one(&mut *connection)
-            .await?;
-    }
     let situation = Situation {
         state: &state,
         write: write.as_deref(),
@@ -225,10 +187,7 @@ async fn decide(
         several_deaths: judged.charged && several_deaths(connection, rules).await?,
         limit: rules.attempt_limit,
     };
-    let mut decision = situation.decide(document);
-    if defect!("row-means-duplicate") && attempt.number > 1 {
-        decision = Decision::Duplicate;
-    }
+    let decision = situation.decide(document);
     settle(connection, attempt, &decision).await?;
     Ok(decision)
 }
@@ -269,27 +228,15 @@ pub(super) async fn several_deaths(
     connection: &mut PgConnection,
     rules: Rules,
 ) -> Result<bool, sqlx::Error> {
-    if defect!("several-deaths-not-noticed") {
-        return Ok(false);
-    }
-    let jobs: i64 = sqlx::query_scalar(altered!(
+    let jobs: i64 = sqlx::query_scalar(
         "select count(distinct job_id) from attempts, fleet
          where state = 'died' and counted and ended_at > deaths_since
            and ended_at > clock_timestamp() - make_interval(secs => $1)",
-        "deaths-are-never-far-apart": "secs => $1" => "secs => $1 + 86400",
-        "deaths-of-one-message-are-several": "count(distinct job_id)" => "count(*)",
-    ))
+    )
     .bind(rules.death_window.as_secs_f64())
     .fetch_one(connection)
     .await?;
-    let enough = if defect!("two-deaths-are-several") {
-        2
-    } else if defect!("three-deaths-are-not-several") {
-        4
-    } else {
-        rules.deaths
-    };
-    Ok(jobs >= i64::from(enough))
+    Ok(jobs >= i64::from(rules.deaths))
 }
 
 #[cfg(test)]

@@ -117,29 +117,19 @@ async fn blame(
         .bind(dependency.name())
         .execute(&mut *connection)
         .await?;
-    let (jobs, lasts): (i64, bool) = sqlx::query_as(altered!(
+    let (jobs, lasts): (i64, bool) = sqlx::query_as(
         "select (select count(distinct a.job_id) from attempts a
                  where a.dependency = $1 and a.ended_at > d.last_success_at),
                 f.paused_reason is not distinct from $1
                 or exists (select 1 from attempts a where a.message_id = $2 and a.number = $3
                            and a.started_at < d.outage_ended_at)
          from dependencies d, fleet f where d.name = $1",
-        "failures-of-one-message-are-an-outage": "count(distinct a.job_id)" => "count(*)",
-        "success-in-between-forgotten": "a.ended_at > d.last_success_at" => "a.ended_at is not null",
-        "failures-added-across-dependencies": "where a.dependency = $1 and" => "where a.dependency is not null and",
-    ))
+    )
     .bind(dependency.name())
     .bind(&attempt.message_id)
     .bind(attempt.number)
     .fetch_one(&mut *connection)
     .await?;
-    let enough = if defect!("outage-one-failure-later") {
-        enough + 1
-    } else if defect!("outage-one-failure-earlier") {
-        enough - 1
-    } else {
-        enough
-    };
     if lasts && !confirmed {
         take_back(connection, dependency).await?;
         return Ok(Blame::Outage);
@@ -157,16 +147,10 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
         .bind(dependency.name())
         .execute(&mut *connection)
         .await?;
-    if !defect!("outage-charged") {
-        take_back(connection, dependency).await?;
-    }
-    if defect!("outage-does-not-pause") {
-        return Ok(());
-    }
-    sqlx::query(altered!(
+    take_back(connection, dependency).await?;
+    sqlx::query(
         "update fleet set paused_reason = $1, paused_at = clock_timestamp() where paused_reason is null",
-        "outage-replaces-a-persons-pause": " where paused_reason is null" => "",
-    ))
+    )
     .bind(dependency.name())
     .execute(connection)
     .await
@@ -178,17 +162,14 @@ async fn take_back(
     connection: &mut PgConnection,
     dependency: Dependency,
 ) -> Result<(), sqlx::Error> {
-    sqlx::query(altered!(
+    sqlx::query(
         "update attempts a set counted = false,
              state = case a.state when 'failed' then 'outage' else a.state end
          from dependencies d
          where d.name = $1 and a.dependency = $1
            and (a.ended_at > d.last_success_at or a.started_at < d.outage_ended_at)
            and a.state in ('failed', 'outcome_unknown')",
-        "outage-takes-back-every-failure": "a.dependency = $1" => "a.dependency is distinct from 'nobody'",
-        "outage-takes-back-what-was-before-it": "a.ended_at > d.last_success_at" => "a.ended_at is not null",
-        "only-the-last-failure-taken-back": "a.dependency = $1" => "a.dependency = $1 and a.ended_at = (select max(ended_at) from attempts where dependency = $1)",
-    ))
+    )
     .bind(dependency.name())
     .execute(connection)
     .await

@@ -36,14 +36,9 @@ from_row!(Glance: died_in_hand; fleet = Fleet::from_row);
 impl Fleet {
     /// How many messages one worker may have in hand.
     pub(crate) fn in_hand(&self, configured: usize) -> usize {
-        let stopped = self.stopped_reason.is_some() && !defect!("received-while-stopped");
-        let paused = self.paused_reason.is_some() && !defect!("received-while-paused");
-        if stopped || paused && !(self.trial_left.is_some() && defect!("trial-goes-on-in-a-pause"))
-        {
+        if self.stopped_reason.is_some() || self.paused_reason.is_some() {
             0
-        } else if defect!("two-in-hand-on-trial") && self.trial_left.is_some() {
-            2
-        } else if self.trial_left.is_some() && !defect!("trial-takes-as-many-as-before") {
+        } else if self.trial_left.is_some() {
             1
         } else {
             configured
@@ -150,12 +145,8 @@ impl Store {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
             let advanced = sqlx::query(
-                altered!(
-                    "update fleet set trial_left = trial_left - 1
-                         where trial_left is not null and stopped_reason is null and paused_reason is null",
-                    "trial-never-advances": "trial_left - 1" => "trial_left",
-                    "pause-advances-the-trial": "and stopped_reason is null and paused_reason is null" => "",
-                ),
+                "update fleet set trial_left = trial_left - 1
+                 where trial_left is not null and stopped_reason is null and paused_reason is null",
             )
             .execute(&mut *transaction)
             .await?;
@@ -187,13 +178,11 @@ impl Store {
     pub(crate) async fn end_pause(&self, reason: &str, at_least: f64) -> Result<bool, StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
-            let ended = sqlx::query(altered!(
+            let ended = sqlx::query(
                 "update fleet set paused_reason = null, paused_at = null,
                      deaths_since = case when $1 = 'several deaths' then clock_timestamp() else deaths_since end
                  where paused_reason = $1 and paused_at + make_interval(secs => $2) <= clock_timestamp()",
-                "end-of-an-outage-ends-the-trial": "paused_at = null," => "paused_at = null, trial_left = null,",
-                "probed-deaths-count-again": "then clock_timestamp() else" => "then deaths_since else",
-            ))
+            )
             .bind(reason)
             .bind(at_least)
             .execute(&mut *transaction)
@@ -217,11 +206,10 @@ impl Store {
     pub(crate) async fn blame_deaths_on(&self, dependency: &str) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
-            sqlx::query(altered!(
+            sqlx::query(
                 "update attempts set counted = false, state = 'outage', dependency = $1
-             from fleet f where state = 'died' and ended_at > f.deaths_since",
-                "deaths-stay-charged-in-an-outage": "counted = false" => "counted = true",
-            ))
+                 from fleet f where state = 'died' and ended_at > f.deaths_since",
+            )
             .bind(dependency)
             .execute(&mut *transaction)
             .await?;
@@ -242,13 +230,10 @@ impl Store {
     pub(crate) async fn pause_fleet(&self) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
-            sqlx::query(altered!(
-                "update fleet set paused_reason = $1, paused_at = clock_timestamp()",
-                "pause-ends-the-trial": "clock_timestamp()" => "clock_timestamp(), trial_left = null",
-            ))
-            .bind(OPERATOR)
-            .execute(&mut *transaction)
-            .await?;
+            sqlx::query("update fleet set paused_reason = $1, paused_at = clock_timestamp()")
+                .bind(OPERATOR)
+                .execute(&mut *transaction)
+                .await?;
             sqlx::query("insert into operator_actions (action) values ('pause')")
                 .execute(&mut *transaction)
                 .await?;
@@ -264,12 +249,8 @@ impl Store {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
             sqlx::query(
-                altered!(
-                    "update fleet set stopped_reason = null, stopped_at = null, paused_reason = null,
-                             paused_at = null, brake_since = clock_timestamp()",
-                    "resume-keeps-the-window": ", brake_since = clock_timestamp()" => "",
-                    "resume-ends-the-trial": "paused_at = null" => "paused_at = null, trial_left = null",
-                ),
+                "update fleet set stopped_reason = null, stopped_at = null, paused_reason = null,
+                     paused_at = null, brake_since = clock_timestamp()",
             )
             .execute(&mut *transaction)
             .await?;
@@ -286,8 +267,7 @@ impl Store {
     pub(crate) async fn fleet_status(&self) -> Result<FleetStatus, StoreError> {
         self.limit(async {
             sqlx::query_as(
-                altered!(
-                    "select case when stopped_reason is not null then 'stopped'
+                "select case when stopped_reason is not null then 'stopped'
                              when paused_reason is not null then 'paused'
                              when trial_left is not null then 'trial' else 'normal' end as mode,
                         coalesce(stopped_reason, paused_reason) as reason,
@@ -299,13 +279,6 @@ impl Store {
                          where resolution is distinct from 'done' and replayed_at is null) as in_quarantine,
                         (select count(*) from jobs where state = 'pending') as pending
                  from fleet",
-                    "trial-outweighs-paused": "when paused_reason is not null then" => "when trial_left is not null then 'trial' when paused_reason is not null then",
-                    "reason-not-told": "coalesce(stopped_reason, paused_reason) as reason" => "null::text as reason",
-                    "paused-outweighs-stopped": "when stopped_reason is not null then" => "when paused_reason is not null then 'paused' when stopped_reason is not null then",
-                    "settled-told-as-in-quarantine": "where resolution is distinct from 'done' and replayed_at is null" => "where true",
-                    "finished-jobs-told-as-pending": "where state = 'pending'" => "where state <> 'failed'",
-                    "the-dead-told-as-workers": "from incarnations where may_act(id)" => "from incarnations",
-                ),
             )
             .fetch_one(&self.pool)
             .await

@@ -42,11 +42,6 @@ impl Store {
     ) -> Result<Submitted, StoreError> {
         self.limit(async {
             let job = Uuid::now_v7();
-            let key = if defect!("same-key-new-job") {
-                &format!("{key} {job}")
-            } else {
-                key
-            };
             let mut transaction = self.pool.begin().await?;
             if let Some(known) = submitted(&mut transaction, key, hash).await? {
                 return Ok(known);
@@ -63,29 +58,15 @@ impl Store {
             .execute(&mut *transaction)
             .await?;
             if inserted.rows_affected() == 0 {
-                if defect!("loser-of-a-race-is-refused") {
-                    return Err(sqlx::Error::RowNotFound);
-                }
                 return submitted(&mut transaction, key, hash)
                     .await?
                     .ok_or(sqlx::Error::RowNotFound);
-            }
-            if defect!("outbox-row-apart") {
-                transaction.commit().await?;
-                transaction = self.pool.begin().await?;
             }
             sqlx::query("insert into outbox (job_id, body) values ($1, $2)")
                 .bind(job)
                 .bind(message::body(job))
                 .execute(&mut *transaction)
                 .await?;
-            if defect!("answered-before-durable") {
-                tokio::spawn(async move {
-                    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-                    transaction.commit().await
-                });
-                return Ok(Submitted::New(job));
-            }
             transaction.commit().await?;
             Ok(Submitted::New(job))
         })
@@ -97,15 +78,10 @@ impl Store {
     pub(crate) async fn status(&self, job: Uuid) -> Result<Option<Status>, StoreError> {
         self.limit(async {
             sqlx::query_as(
-                altered!(
-                    "select j.state, j.label, r.text, f.summary as error, j.metadata
+                "select j.state, j.label, r.text, f.summary as error, j.metadata
                  from jobs j left join results r on r.job_id = j.id
                  left join failures f on f.job_id = j.id and f.series = j.series
                  where j.id = $1",
-                    "succeeded-told-early": "select j.state," => "select case when exists (select 1 from outside_writes w where w.job_id = j.id and w.state = 'performed') then 'succeeded' else j.state end as state,",
-                    "failed-told-early": "select j.state," => "select case when j.state = 'pending' and exists (select 1 from attempts a where a.job_id = j.id and a.state = 'failed') then 'failed' else j.state end as state,",
-                    "succeeded-told-late": "select j.state," => "select case when j.ended_at > now() - interval '5 seconds' then 'pending' else j.state end as state,",
-                ),
             )
             .bind(job)
             .fetch_optional(&self.pool)
@@ -122,15 +98,12 @@ async fn submitted(
     hash: &[u8],
 ) -> Result<Option<Submitted>, sqlx::Error> {
     let row: Option<(Uuid, Vec<u8>)> =
-        sqlx::query_as(altered!(
-            "select id, request_hash from jobs where request_key = $1",
-            "key-forgotten-when-finished": "where request_key = $1" => "where request_key = $1 and state = 'pending'",
-        ))
+        sqlx::query_as("select id, request_hash from jobs where request_key = $1")
             .bind(key)
             .fetch_optional(connection)
             .await?;
     Ok(row.map(|(job, known)| {
-        if known == hash || defect!("content-under-a-key-not-compared") {
+        if known == hash {
             Submitted::Same(job)
         } else {
             Submitted::Other

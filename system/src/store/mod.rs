@@ -143,56 +143,7 @@ impl Store {
             .run(&self.pool)
             .await
             .map_err(|error| sqlx::Error::Migrate(Box::new(error)))
-            .to("migrate the database")?;
-        if defect!("the-dead-known-by-lease-alone") {
-            self.redefine("lock_is_held(incarnation_number integer)", "select true")
-                .await?;
-        }
-        if defect!("standing-still-is-being-alive") {
-            let dead = "select ended_at is not null or not lock_is_held(number)
-                        from incarnations where id = owner and id <> judge";
-            self.redefine("is_dead(owner uuid, judge uuid)", dead)
-                .await?;
-        }
-        if defect!("a-restarted-database-kills-all") {
-            let dead = "select o.ended_at is not null or not lock_is_held(o.number)
-                            or (o.lease_until <= clock_timestamp()
-                                and j.lease_until > clock_timestamp()
-                                and j.connected_at + o.lease <= clock_timestamp())
-                        from incarnations o, incarnations j where o.id = owner and j.id = judge";
-            self.redefine("is_dead(owner uuid, judge uuid)", dead)
-                .await?;
-        }
-        if defect!("all-judged-dead-after-an-outage") {
-            let dead = "select ended_at is not null or not lock_is_held(number)
-                            or lease_until <= clock_timestamp()
-                        from incarnations where id = owner and id <> judge";
-            self.redefine("is_dead(owner uuid, judge uuid)", dead)
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Clears a column of the fleet: for defects.
-    pub(crate) async fn forget(&self, column: &str) -> Result<(), StoreError> {
-        let statement = format!("update fleet set {column} = null");
-        sqlx::query(sqlx::AssertSqlSafe(statement))
-            .execute(&self.pool)
-            .await
-            .map(|_| ())
-            .to("build a defect in")
-    }
-
-    /// Gives a function of the schema another body: for defects.
-    async fn redefine(&self, function: &str, body: &str) -> Result<(), StoreError> {
-        let statement = format!(
-            "create or replace function {function} returns boolean language sql volatile as $${body}$$"
-        );
-        sqlx::query(sqlx::AssertSqlSafe(statement))
-            .execute(&self.pool)
-            .await
-            .map(|_| ())
-            .to("build a defect in")
+            .to("migrate the database")
     }
 
     /// Whether the database answers.
@@ -254,13 +205,6 @@ fn passes(error: &sqlx::Error) -> bool {
 /// Connection, the transaction's state (read-only, or ended because its owner stood still),
 /// rollback, resources, operator intervention.
 fn code_passes(code: &str) -> bool {
-    if code.starts_with("25") && defect!("ended-transaction-is-final")
-        || code.starts_with("40") && defect!("lost-race-is-final")
-        || code.starts_with("53") && defect!("scarcity-is-final")
-        || code.starts_with("57") && defect!("shutdown-of-the-database-is-final")
-    {
-        return false;
-    }
     ["08", "25", "40", "53", "57"]
         .iter()
         .any(|class| code.starts_with(class))

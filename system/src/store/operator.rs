@@ -79,19 +79,16 @@ from_row!(Latest: id, job_id, label, cause, resolution, replayed);
 impl Latest {
     /// Whether a replay may be ordered.
     fn may_replay(&self) -> Decided {
-        if self.replayed && !defect!("replayed-twice") {
+        if self.replayed {
             return Err(Refusal::Settled);
         }
-        if self.resolution.as_deref() == Some("done") && !defect!("replayed-after-done") {
+        if self.resolution.as_deref() == Some("done") {
             return Err(Refusal::Done);
         }
-        let excused = defect!("replayed-without-a-cause")
-            || self.resolution.is_some() && defect!("resolution-stands-for-a-cause");
-        if self.cause.is_none() && !excused {
+        if self.cause.is_none() {
             return Err(Refusal::NoCause);
         }
-        let looked = self.resolution.is_some() || defect!("unknown-outcome-replayed-unseen");
-        if self.label == "outcome unknown" && !looked {
+        if self.label == "outcome unknown" && self.resolution.is_none() {
             return Err(Refusal::NotResolved);
         }
         Ok(())
@@ -99,9 +96,7 @@ impl Latest {
 
     /// Whether it may be recorded what the outside service did.
     fn may_resolve(&self) -> Decided {
-        let replayed = self.replayed && !defect!("resolved-after-its-replay");
-        let resolved = self.resolution.is_some() && !defect!("resolved-twice");
-        if replayed || resolved {
+        if self.replayed || self.resolution.is_some() {
             return Err(Refusal::Settled);
         }
         Ok(())
@@ -112,12 +107,11 @@ impl Store {
     /// Everything in quarantine, oldest first.
     pub(crate) async fn quarantined(&self) -> Result<Vec<Summary>, StoreError> {
         self.limit(async {
-            sqlx::query_as(altered!(
+            sqlx::query_as(
                 "select job_id, message_id, label, counted, last_stage, quarantined_at, cause,
                         resolution, replayed_at
                  from quarantine order by id",
-                "replayed-records-not-listed": "from quarantine" => "from quarantine where replayed_at is null",
-            ))
+            )
             .fetch_all(&self.pool)
             .await
         })
@@ -156,14 +150,11 @@ impl Store {
             let Some(latest) = latest(&mut transaction, subject).await? else {
                 return Ok(Err(Refusal::NotInQuarantine));
             };
-            sqlx::query(altered!(
-                "update quarantine set cause = $2, cause_at = now() where id = $1",
-                "cause-not-kept": "cause = $2," => "cause = left($2, 0),",
-            ))
-            .bind(latest.id)
-            .bind(cause)
-            .execute(&mut *transaction)
-            .await?;
+            sqlx::query("update quarantine set cause = $2, cause_at = now() where id = $1")
+                .bind(latest.id)
+                .bind(cause)
+                .execute(&mut *transaction)
+                .await?;
             remember(&mut transaction, latest.job_id, "cause", cause).await?;
             transaction.commit().await?;
             Ok(Ok(()))
@@ -189,13 +180,6 @@ impl Store {
                 return Ok(Err(refusal));
             }
             record_resolution(&mut transaction, &latest, "done", checked).await?;
-            if defect!("done-sends-again") {
-                sqlx::query("insert into outbox (job_id, body) values ($1, $2)")
-                    .bind(job)
-                    .bind(message::body(job))
-                    .execute(&mut *transaction)
-                    .await?;
-            }
             sqlx::query(
                 "update outside_writes set state = 'performed', answer = 'an operator checked'
                  where job_id = $1",
@@ -203,11 +187,10 @@ impl Store {
             .bind(job)
             .execute(&mut *transaction)
             .await?;
-            sqlx::query(altered!(
+            sqlx::query(
                 "insert into results (job_id, text)
                  select $1, (select text from outside_writes where job_id = $1)",
-                "done-without-the-text": "(select text from outside_writes where job_id = $1)" => "null",
-            ))
+            )
             .bind(job)
             .execute(&mut *transaction)
             .await?;
@@ -267,10 +250,7 @@ impl Store {
             if let Err(refusal) = latest.may_replay() {
                 return Ok(Err(refusal));
             }
-            sqlx::query(altered!(
-                "update quarantine set replayed_at = now() where id = $1",
-                "record-deleted-by-its-replay": "update quarantine set replayed_at = now()" => "delete from quarantine",
-            ))
+            sqlx::query("update quarantine set replayed_at = now() where id = $1")
                 .bind(latest.id)
                 .execute(&mut *transaction)
                 .await?;
@@ -286,25 +266,6 @@ impl Store {
                 .bind(message::body(job))
                 .execute(&mut *transaction)
                 .await?;
-            if defect!("replayed-in-two-messages") {
-                sqlx::query("insert into outbox (job_id, body) values ($1, $2)")
-                    .bind(job)
-                    .bind(message::body(job))
-                    .execute(&mut *transaction)
-                    .await?;
-            }
-            if defect!("replay-forgets-the-write") {
-                sqlx::query("delete from outside_writes where job_id = $1")
-                    .bind(job)
-                    .execute(&mut *transaction)
-                    .await?;
-            }
-            if defect!("attempts-deleted-by-a-replay") {
-                sqlx::query("delete from attempts where job_id = $1")
-                    .bind(job)
-                    .execute(&mut *transaction)
-                    .await?;
-            }
             remember(&mut transaction, Some(job), "replay", "").await?;
             transaction.commit().await?;
             Ok(Ok(()))
@@ -353,13 +314,6 @@ async fn record_resolution(
     resolution: &str,
     checked: &str,
 ) -> Result<(), sqlx::Error> {
-    let checked = if defect!("what-was-checked-lost")
-        || resolution == "done" && defect!("what-was-found-done-lost")
-    {
-        ""
-    } else {
-        checked
-    };
     sqlx::query(
         "update quarantine set resolution = $2, checked = $3, resolved_at = now() where id = $1",
     )
@@ -383,9 +337,6 @@ async fn remember(
     action: &str,
     note: &str,
 ) -> Result<(), sqlx::Error> {
-    if defect!("decisions-not-kept") {
-        return Ok(());
-    }
     sqlx::query("insert into operator_actions (job_id, action, note) values ($1, $2, $3)")
         .bind(job)
         .bind(action)

@@ -68,12 +68,11 @@ impl Reader<'_> {
                 return Ok(None);
             }
             let mut transaction = connection.begin().await?;
-            let entries: Vec<Entry> = sqlx::query_as(altered!(
+            let entries: Vec<Entry> = sqlx::query_as(
                 "select id, job_id, body, refusals, failures from outbox
                  where state = 'unsent' and next_try_at <= now()
                  order by next_try_at, id limit $1 for update skip locked",
-                "publishers-share-rows": " for update skip locked" => "",
-            ))
+            )
             .bind(i64::from(batch))
             .fetch_all(&mut *transaction)
             .await?;
@@ -94,10 +93,7 @@ impl Reader<'_> {
 /// An idle publisher asks often: that takes no transaction.
 async fn is_any_due(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     sqlx::query_scalar(
-        altered!(
-            "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
-            "rows-behind-a-mark-forgotten": "state = 'unsent'" => "state = 'unsent' and id > (select coalesce(max(id), 0) from outbox where state = 'delivered')",
-        ),
+        "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
     )
     .fetch_one(connection)
     .await
@@ -116,30 +112,18 @@ impl Store {
     pub(crate) async fn backlog(&self, lag: Duration) -> Result<Backlog, StoreError> {
         let mut backlog: Backlog = self
             .limit(async {
-            sqlx::query_as(altered!(
-                "select count(*) filter (where state = 'unsent') as unsent,
-                        extract(epoch from now() - min(created_at) filter (where state = 'unsent'))::float8
-                            as oldest_unsent_seconds,
-                        count(*) filter (where state = 'unsendable') as unsendable
-                 from outbox",
-                "age-of-the-newest-row": "min(created_at)" => "max(created_at)",
-                "unsent-counts-every-row": "filter (where state = 'unsent') as unsent" => "as unsent",
-                "unsendable-not-counted": "filter (where state = 'unsendable')" => "filter (where false)",
-                "unsendable-counts-as-unsent": "filter (where state = 'unsent') as unsent" => "filter (where state <> 'delivered') as unsent",
-                "age-in-milliseconds": "extract(epoch from" => "1000 * extract(epoch from",
-                "unsendable-rows-age": "min(created_at) filter (where state = 'unsent')" => "min(created_at) filter (where state <> 'delivered')",
-                "age-of-every-row": "min(created_at) filter (where state = 'unsent')" => "min(created_at)",
-            ))
-            .fetch_one(&self.pool)
+                sqlx::query_as(
+                    "select count(*) filter (where state = 'unsent') as unsent,
+                            extract(epoch from now() - min(created_at) filter (where state = 'unsent'))::float8
+                                as oldest_unsent_seconds,
+                            count(*) filter (where state = 'unsendable') as unsendable
+                     from outbox",
+                )
+                .fetch_one(&self.pool)
+                .await
+            })
             .await
-        })
-        .await
-        .to("measure the outbox")?;
-        let lag = if defect!("lag-told-too-early") {
-            lag / 4
-        } else {
-            lag
-        };
+            .to("measure the outbox")?;
         let oldest = backlog.oldest_unsent_seconds;
         backlog.lagging = oldest.is_some_and(|age| age > lag.as_secs_f64());
         Ok(backlog)
@@ -153,28 +137,17 @@ impl Claim<'_> {
         entry: &Entry,
         message_id: &str,
     ) -> Result<(), StoreError> {
-        let query = sqlx::query(altered!(
+        let query = sqlx::query(
             "update outbox set state = 'delivered', message_id = $2, settled_at = now(), last_error = null
              where id = $1 and job_id = $3",
-            "one-mark-for-all": "where id = $1 and job_id = $3" => "where (id = $1 and job_id = $3) or state = 'unsent'",
-            "delivered-row-stays-unsent": "state = 'delivered'" => "state = 'unsent'",
-        ));
+        );
         self.mark(query.bind(entry.id).bind(message_id).bind(entry.job_id))
             .await
     }
 
     /// The queue refused the row itself. It is tried again at once, three times in all.
     pub(crate) async fn refused(&mut self, entry: &Entry, why: &str) -> Result<(), StoreError> {
-        let most = if defect!("unsendable-one-refusal-earlier") {
-            REFUSALS - 1
-        } else if defect!("unsendable-one-refusal-later") {
-            REFUSALS + 1
-        } else {
-            REFUSALS
-        };
-        let query = if defect!("refused-for-ever")
-            || entry.refusals + 1 < most && !defect!("refused-once-is-unsendable")
-        {
+        let query = if entry.refusals + 1 < REFUSALS {
             sqlx::query(
                 "update outbox set refusals = refusals + 1, last_error = $2
                  where id = $1 and job_id = $3",
@@ -197,13 +170,11 @@ impl Claim<'_> {
         why: &str,
         wait: Duration,
     ) -> Result<(), StoreError> {
-        let query = sqlx::query(altered!(
+        let query = sqlx::query(
             "update outbox set failures = failures + 1, last_error = $2,
                  next_try_at = now() + make_interval(secs => $3)
              where id = $1",
-            "refusals-forgotten-by-a-failure": "failures + 1," => "failures + 1, refusals = 0,",
-            "failures-are-refusals": "failures + 1," => "failures + 1, refusals = refusals + 1,",
-        ));
+        );
         self.mark(query.bind(id).bind(why).bind(wait.as_secs_f64()))
             .await
     }

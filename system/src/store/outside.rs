@@ -37,8 +37,7 @@ impl Store {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
             let intended = sqlx::query(
-                altered!(
-                    "insert into outside_writes as w (job_id, state, message_id, number, text)
+                "insert into outside_writes as w (job_id, state, message_id, number, text)
                  select a.job_id, 'intended', a.message_id, a.number, $4
                  from attempts a
                  where a.message_id = $1 and a.number = $2 and a.job_id = $3 and a.state = 'started'
@@ -49,10 +48,6 @@ impl Store {
                      text = excluded.text, answer = null, intended_at = clock_timestamp(), answered_at = null
                  where w.state = 'not_performed'
                     or (w.state = 'intended' and w.message_id = $1 and w.number = $2)",
-                    "intent-of-the-superseded": " and a.state = 'started'\n                   and may_act(a.incarnation)" => "",
-                    "own-intent-not-recognised": "or (w.state = 'intended'" => "or (false",
-                    "answered-write-repeated": "where w.state = 'not_performed'" => "where w.state <> 'unknown'",
-                ),
             )
             .bind(&attempt.message_id)
             .bind(attempt.number)
@@ -89,13 +84,10 @@ impl Store {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
             let recorded = sqlx::query(
-                altered!(
-                    "update outside_writes w set state = $4, answer = $5, answered_at = clock_timestamp()
+                "update outside_writes w set state = $4, answer = $5, answered_at = clock_timestamp()
                  from attempts a
                  where w.job_id = $3 and w.message_id = $1 and w.number = $2 and w.state in ('intended', $4)
                    and a.message_id = $1 and a.number = $2 and a.state = 'started' and may_act(a.incarnation)",
-                    "late-answer-taken-for-a-result": " and w.state in ('intended', $4)\n                   and a.message_id = $1 and a.number = $2 and a.state = 'started' and may_act(a.incarnation)" => " and a.message_id = $1 and a.number = $2",
-                ),
             )
             .bind(&attempt.message_id)
             .bind(attempt.number)
@@ -136,11 +128,8 @@ impl Store {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
             sqlx::query(
-                altered!(
-                    "update outside_writes set state = 'unknown', answer = $4
+                "update outside_writes set state = 'unknown', answer = $4
                  where job_id = $3 and message_id = $1 and number = $2 and state = 'intended'",
-                    "unanswered-write-repeated": "set state = 'unknown'" => "set state = 'not_performed'",
-                ),
             )
             .bind(&attempt.message_id)
             .bind(attempt.number)

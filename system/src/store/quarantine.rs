@@ -36,46 +36,6 @@ pub(crate) struct HandOver<'a> {
     pub(crate) failures: i64,
 }
 
-/// The statement by which a defect spoils a new record; empty without one.
-fn spoiling_the_record() -> &'static str {
-    if defect!("last-stage-of-the-first") {
-        "update quarantine q set last_stage = (select stage from attempts a where a.job_id = q.job_id
-             order by received_at limit 1) where q.job_id = $1"
-    } else if defect!("last-stage-of-another-job") {
-        "update quarantine q set last_stage = (select stage from attempts a where a.job_id <> q.job_id
-             order by received_at desc limit 1) where q.job_id = $1"
-    } else if defect!("attempts-of-every-job-on-record") {
-        "update quarantine set attempts = (select jsonb_agg(to_jsonb(a) - 'delivery' order by received_at)
-             from attempts a) where job_id = $1"
-    } else if defect!("attempts-not-on-record") {
-        "update quarantine set attempts = '[]' where job_id = $1"
-    } else if defect!("ends-not-on-record") {
-        "update quarantine q set attempts = (select jsonb_agg(a - 'state' - 'ended_at')
-             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-    } else if defect!("times-not-on-record") {
-        "update quarantine q set attempts = (select jsonb_agg(a - 'received_at' - 'started_at')
-             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-    } else if defect!("incarnations-not-on-record") {
-        "update quarantine q set attempts = (select jsonb_agg(a - 'incarnation')
-             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-    } else if defect!("stages-not-on-record") {
-        "update quarantine q set attempts = (select jsonb_agg(a - 'stage')
-             from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-    } else if defect!("errors-not-on-record") {
-        "update quarantine q set attempts = (select jsonb_agg(a - 'diagnostics')
-         from jsonb_array_elements(q.attempts) a) where q.job_id = $1"
-    } else if defect!("content-kept-at-the-limit-alone") {
-        "update quarantine set content = body where job_id = $1 and label <> 'attempt limit'"
-    } else if defect!("count-not-on-record") {
-        "update quarantine set counted = 0 where job_id = $1"
-    } else if defect!("replayed-by-itself") {
-        "with again as (update jobs set state = 'pending', series = series + 1 where id = $1 returning id)
-         insert into outbox (job_id, body) select id, json_build_object('job_id', id) from again"
-    } else {
-        ""
-    }
-}
-
 impl Store {
     /// Puts a pending job into quarantine: record and state in one transaction. Repeated,
     /// by whoever, it stays one record.
@@ -142,13 +102,6 @@ impl Store {
             .bind(without_nul(hand_over.diagnostics))
             .execute(&mut *transaction)
             .await?;
-            let altered = spoiling_the_record();
-            if !altered.is_empty() {
-                sqlx::query(altered)
-                    .bind(job)
-                    .execute(&mut *transaction)
-                    .await?;
-            }
             transaction.commit().await?;
             Ok(Kept::Durably)
         })
@@ -171,7 +124,7 @@ impl Store {
                 transaction.commit().await?;
                 return Ok(Kept::Stopped);
             }
-            if let (Some(attempt), false) = (attempt, defect!("foreign-attempt-left-open")) {
+            if let Some(attempt) = attempt {
                 sqlx::query(
                     "update attempts set state = 'failed', counted = true, reason = $3, diagnostics = $4,
                          ended_at = clock_timestamp()
@@ -222,23 +175,12 @@ async fn reason_to_stop(
         return Ok(Some("stopped"));
     }
     let (open, seen, spoiled): (i64, i64, i64) = sqlx::query_as(
-        altered!(
-            "select (select count(*) from quarantine
+        "select (select count(*) from quarantine
                  where resolution is distinct from 'done' and replayed_at is null),
                 count(*),
                 count(*) filter (where state = 'quarantined' and label in ('attempt limit', 'timed out'))
          from (select j.state, j.label from jobs j, fleet f
                where j.ended_at > f.brake_since order by j.ended_at desc limit 50) recent",
-            "capacity-counts-the-settled": "where resolution is distinct from 'done' and replayed_at is null" => "where true",
-            "capacity-counts-the-replayed": " and replayed_at is null" => "",
-            "resumed-brake-looks-back": "j.ended_at > f.brake_since" => "j.ended_at is not null",
-            "window-too-narrow": "limit 50" => "limit 20",
-            "window-too-wide": "limit 50" => "limit 500",
-            "window-one-wider": "limit 50" => "limit 51",
-            "window-one-narrower": "limit 50" => "limit 49",
-            "brake-forgets-time-outs": "('attempt limit', 'timed out')" => "('attempt limit')",
-            "unknown-outcomes-brake": "('attempt limit', 'timed out')" => "('attempt limit', 'timed out', 'outcome unknown')",
-        ),
     )
     .fetch_one(connection)
     .await?;
@@ -263,39 +205,12 @@ struct Recent {
 impl Recent {
     /// Whether one more record under `label` would lose something or condemn the healthy.
     fn reason_to_stop(&self, label: &str, limits: config::Quarantine) -> Option<&'static str> {
-        let mut capacity = i64::from(limits.quarantine_capacity);
-        if defect!("capacity-one-more") {
-            capacity += 1;
-        }
-        if defect!("capacity-one-less") {
-            capacity -= 1;
-        }
-        let ignored = defect!("capacity-ignored")
-            || label == "undecodable" && defect!("foreign-bodies-pass-the-capacity");
-        if self.open >= capacity && !ignored {
+        if self.open >= i64::from(limits.quarantine_capacity) {
             return Some("quarantine full");
         }
         let share = i64::from(limits.quarantine_share);
-        let braked = match label {
-            "timed out" => !defect!("time-outs-pass-the-brake"),
-            "attempt limit" => !defect!("no-brake"),
-            _ => defect!("brake-on-every-label"),
-        };
-        let least = if defect!("brake-sees-five") {
-            5
-        } else if defect!("brake-sees-nine") {
-            9
-        } else if defect!("brake-sees-eleven") {
-            11
-        } else {
-            LEAST_SEEN
-        };
-        let spoiled = if defect!("brake-at-the-share") {
-            self.spoiled + 1
-        } else {
-            self.spoiled
-        };
-        if braked && self.seen >= least && spoiled * 100 > share * self.seen {
+        let braked = matches!(label, "timed out" | "attempt limit");
+        if braked && self.seen >= LEAST_SEEN && self.spoiled * 100 > share * self.seen {
             return Some("too large a share quarantined");
         }
         None

@@ -62,12 +62,10 @@ async fn reconcile(
     };
     adopt(connection, &delivery.message_id, job, series).await?;
     let judged = judge_others(connection, None, job, judge).await?;
-    let anyway = defect!("finished-job-failed")
-        || state == "quarantined" && defect!("quarantined-job-failed");
-    if state != "pending" && !anyway {
+    if state != "pending" {
         return Ok(Finding::Ended);
     }
-    if judged.others_alive && !defect!("failed-under-a-living-owner") {
+    if judged.others_alive {
         return Ok(Finding::Open);
     }
     let unknown: bool = sqlx::query_scalar(
@@ -76,7 +74,7 @@ async fn reconcile(
     .bind(job)
     .fetch_one(&mut *connection)
     .await?;
-    if unknown && !defect!("unknown-outcome-failed") {
+    if unknown {
         return Ok(Finding::OutcomeUnknown { document });
     }
     fail(connection, delivery, job, series).await?;
@@ -89,7 +87,7 @@ async fn fail(
     job: Uuid,
     series: i32,
 ) -> Result<(), sqlx::Error> {
-    sqlx::query(altered!(
+    sqlx::query(
         "insert into failures (job_id, series, message_id, body, receives, summary, attempts)
          select $1, $2, $3, $4, coalesce(max(receive_count), $5),
              case when count(*) filter (where state <> 'stepped_back') = 0 then 'never attempted'
@@ -99,8 +97,7 @@ async fn fail(
              end,
              coalesce(jsonb_agg(to_jsonb(a) - 'delivery' order by received_at), '[]')
          from attempts a where job_id = $1 and series = $2",
-        "first-error-told": "order by ended_at desc nulls last" => "order by ended_at",
-    ))
+    )
     .bind(job)
     .bind(series)
     .bind(&delivery.message_id)
@@ -108,23 +105,6 @@ async fn fail(
     .bind(delivery.receive_count)
     .execute(&mut *connection)
     .await?;
-    let altered = if defect!("failed-without-its-attempts") {
-        "update failures set attempts = '[]' where job_id = $1"
-    } else if defect!("receives-not-kept") {
-        "update failures set receives = 1 where job_id = $1"
-    } else if defect!("never-attempted-not-told") {
-        "update failures set summary = '0 attempts' where job_id = $1"
-    } else if defect!("last-error-not-told") {
-        "update failures set summary = split_part(summary, ',', 1) where job_id = $1"
-    } else {
-        ""
-    };
-    if !altered.is_empty() {
-        sqlx::query(altered)
-            .bind(job)
-            .execute(&mut *connection)
-            .await?;
-    }
     sqlx::query(
         "update jobs set state = 'failed', ended_at = clock_timestamp()
          where id = $1 and state = 'pending'",

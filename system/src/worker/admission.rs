@@ -95,24 +95,12 @@ impl Worker {
     }
 
     async fn ended_pause(&self, reason: &str) -> Result<bool, StoreError> {
-        if reason == OPERATOR && defect!("operators-pause-ends-by-itself") {
-            return self
-                .store
-                .insist(|| self.store.end_pause(reason, 0.0))
-                .await;
-        }
-        if reason == OPERATOR || defect!("pause-never-ends") {
+        if reason == OPERATOR {
             return Ok(false);
         }
         if reason == SEVERAL_DEATHS {
-            let asked = if defect!("one-dependency-probed-after-deaths") {
-                1
-            } else {
-                Dependency::ALL.len()
-            };
-            let skipped = usize::from(defect!("store-not-probed-after-deaths"));
-            for dependency in Dependency::ALL.into_iter().take(asked).skip(skipped) {
-                if !self.probes.is_well(dependency).await || defect!("deaths-always-taken-back") {
+            for dependency in Dependency::ALL {
+                if !self.probes.is_well(dependency).await {
                     tracing::warn!("several deaths while the {} is ill", dependency.name());
                     self.store
                         .insist(|| self.store.blame_deaths_on(dependency.name()))
@@ -128,7 +116,7 @@ impl Worker {
         let Some(dependency) = Dependency::named(reason) else {
             return Ok(false);
         };
-        if !defect!("pause-ends-without-a-probe") && !self.probes.is_well(dependency).await {
+        if !self.probes.is_well(dependency).await {
             return Ok(false);
         }
         let at_least = self.settings.outage_pause.as_secs_f64();

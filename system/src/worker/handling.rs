@@ -45,14 +45,7 @@ impl Worker {
             settings.visibility_timeout,
             deadline + settings.outside_timeout,
         );
-        if defect!("deleted-before-its-end") {
-            self.settle(&delivery, Receipt::Delete).await;
-        }
-        let mut receipt = self.deal_with(&delivery, &attempt, deadline).await?;
-        let last = u32::try_from(attempt.number).is_ok_and(|it| it >= settings.attempt_limit);
-        if defect!("handed-over-at-once") && last && matches!(receipt, Receipt::Release(_)) {
-            receipt = self.deal_with(&delivery, &attempt, deadline).await?;
-        }
+        let receipt = self.deal_with(&delivery, &attempt, deadline).await?;
         extension.stop().await;
         self.settle(&delivery, receipt).await;
         Ok(())
@@ -88,15 +81,6 @@ impl Worker {
                     self.ended_without_crash().await?;
                     Ok(receipt)
                 }
-                Decision::Duplicate if defect!("duplicate-not-deleted") => {
-                    Ok(Receipt::Release(Duration::ZERO))
-                }
-                Decision::OwnerAlive if defect!("message-of-a-living-owner-deleted") => {
-                    Ok(Receipt::Delete)
-                }
-                Decision::OwnerAlive if defect!("message-of-a-living-owner-released") => {
-                    Ok(Receipt::Release(Duration::ZERO))
-                }
                 Decision::Duplicate => Ok(Receipt::Delete),
                 Decision::OwnerAlive => Ok(Receipt::LeaveAlone),
                 Decision::Pause => Ok(Receipt::Release(Duration::ZERO)),
@@ -105,15 +89,6 @@ impl Worker {
                     document,
                     failures,
                 } => {
-                    if defect!("deleted-before-its-record") {
-                        self.settle(delivery, Receipt::Delete).await;
-                    }
-                    let label = match label {
-                        "outcome unknown" if defect!("unknown-outcome-called-attempt-limit") => {
-                            "attempt limit"
-                        }
-                        label => label,
-                    };
                     let ground = Ground { label, failures };
                     let kept = self
                         .quarantine()
@@ -146,21 +121,7 @@ impl Worker {
         attempt: &AttemptKey,
     ) -> Result<Receipt, StoreError> {
         let why = "no job has this id";
-        let label = if defect!("unknown-job-called-undecodable") {
-            "undecodable"
-        } else {
-            "unknown job"
-        };
-        if defect!("unknown-job-dropped") {
-            return Ok(Receipt::Delete);
-        }
-        if defect!("unknown-job-tried-again") {
-            self.store
-                .insist(|| self.store.step_back(attempt, "unknown job"))
-                .await?;
-            return Ok(Receipt::Release(Duration::ZERO));
-        }
-        self.set_aside(delivery, attempt, label, why).await
+        self.set_aside(delivery, attempt, "unknown job", why).await
     }
 
     /// The job that a message asks for, or what its receipt is worth without one. A body
@@ -173,7 +134,7 @@ impl Worker {
     ) -> Result<Result<Uuid, Receipt>, StoreError> {
         let limit = self.settings.attempt_limit;
         let earlier = u32::try_from(attempt.number - 1).unwrap_or(0);
-        if earlier >= limit && !defect!("unread-body-read-again") {
+        if earlier >= limit {
             let message_id = &attempt.message_id;
             let unread = self
                 .store
@@ -200,22 +161,11 @@ impl Worker {
             .await;
         match message::job(&delivery.body) {
             Ok(job) => Ok(Ok(job)),
-            Err(_) if defect!("foreign-body-kills-the-worker") => std::process::abort(),
-            Err(_) if defect!("undecodable-dropped") => Ok(Err(Receipt::Delete)),
             Err(error) => {
                 let why = error.to_string();
-                if defect!("undecodable-tried-again") {
-                    self.store
-                        .insist(|| self.store.step_back(attempt, "undecodable"))
-                        .await?;
-                    return Ok(Err(Receipt::Release(Duration::ZERO)));
-                }
-                let label = if defect!("undecodable-called-unknown-job") {
-                    "unknown job"
-                } else {
-                    "undecodable"
-                };
-                let receipt = self.set_aside(delivery, attempt, label, &why).await?;
+                let receipt = self
+                    .set_aside(delivery, attempt, "undecodable", &why)
+                    .await?;
                 Ok(Err(receipt))
             }
         }
@@ -268,33 +218,15 @@ impl Worker {
     /// What a receipt is worth after a hand-over: only a durable record lets it go.
     fn after(&self, kept: HandedOver, attempt: &AttemptKey) -> Receipt {
         match kept {
-            HandedOver::Done if defect!("not-deleted-after-its-record") => {
-                Receipt::Release(Duration::ZERO)
-            }
             HandedOver::Done => Receipt::Delete,
-            HandedOver::Waits if defect!("waiting-hand-over-not-paused") => {
-                Receipt::Release(Duration::ZERO)
-            }
             HandedOver::Waits => Receipt::Release(self.backoff(attempt)),
-            HandedOver::Stopped if defect!("message-that-stops-the-fleet-dropped") => {
-                Receipt::Delete
-            }
             HandedOver::Stopped | HandedOver::Reversed => Receipt::Release(Duration::ZERO),
         }
     }
 
     /// Doubles with every attempt of the message, up to a quarter of an hour.
     pub(super) fn backoff(&self, attempt: &AttemptKey) -> Duration {
-        if defect!("no-pause-between-attempts") {
-            return Duration::ZERO;
-        }
-        if defect!("pause-between-attempts-too-long") {
-            return LONGEST_BACKOFF;
-        }
-        let mut doublings = u32::try_from(attempt.number - 1).unwrap_or(0).min(16);
-        if defect!("pauses-do-not-grow") {
-            doublings = 0;
-        }
+        let doublings = u32::try_from(attempt.number - 1).unwrap_or(0).min(16);
         self.settings
             .retry_backoff
             .saturating_mul(1 << doublings)

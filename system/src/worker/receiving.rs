@@ -27,24 +27,13 @@ pub(super) async fn run(
         let (worker, stop) = (worker.clone(), stop.clone());
         async move {
             requested.cancelled().await;
-            if !defect!("stop-recorded-at-the-end") {
-                request_stop(&worker).await;
-            }
-            if defect!("receives-after-sigterm") {
-                tokio::time::sleep(Duration::from_millis(1500)).await;
-            }
+            request_stop(&worker).await;
             stop.cancel();
         }
     });
     let mut tasks = Tasks::new();
     receive(&worker, &stop, &mut tasks).await?;
     drain(&worker, &mut tasks).await?;
-    if defect!("stop-recorded-at-the-end") {
-        request_stop(&worker).await;
-    }
-    if defect!("leaves-with-an-error") {
-        std::process::exit(1);
-    }
     let ended = worker.store.incarnation_ended(worker.keeper.incarnation);
     if tokio::time::timeout(worker.settings.grace, ended)
         .await
@@ -108,15 +97,7 @@ fn start(worker: Arc<Worker>) -> Receiving {
         let settings = &worker.settings;
         Ok(worker
             .queue
-            .receive(
-                room,
-                settings.wait_time,
-                if defect!("receive-hides-for-hours") {
-                    Duration::from_hours(12)
-                } else {
-                    settings.visibility_timeout
-                },
-            )
+            .receive(room, settings.wait_time, settings.visibility_timeout)
             .await)
     })
 }
@@ -153,18 +134,7 @@ async fn begin(
     if batch.is_empty() {
         return Ok(());
     }
-    if !defect!("late-receives-kept") {
-        give_back(worker, &mut batch).await?;
-    }
-    if defect!("read-before-recorded") {
-        for delivery in &batch {
-            let message_id = &delivery.message_id;
-            worker
-                .checkpoint
-                .reached("decoding", None, message_id)
-                .await;
-        }
-    }
+    give_back(worker, &mut batch).await?;
     let received: Vec<Received<'_>> = batch
         .iter()
         .map(|delivery| Received {
@@ -196,24 +166,13 @@ async fn begin(
 /// Lets work in hand finish inside the grace, then gives back what has not asked the
 /// outside service yet.
 async fn drain(worker: &Worker, tasks: &mut Tasks) -> Result<(), WorkerError> {
-    if defect!("work-in-hand-abandoned") {
-        tasks.shutdown().await;
-        return Ok(());
-    }
-    let grace = if defect!("no-grace") {
-        Duration::ZERO
-    } else if defect!("grace-without-end") {
-        Duration::from_hours(1)
-    } else {
-        worker.settings.grace
-    };
     let finished = async {
         while let Some(done) = tasks.join_next().await {
             done??;
         }
         Ok::<(), WorkerError>(())
     };
-    if let Ok(outcome) = tokio::time::timeout(grace, finished).await {
+    if let Ok(outcome) = tokio::time::timeout(worker.settings.grace, finished).await {
         return outcome;
     }
     tracing::warn!("the grace is over; releasing what is in hand");

@@ -23,21 +23,13 @@ impl Extension {
         deadline: Instant,
     ) -> Self {
         let task = tokio::spawn(async move {
-            let every = if defect!("extended-too-late") {
-                visibility
-            } else {
-                visibility / 3
-            };
+            let every = visibility / 3;
             let mut next = Instant::now() + every;
             loop {
                 tokio::time::sleep_until(next).await;
                 next = Instant::now() + every;
-                let is_over = next > deadline && !defect!("extended-past-the-deadline");
-                if is_over || defect!("never-extended") {
+                if next > deadline {
                     return;
-                }
-                if defect!("swallowed-extension-awaited") {
-                    next += Duration::from_mins(1);
                 }
                 match timeout_at(next, queue.reappear(&receipt, visibility)).await {
                     Ok(Ok(())) => {}
@@ -51,10 +43,6 @@ impl Extension {
 
     /// Stops; when this returns, no further extension can be sent.
     pub(super) async fn stop(mut self) {
-        if defect!("extended-after-the-end") {
-            std::mem::forget(self);
-            return;
-        }
         self.task.abort();
         let _ = (&mut self.task).await;
     }

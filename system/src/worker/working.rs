@@ -68,24 +68,17 @@ impl Worker {
                 self.store
                     .insist(|| self.store.end_attempt(attempt, &ending))
                     .await?;
-                let stopped = ending.state == "stopped";
-                let after = if stopped && defect!("stop-hides-for-hours") {
-                    Duration::from_hours(10)
-                } else if stopped || !ending.counted && defect!("no-pause-when-throttled") {
+                let after = if ending.state == "stopped" {
                     Duration::ZERO
                 } else {
                     self.backoff(attempt)
                 };
-                if stopped && defect!("not-given-back-at-a-stop") {
-                    return Ok(Receipt::LeaveAlone);
-                }
                 Ok(Receipt::Release(after))
             }
             Halt::Dependency(dependency, ending) => {
                 tracing::warn!(job = %work.job, "{}: {}", ending.reason, ending.diagnostics);
                 let blame = self.blame(attempt, dependency, Some(&ending)).await?;
-                let outage = blame == Blame::Outage;
-                let after = if outage || defect!("no-pause-after-a-dependency") {
+                let after = if blame == Blame::Outage {
                     Duration::ZERO
                 } else {
                     self.backoff(attempt)
@@ -97,16 +90,13 @@ impl Worker {
                 self.store
                     .insist(|| self.store.write_unknown(attempt, work.job, &why))
                     .await?;
-                if silent && !defect!("silence-blames-nobody") {
+                if silent {
                     self.blame(attempt, Dependency::Outside, None).await?;
                 }
                 Ok(Receipt::Release(Duration::ZERO))
             }
             Halt::Superseded => {
                 tracing::warn!(job = %work.job, "superseded");
-                if defect!("superseded-deletes-the-message") {
-                    return Ok(Receipt::Delete);
-                }
                 let ending = ending("superseded", false, "another attempt was faster", "");
                 self.store
                     .insist(|| self.store.end_attempt(attempt, &ending))
@@ -123,16 +113,7 @@ impl Worker {
         dependency: Dependency,
         ending: Option<&Ending>,
     ) -> Result<Blame, StoreError> {
-        let probed = match dependency {
-            Dependency::DocumentStore if defect!("another-dependency-probed") => {
-                Dependency::Outside
-            }
-            Dependency::Outside if defect!("another-dependency-probed") => {
-                Dependency::DocumentStore
-            }
-            dependency => dependency,
-        };
-        let ill = !defect!("probe-does-not-confirm") && !self.probes.is_well(probed).await;
+        let ill = !self.probes.is_well(dependency).await;
         let enough = self.settings.outage_after;
         let store = &self.store;
         let blame = store
@@ -147,15 +128,7 @@ impl Worker {
     async fn run(&self, work: &Work<'_>) -> Progress<()> {
         let text = advance!(self.text_in_time(work).await);
         if !work.performed {
-            let asked = self.write_outside(work, &text);
-            if defect!("timed-out-while-asking") {
-                match tokio::time::timeout_at(work.deadline, asked).await {
-                    Ok(asked) => advance!(asked),
-                    Err(_) => return Ok(Err(failed("timed out", ""))),
-                }
-            } else {
-                advance!(asked.await);
-            }
+            advance!(self.write_outside(work, &text).await);
         }
         self.commit(work, &text).await
     }
@@ -165,12 +138,10 @@ impl Worker {
         tokio::select! {
             biased;
             () = self.grace_over.cancelled() => {
-                let counted = defect!("given-back-at-a-stop-counted");
-                Ok(Err(Halt::End(ending("stopped", counted, "its owner was asked to stop", ""))))
+                Ok(Err(Halt::End(ending("stopped", false, "its owner was asked to stop", ""))))
             }
-            () = tokio::time::sleep_until(work.deadline), if !defect!("deadline-ignored") => {
-                let counted = !defect!("time-outs-not-counted");
-                Ok(Err(Halt::End(ending("failed", counted, "timed out", ""))))
+            () = tokio::time::sleep_until(work.deadline) => {
+                Ok(Err(failed("timed out", "")))
             }
             text = self.text(work) => text,
         }
@@ -182,26 +153,12 @@ impl Worker {
             Err(error) => {
                 let said = error.to_string();
                 let halt = match error {
-                    DocumentError::Unwell(_) if defect!("read-failure-is-the-messages") => {
-                        failed("document unreadable", &said)
-                    }
                     DocumentError::Unwell(_) => Halt::Dependency(
                         Dependency::DocumentStore,
                         ending("failed", true, "dependency: document store", &said),
                     ),
-                    DocumentError::Throttled if defect!("throttled-read-counted") => {
-                        failed("throttled: document store", &said)
-                    }
                     DocumentError::Throttled => {
                         Halt::End(ending("failed", false, "throttled: document store", &said))
-                    }
-                    DocumentError::Refused(_)
-                        if defect!("missing-document-blamed-on-the-store") =>
-                    {
-                        Halt::Dependency(
-                            Dependency::DocumentStore,
-                            ending("failed", true, "document refused", &said),
-                        )
                     }
                     DocumentError::Refused(_) => failed("document refused", &said),
                 };
@@ -218,22 +175,7 @@ impl Worker {
         let parsed =
             tokio::task::spawn_blocking(move || extract(&document.media_type, &document.content));
         Ok(match parsed.await {
-            Ok(Ok(_)) if defect!("text-invented") => {
-                Ok("Nothing in this document harms a parser. So it is said.".into())
-            }
-            Ok(Ok(text)) if defect!("text-without-its-end") => Ok(text.chars().take(45).collect()),
             Ok(Ok(text)) => Ok(text),
-            Ok(Err(_)) if defect!("malformed-has-an-empty-text") => Ok(String::new()),
-            Ok(Err(error)) if defect!("malformed-not-counted") => Err(Halt::End(ending(
-                "failed",
-                false,
-                "malformed document",
-                &error.to_string(),
-            ))),
-            Ok(Err(error)) if defect!("malformed-blamed-on-the-store") => Err(Halt::Dependency(
-                Dependency::DocumentStore,
-                ending("failed", true, "malformed document", &error.to_string()),
-            )),
             Ok(Err(error)) => Err(failed("malformed document", &error.to_string())),
             Err(panic) => Err(failed("parser panicked", &panic.to_string())),
         })
@@ -244,9 +186,6 @@ impl Worker {
     async fn write_outside(&self, work: &Work<'_>, text: &str) -> Progress<()> {
         let (attempt, job) = (work.attempt, work.job);
         let characters = text.chars().count();
-        if defect!("asked-before-its-intent") {
-            self.outside.notify(job, work.document, characters).await;
-        }
         advance!(
             self.step(|| self.store.intend_write(attempt, job, text))
                 .await
@@ -266,9 +205,6 @@ impl Worker {
             .step(|| self.store.write_answered(attempt, job, known, said))
             .await?;
         if let Err(halt) = recorded {
-            if defect!("late-answer-forgotten") {
-                return Ok(Err(halt));
-            }
             let late = format!("late answer, {known:?}: {said}");
             self.store
                 .insist(|| self.store.keep_evidence(attempt, job, &late))
@@ -277,13 +213,9 @@ impl Worker {
         }
         Ok(match answer {
             Answer::Performed(_) => Ok(()),
-            Answer::Throttled(said) if defect!("throttling-is-an-outage") => Err(Halt::Dependency(
-                Dependency::Outside,
-                ending("failed", false, "throttled: outside service", &said),
-            )),
             Answer::Throttled(said) => Err(Halt::End(ending(
                 "failed",
-                defect!("throttling-counted"),
+                false,
                 "throttled: outside service",
                 &said,
             ))),
@@ -291,15 +223,6 @@ impl Worker {
                 Dependency::Outside,
                 ending("failed", true, "dependency: outside service", &said),
             )),
-            Answer::Refused(said) if defect!("refused-write-not-counted") => Err(Halt::End(
-                ending("failed", false, "refused by the outside service", &said),
-            )),
-            Answer::Refused(said) if defect!("refusal-blamed-on-the-service") => {
-                Err(Halt::Dependency(
-                    Dependency::Outside,
-                    ending("failed", true, "refused by the outside service", &said),
-                ))
-            }
             Answer::Refused(said) | Answer::Unknown { why: said, .. } => {
                 Err(failed("refused by the outside service", &said))
             }
@@ -309,8 +232,7 @@ impl Worker {
     async fn commit(&self, work: &Work<'_>, text: &str) -> Progress<()> {
         let mut repeated = false;
         self.step(|| {
-            let look_first =
-                std::mem::replace(&mut repeated, true) && !defect!("lost-commit-not-looked-up");
+            let look_first = std::mem::replace(&mut repeated, true);
             self.store
                 .commit_result(work.attempt, work.job, text, look_first)
         })
