@@ -1,6 +1,7 @@
 # Explores in four shards on Kubernetes: an Indexed Job. Put your own image here: one with
 # `rehearse`, a PostgreSQL server, your built system and its manifest in /project. The results
-# of all shards lie in one volume; `rehearse merge /reports/*/*` puts them together.
+# of all shards lie in one volume; `rehearse merge /reports/*/*` puts them together. If a pod
+# was retried, name only its last run: duplicate shards are rejected.
 apiVersion: batch/v1
 kind: Job
 metadata:

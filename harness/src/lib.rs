@@ -28,6 +28,7 @@ pub mod redact;
 pub mod rehearsal;
 pub mod report;
 pub mod shape;
+pub mod shards;
 pub mod sql;
 pub mod stage;
 pub mod steps;

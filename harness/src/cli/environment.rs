@@ -14,9 +14,7 @@ fn from_environment(argument: Arg) -> Arg {
         format!("REHEARSE_{name}")
     });
     match name {
-        Some(name) if argument.get_env().is_none() && !is_about_the_command(&argument) => {
-            argument.env(name).hide_env(true)
-        }
+        Some(name) if !is_about_the_command(&argument) => argument.env(name).hide_env_values(true),
         _ => argument,
     }
 }

@@ -1,6 +1,5 @@
 //! `rehearse explore`: every point of a system is found and tried.
 
-mod conclusion;
 mod scope;
 
 use std::collections::BTreeMap;
@@ -8,33 +7,30 @@ use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use self::conclusion::{conclude, defaults, findings, resumption, told};
 use self::scope::{Scope, request};
-use super::{Application, Halt, ManifestArgument, REPORTS, Surroundings};
-use crate::deployment::DriverKind;
+use super::options::{Gate, GateArguments, SystemArguments, report_regressions};
+use super::{Application, Halt, Surroundings, on_environment};
+use crate::explore::gate::{self, PointKind};
 use crate::explore::{
-    Accepted, Answer, Course, ExploreError, Outcome, Progress, Proven, Request, explore as run,
+    Answer, Course, ExploreError, Outcome, Progress, Proven, Request, explore as run, keep_report,
     proofs, write_counterexamples,
 };
 use crate::gherkin::{
     self, Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, Selector,
     Shard, new_run_id,
 };
+use crate::manifest::Manifest;
+use crate::report::command_line;
 use crate::suite::Suite;
-
-/// Where accepted points are listed.
-const ACCEPTED: &str = "rehearsal-explored.json";
-/// What stands for that list where none is named.
-const USUAL: &str = "<beside the manifest>";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ExploreArguments {
     #[command(flatten)]
-    manifest: ManifestArgument,
+    system: SystemArguments,
     #[command(flatten)]
     scope: Scope,
     /// How many rehearsals run side by side [default: two for each core]
@@ -46,25 +42,8 @@ pub(super) struct ExploreArguments {
     /// Go on where this run was interrupted, with its options: its directory
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
-    /// Fail where anything is worse than this list of accepted points says [default:
-    /// rehearsal-explored.json beside the manifest]
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true)]
-    check: Option<PathBuf>,
-    /// Write what is found to the list of accepted points [default: rehearsal-explored.json
-    /// beside the manifest]
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = USUAL, hide_default_value = true)]
-    accept: Option<PathBuf>,
-    /// Where each run gets a directory for its results [default: reports beside the manifest]
-    #[arg(
-        long,
-        value_name = "DIR",
-        env = "REHEARSE_REPORTS",
-        hide_env_values = true
-    )]
-    reports: Option<PathBuf>,
-    /// How processes are run: processes or containers [default: as the manifest says]
-    #[arg(long, value_name = "DRIVER")]
-    driver: Option<DriverKind>,
+    #[command(flatten)]
+    gate: GateArguments,
 }
 
 pub(super) fn explore<A: Application>(
@@ -73,40 +52,25 @@ pub(super) fn explore<A: Application>(
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
     let suite = application
-        .suite(&arguments.manifest.path())
+        .suite(&arguments.system.manifest.path())
         .map_err(Halt::invalid)?;
-    let list = |file: &Path| listed(arguments, file);
-    let check = arguments.check.as_deref().map(list);
-    let accepted = check.as_deref().map(Accepted::read).transpose();
-    let accepted = accepted.map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+    let system = &arguments.system;
+    let gate = arguments.gate.open(&system.manifest)?;
     let scope = match &arguments.resume {
-        Some(run) => arguments
-            .scope
-            .resumed(&run_directory(run, &reports_of(arguments)))?,
+        Some(run) => arguments.scope.resumed(&system.run_directory(run))?,
         None => arguments.scope.clone(),
     };
-    let id = new_run_id();
-    let directory = reports_of(arguments).join(id.as_str());
-    let request = request(
-        arguments,
-        &scope,
-        suite.manifest(),
-        id.as_str(),
-        directory.clone(),
-    )?;
-    let info = RunInfo {
-        system: String::new(),
-        whole: false,
-        id,
-        seed: request.seed,
-        directory,
-        real_time: false,
-        driver: arguments.driver.as_ref().map(ToString::to_string),
-    };
+    let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
+    let request = request(arguments, &scope, suite.manifest(), &info)?;
     scope.keep(&request.directory)?;
     surroundings.say(&defaults(&request, suite.manifest()));
     let suite = Arc::new(suite);
-    let course = on_environment(&suite, &info, &request, surroundings)?;
+    let interrupt = surroundings.interrupt.clone();
+    let course = on_environment(&suite, &info, &interrupt, |environment| {
+        let mut tell = |progress: Progress<'_>| surroundings.say(&told(&progress));
+        run(environment, &request, &interrupt, &mut tell).map_err(|error| halt(&error))
+    })?;
+    let course = course.ok_or_else(|| halt(&ExploreError::Interrupted))?;
     let proving = Instant::now();
     let proven = prove(arguments, &suite, &info, &request, &course, surroundings)?;
     let proving = proving.elapsed();
@@ -124,86 +88,7 @@ pub(super) fn explore<A: Application>(
     if course.interrupted {
         return Ok(Exit::Interrupted);
     }
-    conclude(
-        arguments,
-        &request,
-        accepted.as_ref(),
-        &answer,
-        surroundings,
-    )
-}
-
-/// The arguments with which another command starts the same system in the same way.
-fn same_deployment(arguments: &ExploreArguments) -> Vec<String> {
-    let mut words = arguments.manifest.words();
-    if let Some(driver) = arguments.driver {
-        words.extend(["--driver".to_owned(), driver.to_string()]);
-    }
-    words
-}
-
-fn reports_of(arguments: &ExploreArguments) -> PathBuf {
-    let usual = || arguments.manifest.beside(REPORTS);
-    arguments.reports.clone().unwrap_or_else(usual)
-}
-
-/// The list of accepted points: one that nobody named stands beside the manifest.
-fn listed(arguments: &ExploreArguments, file: &Path) -> PathBuf {
-    if file == Path::new(USUAL) {
-        arguments.manifest.beside(ACCEPTED)
-    } else {
-        file.to_owned()
-    }
-}
-
-/// A run's directory, or its name alone.
-pub(super) fn run_directory(run: &Path, reports: &Path) -> PathBuf {
-    if run.is_dir() {
-        run.to_owned()
-    } else {
-        reports.join(run)
-    }
-}
-
-/// Explores on an environment of its own, which is closed whatever happens.
-fn on_environment(
-    suite: &Arc<Suite>,
-    info: &RunInfo,
-    request: &Request,
-    surroundings: &mut Surroundings,
-) -> Result<Course, Halt> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Halt::broken(miette::miette!("cannot start threads: {error}")))?;
-    let interrupt = surroundings.interrupt.clone();
-    let explored = runtime.block_on(async {
-        let environment = suite.environment(info, Arc::new(|_: &str| {}));
-        let environment = tokio::select! {
-            environment = environment => Arc::new(environment.map_err(Halt::step)?),
-            () = interrupt.raised() => return Err(interrupted()),
-        };
-        let mut tell = |progress: Progress<'_>| surroundings.say(&told(&progress));
-        let explored = run(&environment, request, &interrupt, &mut tell).await;
-        let left = environment.close().await;
-        let course = explored.map_err(|error| halt(&error))?;
-        if left.is_empty() {
-            return Ok(course);
-        }
-        Err(Halt::broken(miette::miette!(
-            "the run left something behind: {}",
-            left.join("; ")
-        )))
-    });
-    runtime.shutdown_timeout(gherkin::Limits::default().grace);
-    explored
-}
-
-fn interrupted() -> Halt {
-    Halt {
-        exit: Exit::Interrupted,
-        report: miette::miette!("interrupted before a point was tried"),
-    }
+    conclude(&gate, &scope, &answer, request.shard, surroundings)
 }
 
 fn halt(error: &ExploreError) -> Halt {
@@ -212,7 +97,9 @@ fn halt(error: &ExploreError) -> Halt {
         ExploreError::Unsound { mark, .. } => mark.exit(),
         ExploreError::Ignored { .. } | ExploreError::NoPoints { .. } => Exit::Invalid,
         ExploreError::Blind => Exit::Unproven,
-        ExploreError::Interrupted => return interrupted(),
+        ExploreError::Interrupted => {
+            return Halt::interrupted("interrupted before a point was tried");
+        }
     };
     let help = match error {
         ExploreError::Unsound { .. } => {
@@ -256,7 +143,7 @@ fn prove(
         if files.len() == 1 { "" } else { "s" }
     ));
     let result = rerun(suite, info, &directory, &surroundings.interrupt.clone())?;
-    let proven = proofs(&files, &same_deployment(arguments), &result);
+    let proven = proofs(&files, &arguments.system.words(), &result);
     let keys = failed.iter().map(|outcome| outcome.point.key());
     Ok(keys.zip(proven).collect())
 }
@@ -278,8 +165,6 @@ fn rerun(
         .map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
     let plan = Plan::new(&scenarios, &vocabulary, info.seed).map_err(Halt::invalid)?;
     let run = Arc::new(RunInfo {
-        system: String::new(),
-        whole: false,
         id: new_run_id(),
         directory: directory.join("runs"),
         ..info.clone()
@@ -294,4 +179,176 @@ fn rerun(
         interrupt,
         &mut nobody,
     ))
+}
+
+/// What was found, for the terminal. The report beside the results says more.
+fn findings(
+    answer: &Answer<'_>,
+    course: &Course,
+    proving: Duration,
+    request: &Request,
+) -> Result<String, Halt> {
+    let mut text = format!("\n{}{}\n", answer.tables(), answer.failures());
+    text += &answer.summary(course.tried, course.took);
+    let _ = writeln!(
+        text,
+        "without faults {:.2} s, points {:.2} s, counterexamples {:.2} s",
+        course.survey.as_secs_f64(),
+        course.took.as_secs_f64(),
+        proving.as_secs_f64(),
+    );
+    text += &answer.limits();
+    let report = format!("{text}\n{}", answer.merged());
+    let report = keep_report(&request.directory, report.trim_start(), &answer.proven)
+        .map_err(Halt::broken)?;
+    let _ = writeln!(text, "what was merged, and why: {}", report.display());
+    let _ = writeln!(text, "results: {}", request.directory.display());
+    Ok(text)
+}
+
+fn told(progress: &Progress<'_>) -> String {
+    match progress {
+        Progress::Planned {
+            plan,
+            here,
+            done,
+            took,
+            left_out,
+        } => {
+            let mut text = String::new();
+            for line in left_out {
+                let _ = writeln!(text, "{line}");
+            }
+            let _ = write!(
+                text,
+                "two rehearsals without faults: {:.2} s; {} boundaries, {} points",
+                took.as_secs_f64(),
+                plan.order.len(),
+                plan.points.len(),
+            );
+            if here < &plan.points.len() {
+                let _ = write!(text, ", {here} of them here");
+            }
+            if *done > 0 {
+                let _ = write!(
+                    text,
+                    ", {done} known from an earlier run, whatever has changed since"
+                );
+            }
+            text + "\n"
+        }
+        Progress::Tried {
+            outcome,
+            done,
+            of,
+            left,
+        } => format!(
+            "[{done:>3}/{of}] {:<9}  {}: the {}  {:.2} s, some {} s left\n",
+            outcome.mark,
+            outcome.point.strike,
+            place(outcome),
+            outcome.took.as_secs_f64(),
+            left.as_secs(),
+        ),
+    }
+}
+
+/// The command that goes on with an interrupted run.
+fn resumption(arguments: &ExploreArguments, request: &Request) -> String {
+    let mut words = vec![
+        "--resume".to_owned(),
+        request.directory.display().to_string(),
+    ];
+    if let Some(shard) = request.shard {
+        words.extend([
+            "--shard".to_owned(),
+            format!("{}/{}", shard.number, shard.of),
+        ]);
+    }
+    words.extend(arguments.system.words());
+    command_line("explore", &words)
+}
+
+/// Compares the results with the accepted ones and writes them, as the gate asks.
+fn conclude(
+    gate: &Gate<PointKind>,
+    scope: &Scope,
+    answer: &Answer<'_>,
+    shard: Option<Shard>,
+    surroundings: &mut Surroundings,
+) -> Result<Exit, Halt> {
+    let found = gate::found(answer.outcomes);
+    let mut exit = answer.exit(shard);
+    if let Some(accepted) = &gate.accepted {
+        let asked = scope.select(accepted)?;
+        if asked.results.len() < accepted.results.len() {
+            surroundings.say(&format!(
+                "compared with {} of {} accepted points: the others are of other effects or processes\n",
+                asked.results.len(),
+                accepted.results.len()
+            ));
+        }
+        let regressions = gate::regressions(&asked, &found, answer.plan, shard);
+        exit = report_regressions(&regressions, surroundings);
+    }
+    if let Some(file) = &gate.output {
+        found.write(file).map_err(Halt::broken)?;
+        surroundings.say(&format!("accepted: {}\n", file.display()));
+    }
+    Ok(exit)
+}
+
+/// Reports the combined results of the shards of an exploration.
+pub(super) fn merge(
+    runs: &[&Path],
+    gate: &Gate<PointKind>,
+    surroundings: &mut Surroundings,
+) -> Result<Exit, Halt> {
+    let merged = crate::explore::merge(runs).map_err(Halt::invalid)?;
+    let answer = Answer {
+        plan: &merged.plan,
+        outcomes: &merged.outcomes,
+        proven: merged.proven,
+    };
+    let took = merged.outcomes.iter().map(|outcome| outcome.took).sum();
+    surroundings.say(&format!(
+        "{}{}\n{}{}",
+        answer.tables(),
+        answer.failures(),
+        answer.summary(merged.outcomes.len(), took),
+        answer.limits()
+    ));
+    conclude(gate, &Scope::read(runs[0])?, &answer, None, surroundings)
+}
+
+/// What holds because nobody said otherwise.
+fn defaults(request: &Request, manifest: &Manifest) -> String {
+    let effects: Vec<&str> = request.strikes.iter().map(|strike| strike.name()).collect();
+    let mut text = format!(
+        "exploring {}: {} message{}, struck at {}, effect {}, {} at a time, seed {}\n",
+        manifest.name,
+        request.messages,
+        if request.messages == 1 { "" } else { "s" },
+        request.of,
+        effects.join(", "),
+        request.jobs,
+        request.seed,
+    );
+    if manifest.terminal.is_empty() {
+        text += "no ends in the manifest (`terminal`): what is durable is compared alone\n";
+    }
+    text
+}
+
+/// Where a point is, with its second fault.
+fn place(outcome: &Outcome) -> String {
+    let mut place = outcome.point.class.boundary.to_string();
+    if let Some(then) = &outcome.point.then {
+        let _ = write!(
+            place,
+            ", and then {}: the {}",
+            then.strike, then.class.boundary
+        );
+    }
+    place
 }

@@ -11,6 +11,7 @@ mod init;
 mod judge;
 mod list;
 mod merge;
+mod options;
 mod page;
 mod profile;
 mod prove;
@@ -29,6 +30,7 @@ mod surroundings;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{ColorChoice, CommandFactory as _, Parser, Subcommand};
 use miette::Report;
@@ -37,8 +39,9 @@ use self::profile::BadArguments;
 pub use self::surroundings::Surroundings;
 use crate::dependency::postgres::Search;
 use crate::deployment::{RunError, RunGuard};
-use crate::gherkin::{Exit, Interrupt, Project, StepError};
+use crate::gherkin::{Evidence, Exit, Interrupt, Project, RunInfo, StepError, with_shared};
 use crate::manifest::Manifest;
+use crate::rehearsal::Environment;
 use crate::suite::Suite;
 pub use rehearsals::{Rehearsals, watch_if_asked};
 
@@ -132,14 +135,7 @@ struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
     /// Whether to use colours: auto, always or never
-    #[arg(
-        long,
-        value_name = "WHEN",
-        default_value = "auto",
-        global = true,
-        env = "REHEARSE_COLOR",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "WHEN", default_value = "auto", global = true)]
     color: ColorChoice,
     #[command(flatten)]
     run: run::RunArguments,
@@ -157,7 +153,7 @@ enum Command {
     Record(record::RecordArguments),
     /// Find out what could be wrong without any scenario noticing
     Prove(prove::ProveArguments),
-    /// Put the results of several shards of an exploration together
+    /// Combine the results of the shards of a run, an exploration or a proof
     Merge(merge::MergeArguments),
     /// List the phrases that features may use
     Steps(steps::StepsArguments),
@@ -184,15 +180,10 @@ enum Command {
 }
 
 /// Where the manifest is.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 struct ManifestArgument {
     /// What is rehearsed [default: the nearest rehearsal.yaml, here or above]
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "REHEARSE_MANIFEST",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
 }
 
@@ -263,6 +254,22 @@ impl Halt {
         }
     }
 
+    fn interrupted(message: &str) -> Self {
+        Self {
+            exit: Exit::Interrupted,
+            report: miette::miette!("{message}"),
+        }
+    }
+
+    fn evidence(evidence: Evidence) -> Self {
+        let mut diagnostic = miette::MietteDiagnostic::new(evidence.message);
+        diagnostic.help = evidence.help;
+        Self {
+            exit: evidence.verdict,
+            report: diagnostic.into(),
+        }
+    }
+
     fn output(error: &std::io::Error) -> Self {
         // Whoever read the output has seen enough.
         let exit = if error.kind() == std::io::ErrorKind::BrokenPipe {
@@ -288,6 +295,22 @@ impl Halt {
             } => Self::invalid(miette::miette!("{message}")),
             other => Self::broken(miette::miette!("{}", crate::gherkin::chain(&other))),
         }
+    }
+}
+
+/// Calls `work` on a fresh environment, which is always closed afterwards. Returns `None` if the
+/// run is interrupted before the environment is ready.
+fn on_environment<T>(
+    suite: &Arc<Suite>,
+    run: &Arc<RunInfo>,
+    interrupt: &Interrupt,
+    work: impl FnOnce(&Arc<Environment>) -> Result<T, Halt>,
+) -> Result<Option<T>, Halt> {
+    let (result, failure) = with_shared(suite, run, interrupt, work);
+    match (result.transpose()?, failure) {
+        (None, _) if interrupt.is_raised() => Ok(None),
+        (_, Some(failure)) => Err(Halt::evidence(failure)),
+        (result, None) => Ok(result),
     }
 }
 

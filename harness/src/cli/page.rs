@@ -46,7 +46,8 @@ pub(super) fn man(
     arguments: &PageArguments,
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
-    let mut command = Arguments::command().after_help(super::exit_codes());
+    let mut command =
+        super::environment::heard(Arguments::command()).after_help(super::exit_codes());
     command.build();
     let command = match &arguments.topic {
         None => command,

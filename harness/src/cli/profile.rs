@@ -40,7 +40,7 @@ pub(super) fn parse<A: Application>(
         return Ok(arguments);
     };
     let project = application
-        .load(&run.manifest.path())
+        .load(&run.system.manifest.path())
         .map_err(|report| BadArguments::Halt(Halt::invalid(report)))?;
     let profiles = project.profiles();
     let Some((_, options)) = profiles.iter().find(|(known, _)| known == name) else {

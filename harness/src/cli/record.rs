@@ -3,36 +3,24 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
 
-use super::{Application, Halt, ManifestArgument, REPORTS, Surroundings};
-use crate::deployment::DriverKind;
-use crate::gherkin::{self, Exit, RunInfo, new_run_id};
+use super::options::SystemArguments;
+use super::{Application, Halt, ManifestArgument, Surroundings, on_environment};
+use crate::gherkin::{Exit, RunInfo, new_run_id};
 use crate::manifest::Manifest;
-use crate::record::{Recording, Seen, Step, Watch, table, watch};
-use crate::suite::Suite;
+use crate::record::{Recording, Seen, Step, table, watch};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct RecordArguments {
     #[command(flatten)]
-    manifest: ManifestArgument,
+    system: SystemArguments,
     /// Put what is missing into the manifest; what stands there stays as it is
     #[arg(long)]
     write: bool,
-    /// Where each run gets a directory for its histories [default: reports beside the manifest]
-    #[arg(
-        long,
-        value_name = "DIR",
-        env = "REHEARSE_REPORTS",
-        hide_env_values = true
-    )]
-    reports: Option<PathBuf>,
-    /// How processes are run: processes or containers [default: as the manifest says]
-    #[arg(long, value_name = "DRIVER")]
-    driver: Option<DriverKind>,
     /// Every random choice comes from it
     #[arg(long, value_name = "N",
         value_parser = super::figure::whole, default_value_t = 1)]
@@ -43,12 +31,13 @@ impl RecordArguments {
     /// Of a manifest that was just made.
     pub(super) fn writing(manifest: &Path) -> Self {
         Self {
-            manifest: ManifestArgument {
-                manifest: Some(manifest.to_owned()),
+            system: SystemArguments {
+                manifest: ManifestArgument {
+                    manifest: Some(manifest.to_owned()),
+                },
+                ..SystemArguments::default()
             },
             write: true,
-            reports: None,
-            driver: None,
             seed: 1,
         }
     }
@@ -59,7 +48,7 @@ pub(super) fn record<A: Application>(
     arguments: &RecordArguments,
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
-    let path = arguments.manifest.path();
+    let path = arguments.system.manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
         Halt::invalid(miette::miette!(
             help = "`rehearse init` makes one; `--manifest` says where it is",
@@ -67,20 +56,7 @@ pub(super) fn record<A: Application>(
             path.display()
         ))
     })?;
-    let reports = arguments.reports.clone();
-    let info = RunInfo {
-        system: String::new(),
-        whole: false,
-        id: new_run_id(),
-        seed: arguments.seed,
-        directory: reports.unwrap_or_else(|| arguments.manifest.beside(REPORTS)),
-        real_time: false,
-        driver: arguments.driver.as_ref().map(ToString::to_string),
-    };
-    let info = RunInfo {
-        directory: info.directory.join(info.id.as_str()),
-        ..info
-    };
+    let info = arguments.system.new_run("", arguments.seed);
     let (recording, manifest, runs) = watched(application, &path, &text, &info, surroundings)?;
     surroundings.say(&table(&manifest, &runs, &Recording::submitted(&manifest)));
     let doubts = recording.doubts(&manifest, &runs);
@@ -146,59 +122,20 @@ pub(super) fn watched<A: Application>(
             .suite_of(manifest.clone())
             .map_err(Halt::invalid)?;
         // Each has servers of its own, and so is a run of its own.
-        let run = RunInfo {
+        let run = Arc::new(RunInfo {
             id: new_run_id(),
             directory: info.directory.join(format!("watch-{round}")),
             ..info.clone()
-        };
-        let runs = on_environment(&suite, &run, surroundings)?;
+        });
+        let interrupt = &surroundings.interrupt;
+        let runs = on_environment(&Arc::new(suite), &run, interrupt, |environment| {
+            watch(environment, &run, interrupt)
+                .map_err(|error| Halt::broken(miette::miette!("{error}")))
+        })?;
+        let interrupted = || Halt::interrupted("interrupted; nothing was written");
+        let runs = runs.flatten().ok_or_else(interrupted)?;
         if recording.learn(&manifest, &runs) == Step::Done {
             return Ok((recording, manifest, runs));
         }
     }
-}
-
-fn on_environment(
-    suite: &Suite,
-    info: &RunInfo,
-    surroundings: &Surroundings,
-) -> Result<Vec<Seen>, Halt> {
-    let watching = Watch {
-        run: info.id.as_str().to_owned(),
-        directory: info.directory.clone(),
-        seed: info.seed,
-    };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Halt::broken(miette::miette!("cannot start threads: {error}")))?;
-    let interrupt = surroundings.interrupt.clone();
-    let interrupted = || Halt {
-        exit: Exit::Interrupted,
-        report: miette::miette!("interrupted; nothing was written"),
-    };
-    let watched = runtime.block_on(async {
-        let environment = suite.environment(info, Arc::new(|_: &str| {}));
-        let environment = tokio::select! {
-            environment = environment => Arc::new(environment.map_err(Halt::step)?),
-            () = interrupt.raised() => return Err(interrupted()),
-        };
-        let watched = tokio::select! {
-            watched = watch(&environment, &watching) => {
-                watched.map_err(|error| Halt::broken(miette::miette!("{error}")))
-            }
-            () = interrupt.raised() => Err(interrupted()),
-        };
-        let left = environment.close().await;
-        let watched = watched?;
-        if left.is_empty() {
-            return Ok(watched);
-        }
-        Err(Halt::broken(miette::miette!(
-            "the run left something behind: {}",
-            left.join("; ")
-        )))
-    });
-    runtime.shutdown_timeout(gherkin::Limits::default().grace);
-    watched
 }

@@ -1,15 +1,15 @@
 //! `rehearse run`, and `rehearse` alone.
 
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
 
+use super::options::SystemArguments;
 use super::selection::{Picked, SelectionArguments, nothing_again};
-use super::{Application, Halt, ManifestArgument, REPORTS, Surroundings, list};
-use crate::deployment::DriverKind;
-use crate::gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, new_run_id, rehearse};
+use super::{Application, Halt, REPORTS, Surroundings, list};
+use crate::gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, rehearse};
 use crate::report::{
     Keep, Repeat, ReportRequest, Reports, Rerun, Stream, Terminal, TerminalOptions, Wanted,
     unwritten,
@@ -26,24 +26,12 @@ pub(super) struct RunArguments {
     #[command(flatten)]
     selection: SelectionArguments,
     #[command(flatten)]
-    pub(super) manifest: ManifestArgument,
+    pub(super) system: SystemArguments,
     /// Options that the manifest names: `profiles: { ci: { jobs: 2 } }`
-    #[arg(
-        long,
-        value_name = "NAME",
-        env = "REHEARSE_PROFILE",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "NAME")]
     pub(super) profile: Option<String>,
     /// How many scenarios run side by side [default: two for each core, up to four more while one is idle]
-    #[arg(
-        long,
-        short,
-        value_name = "N",
-        value_parser = super::figure::from_one,
-        env = "REHEARSE_JOBS",
-        hide_env_values = true
-    )]
+    #[arg(long, short, value_name = "N", value_parser = super::figure::from_one)]
     jobs: Option<NonZeroUsize>,
     /// Start no further scenario once so many did not pass [default: 1]
     #[arg(
@@ -52,57 +40,21 @@ pub(super) struct RunArguments {
         value_parser = super::figure::from_one,
         num_args = 0..=1,
         require_equals = true,
-        default_missing_value = "1",
-        env = "REHEARSE_FAIL_FAST",
-        hide_env_values = true
+        default_missing_value = "1"
     )]
     fail_fast: Option<NonZeroUsize>,
     /// Run each scenario so many times, and tell which are unsteady
-    #[arg(
-        long,
-        value_name = "N",
-        value_parser = super::figure::from_one,
-        default_value = "1",
-        env = "REHEARSE_REPEAT",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "N", value_parser = super::figure::from_one, default_value = "1")]
     repeat: NonZeroUsize,
     /// Another report: html, junit, json, markdown, messages or rerun; `-` is standard output
-    #[arg(
-        long,
-        value_name = "KIND=FILE",
-        env = "REHEARSE_REPORT",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
     /// What stays of scenarios that passed: all, failed (their history, compressed) or none
-    #[arg(
-        long,
-        value_name = "WHAT",
-        default_value = "failed",
-        env = "REHEARSE_KEEP",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "WHAT", default_value = "failed")]
     keep: Keep,
-    /// Where each run gets a directory for its reports [default: reports beside the manifest]
-    #[arg(
-        long,
-        value_name = "DIR",
-        env = "REHEARSE_REPORTS",
-        hide_env_values = true
-    )]
-    reports: Option<PathBuf>,
     /// Wait for what happens by itself, visibility timeouts for instance
-    #[arg(long, env = "REHEARSE_REAL_TIME", hide_env_values = true)]
+    #[arg(long)]
     real_time: bool,
-    /// How processes are run: processes or containers [default: as the manifest says]
-    #[arg(
-        long,
-        value_name = "DRIVER",
-        env = "REHEARSE_DRIVER",
-        hide_env_values = true
-    )]
-    driver: Option<DriverKind>,
     /// Show what is selected; start nothing
     #[arg(long)]
     list: bool,
@@ -110,34 +62,14 @@ pub(super) struct RunArguments {
     #[arg(long, value_name = "FORMAT", default_value = "text", requires = "list")]
     format: list::Format,
     /// Show the totals of scenarios that passed, too
-    #[arg(long, short, env = "REHEARSE_VERBOSE", hide_env_values = true)]
+    #[arg(long, short)]
     verbose: bool,
     /// Show nothing but what did not pass, and how many
-    #[arg(
-        long,
-        short,
-        conflicts_with = "verbose",
-        env = "REHEARSE_QUIET",
-        hide_env_values = true
-    )]
+    #[arg(long, short, conflicts_with = "verbose")]
     quiet: bool,
     /// Every random choice comes from it
-    #[arg(
-        long,
-        value_name = "N",
-        value_parser = super::figure::whole,
-        default_value_t = SEED,
-        env = "REHEARSE_SEED",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "N", value_parser = super::figure::whole, default_value_t = SEED)]
     seed: u64,
-}
-
-impl RunArguments {
-    fn reports_directory(&self) -> PathBuf {
-        let usual = || self.manifest.beside(REPORTS);
-        self.reports.clone().unwrap_or_else(usual)
-    }
 }
 
 /// The reports that are asked for.
@@ -207,9 +139,9 @@ pub(super) fn run<A: Application>(
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
     let requests = requests(&arguments.report)?;
-    let reports_directory = arguments.reports_directory();
+    let reports_directory = arguments.system.reports();
     check_places(&requests, &reports_directory)?;
-    let (scenarios, whole) = match arguments.selection.pick(&arguments.manifest)? {
+    let (scenarios, whole) = match arguments.selection.pick(&arguments.system.manifest)? {
         Picked::Scenarios(scenarios, whole) => (scenarios, whole),
         Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
     };
@@ -217,22 +149,20 @@ pub(super) fn run<A: Application>(
         return list::list(&scenarios, arguments.format, surroundings);
     }
     let project = application
-        .load(&arguments.manifest.path())
+        .load(&arguments.system.manifest.path())
         .map_err(Halt::invalid)?;
     let vocabulary = project
         .vocabulary()
         .compile()
         .map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
-    let id = new_run_id();
     let run = Arc::new(RunInfo {
-        directory: reports_directory.join(id.as_str()),
-        id,
-        system: project.system(),
         whole,
-        seed: arguments.seed,
         real_time: arguments.real_time,
-        driver: arguments.driver.as_ref().map(ToString::to_string),
+        ..arguments.system.new_run(&project.system(), arguments.seed)
     });
+    let shard = arguments
+        .selection
+        .shard(&arguments.system.manifest, &run.system)?;
     let scenarios = fitting(&project, &run, scenarios, surroundings)?;
     let plan = Plan::new(&scenarios, &vocabulary, arguments.seed)
         .map_err(Halt::invalid)?
@@ -244,6 +174,9 @@ pub(super) fn run<A: Application>(
         ..RunOptions::new(arguments.jobs, project.limits())
     };
     writable(&reports_directory)?;
+    if let Some(shard) = shard {
+        shard.write(&run.directory).map_err(Halt::broken)?;
+    }
     let mut reports = reports(arguments, &run, (requests, whole), surroundings);
     let interrupt = surroundings.interrupt.clone();
     let result = rehearse(
@@ -316,7 +249,7 @@ fn reports(
     // What a program reads must not be mixed with what a person reads.
     let piped = requests.iter().any(|request| request.path.is_none());
     let wanted = Wanted {
-        reports: arguments.reports_directory(),
+        reports: arguments.system.reports(),
         repeat,
         keep: arguments.keep,
         ci: surroundings.ci.clone(),
@@ -336,22 +269,22 @@ fn reports(
     // Last, so that the files are there when the terminal says so.
     wanted
         .of(run)
-        .with(Rerun::new(arguments.reports_directory().join("rerun.txt")).of_part(!whole))
+        .with(Rerun::new(arguments.system.reports().join("rerun.txt")).of_part(!whole))
         .with(Terminal::new(to, options))
 }
 
 /// The arguments that matter when one scenario is repeated.
 fn repeat(arguments: &RunArguments) -> Vec<String> {
-    let mut words = arguments.manifest.words();
-    if let Some(reports) = &arguments.reports
-        && *reports != arguments.manifest.beside(REPORTS)
+    let mut words = arguments.system.manifest.words();
+    if let Some(reports) = &arguments.system.reports
+        && *reports != arguments.system.manifest.beside(REPORTS)
     {
         words.extend(["--reports".to_owned(), reports.display().to_string()]);
     }
     if arguments.seed != SEED {
         words.extend(["--seed".to_owned(), arguments.seed.to_string()]);
     }
-    if let Some(driver) = arguments.driver {
+    if let Some(driver) = arguments.system.driver {
         words.extend(["--driver".to_owned(), driver.to_string()]);
     }
     if arguments.real_time {

@@ -8,6 +8,8 @@ use regex::Regex;
 
 use super::{FEATURES, Halt, ManifestArgument, Surroundings};
 use crate::gherkin::{Exit, Order, Scenario, Selection, SelectionError, Selector};
+use crate::prove::fingerprint;
+use crate::shards::{Command, ShardFile};
 
 /// Which scenarios.
 #[derive(Clone, Debug, Args)]
@@ -17,39 +19,16 @@ pub(super) struct SelectionArguments {
     #[arg(value_name = "SELECTION")]
     places: Vec<String>,
     /// Only scenarios with these tags: '@slow and not @docker'; several must all hold
-    #[arg(
-        long,
-        short,
-        value_name = "EXPRESSION",
-        env = "REHEARSE_TAGS",
-        hide_env_values = true
-    )]
+    #[arg(long, short, value_name = "EXPRESSION")]
     tags: Vec<String>,
     /// Only scenarios whose name matches; of several, any
-    #[arg(
-        long,
-        short,
-        value_name = "REGEX",
-        env = "REHEARSE_NAME",
-        hide_env_values = true
-    )]
+    #[arg(long, short, value_name = "REGEX")]
     name: Vec<String>,
     /// Only the K-th of N shares
-    #[arg(
-        long,
-        value_name = "K/N",
-        env = "REHEARSE_SHARD",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "K/N")]
     shard: Option<String>,
     /// In which order they start: defined, or random:SEED
-    #[arg(
-        long,
-        value_name = "ORDER",
-        default_value = "defined",
-        env = "REHEARSE_ORDER",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "ORDER", default_value = "defined")]
     order: String,
 }
 
@@ -88,6 +67,22 @@ impl SelectionArguments {
             return Ok(Picked::Scenarios(Vec::new(), true));
         }
         self.pick(manifest)
+    }
+
+    /// Describes this shard for `rehearse merge`, if `--shard` was given.
+    pub(super) fn shard(
+        &self,
+        manifest: &ManifestArgument,
+        system: &str,
+    ) -> Result<Option<ShardFile>, Halt> {
+        let mut selection = self.selection(&manifest.beside(FEATURES))?;
+        let Some(shard) = selection.shard.take() else {
+            return Ok(None);
+        };
+        selection.order = Order::Defined;
+        let all = selection.pick().map_err(unpicked)?;
+        let all = all.iter().map(|scenario| fingerprint(scenario));
+        Ok(Some(ShardFile::new(Command::Run, system, Some(shard), all)))
     }
 
     fn selection(&self, usual: &Path) -> Result<Selection, Halt> {

@@ -6,21 +6,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::StreamExt as _;
-use tokio::sync::Semaphore;
-
-use super::baseline::Baseline;
 use super::effect::Strike;
 use super::explorer::Explorer;
 use super::mark::Mark;
 use super::point::{Plan, Point};
-use super::results::{Outcome, Results, ResultsError};
+use super::results::{Journal, Outcome};
+use crate::accepted::FileError;
 use crate::gherkin::{Interrupt, Shard};
 use crate::ids::{MessageName, RoleName};
 use crate::rehearsal::{Environment, RehearsalError};
-
-/// How many rehearsals may linger for each that runs: each has a deployment of its own.
-const LINGERING: usize = 3;
 
 /// What is to be explored.
 #[derive(Clone, Debug)]
@@ -63,7 +57,7 @@ pub enum ExploreError {
     Rehearsal(#[from] RehearsalError),
     /// Results could not be kept.
     #[error(transparent)]
-    Results(#[from] ResultsError),
+    Results(#[from] FileError),
     /// Without any fault something is wrong already.
     #[error("without any fault the system {}: {}", .mark.without_faults(), .reasons.join("; "))]
     Unsound {
@@ -145,30 +139,24 @@ pub struct Course {
 ///
 /// # Errors
 /// When no answer can be had: see [`ExploreError`].
-pub async fn explore(
+pub fn explore(
     environment: &Arc<Environment>,
     request: &Request,
     interrupt: &Interrupt,
     tell: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Course, ExploreError> {
     let begun = Instant::now();
-    let explorer = Explorer {
-        environment,
-        request,
-        alone: false,
-    };
-    let (baseline, plan) = tokio::select! {
-        found = explorer.without_faults() => found?,
-        () = interrupt.raised() => return Err(ExploreError::Interrupted),
-    };
+    let explorer = Explorer::new(environment, request, interrupt);
+    let (baseline, plan) = explorer.without_faults()?;
     let mine = plan.share(request.shard);
-    let mut results = Results::begin(&request.directory, &plan)?;
+    let system = &environment.manifest().name;
+    let mut journal = Journal::create(&request.directory, &plan, system, request.shard)?;
     let mut outcomes: BTreeMap<usize, Outcome> = BTreeMap::new();
     let mut open = Vec::new();
     for (index, point) in mine {
         match request.outcome_of(&point.key()) {
             Some(outcome) => {
-                results.keep(outcome)?;
+                journal.append(outcome)?;
                 outcomes.insert(index, outcome.clone());
             }
             None => open.push((index, point)),
@@ -184,39 +172,39 @@ pub async fn explore(
     });
     let survey = begun.elapsed();
     let begun = Instant::now();
-    let mut trying = Trying {
-        explorer: &explorer,
-        baseline: &baseline,
-        interrupt,
-        results,
-        before: outcomes.len(),
-        todo: open.len(),
-        all,
-        outcomes,
-        begun,
-        stopped: false,
-    };
+    let (before, due) = (outcomes.len(), open.len());
+    let deadline = request.until.map(|until| begun + until);
     // A pair is tried once it is known that neither fault alone is too much.
     let (alone, pairs): (Vec<_>, Vec<_>) = open
         .into_iter()
         .partition(|(_, point)| point.then.is_none());
-    let cut = trying.try_all(alone, tell).await? || trying.try_all(pairs, tell).await?;
-    let Trying {
-        outcomes,
-        before,
-        stopped,
-        ..
-    } = trying;
+    for points in [alone, pairs] {
+        if interrupt.is_raised() || deadline.is_some_and(|end| Instant::now() >= end) {
+            break;
+        }
+        let (known, points) = without_failed_parts(points, &outcomes);
+        let tried = explorer.try_points(&points, &baseline, request.jobs, deadline);
+        for (index, outcome) in known.into_iter().chain(tried) {
+            journal.append(&outcome)?;
+            let done = outcomes.len() + 1;
+            tell(Progress::Tried {
+                outcome: &outcome,
+                done,
+                of: all,
+                left: time_left(done - before, due, begun.elapsed(), request.until),
+            });
+            outcomes.insert(index, outcome);
+        }
+    }
     let took = begun.elapsed();
-    let tried = outcomes.len() - before;
-    let complete = outcomes.len() >= all;
+    let interrupted = interrupt.is_raised() && outcomes.len() < all;
     let mut outcomes: Vec<Outcome> = outcomes.into_values().collect();
-    if !cut {
-        explorer.with_one_message(&mut outcomes, interrupt).await?;
+    if !interrupted {
+        explorer.with_one_message(&mut outcomes)?;
     }
     Ok(Course {
-        interrupted: cut || (!complete && !stopped),
-        tried,
+        interrupted,
+        tried: outcomes.len() - before,
         outcomes,
         took,
         survey,
@@ -224,90 +212,34 @@ pub async fn explore(
     })
 }
 
-/// Points that are being tried.
-struct Trying<'a> {
-    explorer: &'a Explorer<'a>,
-    baseline: &'a Arc<Baseline>,
-    interrupt: &'a Interrupt,
-    results: Results,
-    outcomes: BTreeMap<usize, Outcome>,
-    before: usize,
-    todo: usize,
-    all: usize,
-    begun: Instant,
-    /// Whether its time was over before all were tried.
-    stopped: bool,
+/// Values with the index of their point in the plan.
+type Indexed<T> = Vec<(usize, T)>;
+
+/// Splits off the pairs in which one fault already fails alone, and returns their outcomes.
+fn without_failed_parts<'a>(
+    mut points: Indexed<&'a Point>,
+    outcomes: &BTreeMap<usize, Outcome>,
+) -> (Indexed<Outcome>, Indexed<&'a Point>) {
+    let failed: BTreeSet<String> = outcomes
+        .values()
+        .filter(|outcome| !matches!(outcome.mark, Mark::Survived | Mark::Unreached))
+        .map(|outcome| outcome.point.key())
+        .collect();
+    let mut known = Vec::new();
+    points.retain(|&(index, point)| {
+        let mut parts = point.parts().into_iter();
+        let part = parts.find(|part| point.then.is_some() && failed.contains(&part.key()));
+        known.extend(part.iter().map(|part| (index, Outcome::known(point, part))));
+        part.is_none()
+    });
+    (known, points)
 }
 
-impl Trying<'_> {
-    /// Tries points side by side; true: it was cut short.
-    async fn try_all(
-        &mut self,
-        open: Vec<(usize, &Point)>,
-        tell: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<bool, ExploreError> {
-        let (explorer, baseline, interrupt) = (self.explorer, self.baseline, self.interrupt);
-        let failed: BTreeSet<String> = self
-            .outcomes
-            .values()
-            .filter(|outcome| !matches!(outcome.mark, Mark::Survived | Mark::Unreached))
-            .map(|outcome| outcome.point.key())
-            .collect();
-        let limit = explorer.request.until.map(|until| self.begun + until);
-        let count = open.len();
-        let failed = &failed;
-        let jobs = explorer.request.jobs.get().min(count.max(1));
-        let turns = &Arc::new(Semaphore::new(jobs));
-        let trying = open.into_iter().map(|(index, point)| async move {
-            let turn = Arc::clone(turns).acquire_owned().await.ok();
-            let over = limit.is_some_and(|limit| Instant::now() >= limit);
-            if interrupt.is_raised() || over {
-                return None;
-            }
-            let known = point
-                .parts()
-                .into_iter()
-                .find(|part| point.then.is_some() && failed.contains(&part.key()));
-            let outcome = match known {
-                Some(part) => Outcome::known(point, &part),
-                None => explorer.try_point(index, point, baseline, turn).await,
-            };
-            Some((index, outcome))
-        });
-        let mut trying = futures::stream::iter(trying).buffer_unordered(jobs * (1 + LINGERING));
-        let mut tried = 0;
-        loop {
-            let next = tokio::select! {
-                next = trying.next() => next,
-                () = interrupt.urgent() => return Ok(true),
-            };
-            let Some(next) = next else { break };
-            let Some((index, outcome)) = next else {
-                continue;
-            };
-            tried += 1;
-            self.results.keep(&outcome)?;
-            self.outcomes.insert(index, outcome);
-            self.report(index, tell);
-        }
-        self.stopped |= tried < count && !interrupt.is_raised();
-        Ok(interrupt.is_raised() && tried < count)
-    }
-
-    fn report(&self, index: usize, tell: &mut dyn FnMut(Progress<'_>)) {
-        let tried = self.outcomes.len() - self.before;
-        let elapsed = self.begun.elapsed();
-        let per_point = elapsed.div_f64(f64::from(u32::try_from(tried).unwrap_or(1).max(1)));
-        let rest = u32::try_from(self.todo.saturating_sub(tried)).unwrap_or_default();
-        let left = per_point.saturating_mul(rest);
-        let until = self.explorer.request.until;
-        tell(Progress::Tried {
-            outcome: &self.outcomes[&index],
-            done: self.outcomes.len(),
-            of: self.all,
-            left: until.map_or(left, |until| left.min(until.saturating_sub(elapsed))),
-        });
-    }
+/// Estimates how long the remaining points take at the pace so far.
+fn time_left(tried: usize, due: usize, elapsed: Duration, limit: Option<Duration>) -> Duration {
+    let count = |points: usize| u32::try_from(points).unwrap_or(u32::MAX);
+    let left = (elapsed / count(tried)).saturating_mul(count(due - tried));
+    limit.map_or(left, |limit| left.min(limit.saturating_sub(elapsed)))
 }
 
 impl Request {

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::baseline::Baseline;
 use super::counterexample::Expected;
@@ -15,11 +14,11 @@ use super::mark::Mark;
 use super::point::{Plan, Point, Wish};
 use super::results::Outcome;
 use super::survey::{Written, deletes_last, tables_of_work};
-use super::trial::{Ends, Order, Trial, rehearse};
-use crate::gherkin::Interrupt;
+use super::trial::{Ends, Order, Trial, rehearse, rehearse_both};
+use crate::gherkin::{Interrupt, Scheduler, Slot};
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::Manifest;
-use crate::rehearsal::{Environment, Title};
+use crate::rehearsal::{Environment, RehearsalError, Title};
 use crate::timeline;
 
 /// How often a point is tried at which the fault does not land.
@@ -28,15 +27,29 @@ const TRIES: u32 = 3;
 /// hands out differs between the two rehearsals without faults.
 const OFFSETS: [i64; 2] = [700_000, 810_000];
 
-#[derive(Clone, Copy)]
-pub(super) struct Explorer<'a> {
-    pub(super) environment: &'a Arc<Environment>,
-    pub(super) request: &'a Request,
+#[derive(Clone)]
+pub(super) struct Explorer {
+    environment: Arc<Environment>,
+    request: Arc<Request>,
+    interrupt: Interrupt,
     /// Whether only the message that is struck is submitted.
-    pub(super) alone: bool,
+    alone: bool,
 }
 
-impl Explorer<'_> {
+impl Explorer {
+    pub(super) fn new(
+        environment: &Arc<Environment>,
+        request: &Request,
+        interrupt: &Interrupt,
+    ) -> Self {
+        Self {
+            environment: Arc::clone(environment),
+            request: Arc::new(request.clone()),
+            interrupt: interrupt.clone(),
+            alone: false,
+        }
+    }
+
     fn messages(&self) -> Vec<MessageName> {
         if self.alone {
             return vec![self.request.of.clone()];
@@ -63,7 +76,6 @@ impl Explorer<'_> {
             rest: None,
             kinds: BTreeMap::new(),
             lingers: Box::new(|_, _| true),
-            turn: None,
         }
     }
 
@@ -94,10 +106,10 @@ impl Explorer<'_> {
     }
 
     /// Two rehearsals without faults: what is durable then, and where faults can strike.
-    pub(super) async fn without_faults(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
+    pub(super) fn without_faults(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
         let manifest = self.environment.manifest();
         let name = |number: u32| format!("no-fault-{number}-of-{}", self.messages().len());
-        let first = rehearse(self.environment, self.order(&name(1), OFFSETS[0], None));
+        let first = self.order(&name(1), OFFSETS[0], None);
         let mut company = self.order(&name(2), OFFSETS[1], None);
         if self
             .request
@@ -108,9 +120,8 @@ impl Explorer<'_> {
             // What tells instances apart is not compared.
             company.instances = self.in_company();
         }
-        let second = rehearse(self.environment, company);
-        let (first, second) = futures::join!(first, second);
-        let (first, second) = (first?, second?);
+        let trials = rehearse_both(&self.environment, [first, company], &self.interrupt)?;
+        let [first, second] = trials.ok_or(ExploreError::Interrupted)?;
         for trial in [&first, &second] {
             let (mark, reasons) = Mark::of(trial, &[]);
             if mark != Mark::Survived {
@@ -149,30 +160,28 @@ impl Explorer<'_> {
     }
 
     /// Tells failures with one message where one is enough.
-    pub(super) async fn with_one_message(
-        &self,
-        outcomes: &mut [Outcome],
-        interrupt: &Interrupt,
-    ) -> Result<(), ExploreError> {
+    pub(super) fn with_one_message(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
         if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
             return Ok(());
         }
         let alone = Explorer {
             alone: true,
-            ..*self
+            ..self.clone()
         };
         // Alone the message may take another course, and there is nothing to compare with.
-        let Ok((baseline, _)) = alone.without_faults().await else {
-            return Ok(());
+        let baseline = match alone.without_faults() {
+            Ok((baseline, _)) => baseline,
+            Err(ExploreError::Interrupted) => return Err(ExploreError::Interrupted),
+            Err(_) => return Ok(()),
         };
         let failures = outcomes.iter_mut().enumerate();
         for (index, outcome) in failures.filter(|(_, outcome)| outcome.mark.is_failure()) {
-            if interrupt.is_raised() {
-                return Err(ExploreError::Interrupted);
-            }
+            let point = outcome.point.clone();
+            let points = [(index, &point)];
             let again = alone
-                .try_point(index, &outcome.point, &baseline, None)
-                .await;
+                .try_points(&points, &baseline, NonZeroUsize::MIN, None)
+                .next();
+            let (_, again) = again.ok_or(ExploreError::Interrupted)?;
             if again.mark == outcome.mark {
                 *outcome = again;
             }
@@ -180,14 +189,41 @@ impl Explorer<'_> {
         Ok(())
     }
 
+    /// Tries points in parallel and yields each outcome with the index of its point. No point
+    /// starts after `deadline` or an interrupt. An urgent interrupt also cancels running ones.
+    pub(super) fn try_points(
+        &self,
+        points: &[(usize, &Point)],
+        baseline: &Arc<Baseline>,
+        jobs: NonZeroUsize,
+        deadline: Option<Instant>,
+    ) -> impl Iterator<Item = (usize, Outcome)> {
+        let due = points.iter().take_while(move |_| {
+            !self.interrupt.is_raised() && deadline.is_none_or(|end| Instant::now() < end)
+        });
+        let due = due.map(move |&(index, point)| {
+            let (explorer, point, baseline) = (self.clone(), point.clone(), Arc::clone(baseline));
+            move |slot: &Slot| explorer.try_point(index, &point, &baseline, slot)
+        });
+        let results = Scheduler::new(jobs, 0).run(due.enumerate(), || self.interrupt.is_urgent());
+        results.map(move |(position, outcome)| {
+            let (index, point) = points[position];
+            let outcome = outcome.unwrap_or_else(|error| {
+                let reason = RehearsalError::Thread(error).to_string();
+                Outcome::error(point, &reason, 1, Duration::ZERO)
+            });
+            (index, outcome)
+        })
+    }
+
     /// Tries a point; one at which the fault does not land is tried again. What cannot be
     /// run is an error of this point alone.
-    pub(super) async fn try_point(
+    fn try_point(
         &self,
         index: usize,
         point: &Point,
         baseline: &Arc<Baseline>,
-        mut turn: Option<OwnedSemaphorePermit>,
+        slot: &Slot,
     ) -> Outcome {
         let begun = Instant::now();
         let mut tries = 0;
@@ -199,7 +235,6 @@ impl Explorer<'_> {
             let parts = point.parts();
             let begins_anew = parts.iter().all(|part| part.strike.ends_its_process());
             order.rest = baseline.rest;
-            order.turn = turn.take();
             if begins_anew && !baseline.is_late {
                 // The dead remember nothing: where all that is durable is as it is without
                 // faults, so is what comes later, and that was watched.
@@ -214,7 +249,7 @@ impl Explorer<'_> {
                 });
             }
             let directory = order.directory.clone();
-            let trial = match rehearse(self.environment, order).await {
+            let trial = match rehearse(&self.environment, order, slot) {
                 Ok(trial) => trial,
                 Err(error) => {
                     return Outcome::error(point, &error.to_string(), tries, begun.elapsed());

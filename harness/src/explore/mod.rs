@@ -9,7 +9,6 @@
 //!                                                                        └─▶ counterexamples
 //! ```
 
-mod accepted;
 mod answer;
 mod baseline;
 mod counterexample;
@@ -18,6 +17,7 @@ mod difference;
 mod durability;
 mod effect;
 mod explorer;
+pub mod gate;
 mod mark;
 mod mask;
 mod pairs;
@@ -26,7 +26,6 @@ mod results;
 mod survey;
 mod trial;
 
-pub use accepted::Accepted;
 pub use answer::Answer;
 pub(crate) use counterexample::NOTHING;
 pub use counterexample::{Expected, Proof, Proven, proofs, write as write_counterexamples};
@@ -36,7 +35,5 @@ pub use durability::Durability;
 pub use effect::Strike;
 pub use mark::Mark;
 pub use point::{Boundary, Class, Plan, Point};
-pub use results::{
-    Outcome, Results, ResultsError, keep_report, merge, read_outcomes, read_plan, read_proven,
-};
-pub(crate) use trial::{Order, rehearse};
+pub use results::{Outcome, keep_report, merge, read_outcomes};
+pub(crate) use trial::{Order, Trial, rehearse_both};

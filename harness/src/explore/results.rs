@@ -12,9 +12,11 @@ use serde::{Deserialize, Serialize};
 use super::counterexample::{Expected, Proven};
 use super::mark::Mark;
 use super::point::{Plan, Point};
+use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
+use crate::gherkin::Shard;
 use crate::ids::MessageName;
-use crate::private_dir::create_output_dir;
 use crate::redact::{printable, redactor};
+use crate::shards::{Command, ShardFile};
 
 const PLAN: &str = "plan.json";
 const PROVEN: &str = "counterexamples.json";
@@ -76,65 +78,35 @@ impl Outcome {
     }
 }
 
-/// Results could not be kept, or read again.
-#[derive(Debug, thiserror::Error)]
-pub enum ResultsError {
-    /// A file cannot be used.
-    #[error("cannot {what} {}: {source}", .path.display())]
-    File {
-        /// What was to be done.
-        what: &'static str,
-        path: PathBuf,
-        source: std::io::Error,
-    },
-    /// A file holds something else.
-    #[error("{} holds no results of an exploration (line {line}): {reason}", .path.display())]
-    Content {
-        path: PathBuf,
-        line: usize,
-        reason: String,
-    },
-    /// Two directories are of different explorations.
-    #[error("{} and {} are of different explorations: they have other points", .first.display(), .second.display())]
-    Other {
-        /// The one.
-        first: PathBuf,
-        /// The other.
-        second: PathBuf,
-    },
-}
-
-/// The results of one run, on disk.
-pub struct Results {
+/// Appends outcomes to a run's directory as they arrive.
+pub(super) struct Journal {
     path: PathBuf,
     file: File,
 }
 
-impl Results {
-    /// Begins to keep results in a directory.
-    ///
-    /// # Errors
-    /// When it cannot be written to.
-    pub fn begin(directory: &Path, plan: &Plan) -> Result<Self, ResultsError> {
-        create_output_dir(directory).map_err(|source| failed("make", directory, source))?;
-        let planned = directory.join(PLAN);
-        let text = serde_json::to_string_pretty(plan).expect("a plan is plain data");
-        fs::write(&planned, &*redactor().json(&text))
-            .map_err(|source| failed("write", &planned, source))?;
+impl Journal {
+    /// Writes the plan and starts an empty journal.
+    pub(super) fn create(
+        directory: &Path,
+        plan: &Plan,
+        system: &str,
+        shard: Option<Shard>,
+    ) -> Result<Self, FileError> {
+        write_redacted_json(&directory.join(PLAN), plan)?;
+        // Each shard samples its own pairs and may find the points in another order.
+        let single = plan.points.iter().filter(|point| point.then.is_none());
+        let keys: BTreeSet<String> = single.map(Point::key).collect();
+        ShardFile::new(Command::Explore, system, shard, keys).write(directory)?;
         let path = directory.join(POINTS);
-        let file = File::create(&path).map_err(|source| failed("write", &path, source))?;
+        let file = File::create(&path).map_err(|error| FileError::new("write", &path, error))?;
         Ok(Self { path, file })
     }
 
-    /// Keeps what was found at a point.
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub fn keep(&mut self, outcome: &Outcome) -> Result<(), ResultsError> {
+    pub(super) fn append(&mut self, outcome: &Outcome) -> Result<(), FileError> {
         let mut line = serde_json::to_string(outcome).expect("an outcome is plain data");
         line.push('\n');
         let written = self.file.write_all(redactor().json(&line).as_bytes());
-        written.map_err(|source| failed("write", &self.path, source))
+        written.map_err(|error| FileError::new("write", &self.path, error))
     }
 }
 
@@ -146,44 +118,11 @@ pub fn keep_report(
     directory: &Path,
     report: &str,
     proven: &BTreeMap<String, Proven>,
-) -> Result<PathBuf, ResultsError> {
-    let path = directory.join(PROVEN);
-    let text = serde_json::to_string_pretty(proven).map_err(std::io::Error::other);
-    text.and_then(|text| fs::write(&path, &*redactor().json(&text)))
-        .map_err(|source| failed("write", &path, source))?;
+) -> Result<PathBuf, FileError> {
+    write_redacted_json(&directory.join(PROVEN), proven)?;
     let path = directory.join(REPORT);
-    fs::write(&path, printable(report)).map_err(|source| failed("write", &path, source))?;
+    write_file(&path, &printable(report))?;
     Ok(path)
-}
-
-/// The counterexamples of a run, by [`Point::key`]. A run that was killed has none.
-///
-/// # Errors
-/// When their list is there and cannot be read.
-pub fn read_proven(directory: &Path) -> Result<BTreeMap<String, Proven>, ResultsError> {
-    let path = directory.join(PROVEN);
-    if path.exists() {
-        read_json(path)
-    } else {
-        Ok(BTreeMap::new())
-    }
-}
-
-/// Reads the plan that a run left.
-///
-/// # Errors
-/// When it is none.
-pub fn read_plan(directory: &Path) -> Result<Plan, ResultsError> {
-    read_json(directory.join(PLAN))
-}
-
-fn read_json<T: serde::de::DeserializeOwned>(path: PathBuf) -> Result<T, ResultsError> {
-    let text = fs::read_to_string(&path).map_err(|source| failed("read", &path, source))?;
-    serde_json::from_str(&text).map_err(|error| ResultsError::Content {
-        path,
-        line: error.line(),
-        reason: error.to_string(),
-    })
 }
 
 /// Reads what a run found, by [`Point::key`]. A last line that was cut off by its end is
@@ -191,76 +130,57 @@ fn read_json<T: serde::de::DeserializeOwned>(path: PathBuf) -> Result<T, Results
 ///
 /// # Errors
 /// When the directory holds no results.
-pub fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, ResultsError> {
+pub fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, FileError> {
     let path = directory.join(POINTS);
-    let text = fs::read_to_string(&path).map_err(|source| failed("read", &path, source))?;
-    let mut outcomes = BTreeMap::new();
+    let text = fs::read_to_string(&path).map_err(|error| FileError::new("read", &path, error))?;
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-    for (index, line) in whole.lines().enumerate() {
-        let outcome: Outcome =
-            serde_json::from_str(line).map_err(|error| ResultsError::Content {
-                path: path.clone(),
-                line: index + 1,
-                reason: error.to_string(),
-            })?;
-        outcomes.insert(outcome.point.key(), outcome);
-    }
-    Ok(outcomes)
+    let outcomes = serde_json::Deserializer::from_str(whole).into_iter::<Outcome>();
+    let outcomes = outcomes.map(|outcome| outcome.map(|it| (it.point.key(), it)));
+    let outcomes: Result<_, _> = outcomes.collect();
+    outcomes.map_err(|error| FileError::new("read", &path, error))
 }
 
-/// Puts the results of several runs of one exploration together, in the order of its plan.
+/// The combined results of the shards of one exploration.
+#[derive(Default)]
+pub struct Merged {
+    pub plan: Plan,
+    /// In the order of the plan.
+    pub outcomes: Vec<Outcome>,
+    /// Counterexamples by [`Point::key`].
+    pub proven: BTreeMap<String, Proven>,
+}
+
+/// Combines the results in these run directories.
 ///
 /// # Errors
-/// When one is none, or is of another exploration.
-pub fn merge(directories: &[PathBuf]) -> Result<(Plan, Vec<Outcome>), ResultsError> {
-    let mut first: Option<(&PathBuf, Plan)> = None;
+/// If one cannot be read.
+pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
+    let mut merged = Merged::default();
     let mut found: BTreeMap<String, Outcome> = BTreeMap::new();
-    for directory in directories {
-        let plan = read_plan(directory)?;
-        match &first {
-            None => first = Some((directory, plan)),
-            Some((earlier, known)) if keys(known) != keys(&plan) => {
-                return Err(ResultsError::Other {
-                    first: (*earlier).clone(),
-                    second: directory.clone(),
-                });
-            }
-            Some(_) => {}
-        }
-        for (key, outcome) in read_outcomes(directory)? {
-            let graver = found
-                .get(&key)
-                .is_none_or(|known| known.mark < outcome.mark);
-            if graver {
+    for run in runs {
+        // Two shards may have sampled the same pair. The worse outcome counts.
+        for (key, outcome) in read_outcomes(run)? {
+            if found.get(&key).is_none_or(|it| it.mark < outcome.mark) {
                 found.insert(key, outcome);
             }
         }
+        // A run that was killed has no counterexamples.
+        if run.join(PROVEN).exists() {
+            let proven: BTreeMap<String, Proven> = read_json(&run.join(PROVEN))?;
+            merged.proven.extend(proven);
+        }
     }
-    let plan = first.map(|(_, plan)| plan).unwrap_or_default();
-    let mut outcomes: Vec<Outcome> = plan
-        .points
-        .iter()
-        .filter_map(|point| {
-            // Each shard found by itself for what a point stands; one of them is told.
-            let outcome = found.remove(&point.key())?;
+    if let Some(first) = runs.first() {
+        merged.plan = read_json(&first.join(PLAN))?;
+    }
+    for point in &merged.plan.points {
+        // Each shard found by itself for what a point stands; one of them is told.
+        if let Some(outcome) = found.remove(&point.key()) {
             let point = point.clone();
-            Some(Outcome { point, ..outcome })
-        })
-        .collect();
-    // Pairs that only another shard's sample has.
-    outcomes.extend(found.into_values());
-    Ok((plan, outcomes))
-}
-
-fn keys(plan: &Plan) -> BTreeSet<String> {
-    let single = plan.points.iter().filter(|point| point.then.is_none());
-    single.map(Point::key).collect()
-}
-
-fn failed(what: &'static str, path: &Path, source: std::io::Error) -> ResultsError {
-    ResultsError::File {
-        what,
-        path: path.to_owned(),
-        source,
+            merged.outcomes.push(Outcome { point, ..outcome });
+        }
     }
+    // Pairs that only another shard's sample has.
+    merged.outcomes.extend(found.into_values());
+    Ok(merged)
 }

@@ -2,14 +2,13 @@
 //! does, and what is durable at the end is read.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
-
 use crate::fault::{Fault, Times};
+use crate::gherkin::{Interrupt, Scheduler, Slot};
 use crate::history::{Conclusion, Entry};
 use crate::ids::{MessageName, RoleName};
 use crate::judge::Judgement;
@@ -41,8 +40,6 @@ pub(crate) struct Order {
     pub(crate) kinds: BTreeMap<MessageName, String>,
     /// Asked once everything is quiet: whether to watch for `limits.linger` more.
     pub(crate) lingers: Lingers,
-    /// Its place among those that run side by side; lingering needs none.
-    pub(crate) turn: Option<OwnedSemaphorePermit>,
 }
 
 /// Decides by what is durable, and by the ends of messages, whether a rehearsal lingers.
@@ -89,66 +86,39 @@ pub(crate) struct Restless {
     pub(crate) blame: Blame,
 }
 
-/// Runs one rehearsal from its fresh deployment to its end, on a thread and a runtime of its
-/// own: what it began and nobody waits for ends with them, and so do its files and sockets.
-pub(crate) async fn rehearse(
+/// Runs two rehearsals in parallel. Returns `None` if they are interrupted.
+pub(crate) fn rehearse_both(
+    environment: &Arc<Environment>,
+    orders: [Order; 2],
+    interrupt: &Interrupt,
+) -> Result<Option<[Trial; 2]>, RehearsalError> {
+    let jobs = orders.map(|order| {
+        let environment = Arc::clone(environment);
+        move |slot: &Slot| rehearse(&environment, order, slot)
+    });
+    let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
+    let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
+    let results: BTreeMap<_, _> = results.collect();
+    let trials = results
+        .into_values()
+        .map(|trial| trial.map_err(RehearsalError::Thread)?);
+    Ok(trials.collect::<Result<Vec<_>, _>>()?.try_into().ok())
+}
+
+/// Runs one rehearsal, from a fresh deployment to its end.
+pub(super) fn rehearse(
     environment: &Arc<Environment>,
     order: Order,
+    slot: &Slot,
 ) -> Result<Trial, RehearsalError> {
-    let environment = Arc::clone(environment);
-    let (to, from) = oneshot::channel();
-    let (wanted, unwanted) = oneshot::channel::<()>();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(RehearsalError::Thread)?;
-    let thread = thread::Builder::new()
-        .name("rehearsal".to_owned())
-        .spawn(move || {
-            let done = runtime.block_on(async {
-                tokio::select! {
-                    done = rehearse_here(&environment, order) => Some(done),
-                    // Only a drop comes this way.
-                    _ = unwanted => None,
-                }
-            });
-            runtime.shutdown_background();
-            if let Some(done) = done {
-                let _ = to.send(done);
-            }
-        })
-        .map_err(RehearsalError::Thread)?;
-    let running = Running(Some((wanted, thread)));
-    let done = from.await;
-    running.ended();
-    done.expect("it tells how it ended, or panics")
-}
-
-/// The thread of a rehearsal: gone when this is.
-struct Running(Option<(oneshot::Sender<()>, thread::JoinHandle<()>)>);
-
-impl Running {
-    fn ended(mut self) {
-        if let Some((_wanted, thread)) = self.0.take()
-            && let Err(panic) = thread.join()
-        {
-            std::panic::resume_unwind(panic);
-        }
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Some((wanted, thread)) = self.0.take() {
-            drop(wanted);
-            let _ = thread.join();
-        }
-    }
+    slot.block_on(rehearse_here(environment, order, slot))
+        .map_err(RehearsalError::Thread)?
 }
 
 async fn rehearse_here(
     environment: &Arc<Environment>,
-    mut order: Order,
+    order: Order,
+    slot: &Slot,
 ) -> Result<Trial, RehearsalError> {
     let mut plan = Plan::default();
     let kinds = &environment.manifest().messages.kinds;
@@ -187,7 +157,7 @@ async fn rehearse_here(
     {
         first_quiet.durable = std::mem::take(durable);
         first_quiet.calls = rehearsal.survey().len();
-        drop(order.turn.take());
+        slot.release();
         rehearsal.linger().await;
         done = drive(&mut rehearsal, &[]).await;
     }

@@ -5,11 +5,11 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::accepted::Accepted;
 use super::claim::claims;
 use super::control::controls;
 use super::defect::own;
 use super::fingerprint::fingerprint;
+use super::gate::{self, List};
 use super::results::VariantResult;
 use super::runner::Runner;
 use super::setting::settings;
@@ -37,7 +37,7 @@ pub struct Request {
     /// Whether scenarios that no variant names are tried where nothing was seen.
     pub others: bool,
     /// Only variants of which this list says nothing, or something that may be stale.
-    pub beyond: Option<Accepted>,
+    pub beyond: Option<List>,
 }
 
 /// Nothing can be proven.
@@ -158,7 +158,7 @@ pub fn prove(
     }
     if let Some(list) = &request.beyond {
         let current = runner.scenarios.iter().map(|it| fingerprint(it)).collect();
-        variants.retain(|variant| !list.is_settled(variant, &current));
+        variants.retain(|variant| !gate::is_settled(list, variant, &current));
     }
     let results = try_all(&mut runner, &variants, request.others)?;
     let is_none = |(variant, result): &(&Variant, VariantResult)| {

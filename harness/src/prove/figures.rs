@@ -2,64 +2,61 @@
 
 use std::fmt::Write as _;
 
-use super::accepted::Accepted;
+use super::gate::List;
 use super::variant::{Mark, VariantKind};
 
 const END: &str = "<!-- end of figures -->";
 
-impl Accepted {
-    /// The figures by kind, as a table of Markdown, and how long they took.
-    pub fn figures(&self) -> String {
-        let mut table = "| kind | tried | by a rule | by the suite | decide | late | not seen, or decides nothing | not told |\n\
-                         |---|---|---|---|---|---|---|---|\n"
-            .to_owned();
-        for kind in VariantKind::ALL {
-            let start = format!("{kind}: ");
-            let of: Vec<Mark> = self
-                .variants
-                .iter()
-                .filter(|(name, _)| name.starts_with(&start))
-                .map(|(_, mark)| *mark)
-                .collect();
-            if of.is_empty() {
-                continue;
-            }
-            let count = |marks: &[Mark]| of.iter().filter(|mark| marks.contains(mark)).count();
-            let _ = writeln!(
-                table,
-                "| {} | {} | {} | {} | {} | {} | {} | {} |",
-                kind.plural(),
-                of.len(),
-                count(&[Mark::SeenByRule]),
-                count(&[Mark::Seen]),
-                count(&[Mark::Decides]),
-                count(&[Mark::Late]),
-                count(&[Mark::Unseen, Mark::DecidesNothing]),
-                count(&[Mark::Untold]),
-            );
+/// The figures by kind, as a table of Markdown, and how long they took.
+pub(super) fn figures(list: &List) -> String {
+    let mut table = "| kind | tried | by a rule | by the suite | decide | late | not seen, or decides nothing | not told |\n\
+                     |---|---|---|---|---|---|---|---|\n"
+        .to_owned();
+    for kind in VariantKind::ALL {
+        let of = list.results.values().filter(|entry| entry.kind == kind);
+        let of: Vec<Mark> = of.map(|entry| entry.mark).collect();
+        if of.is_empty() {
+            continue;
         }
-        let took = self.seconds.iter();
-        let took: Vec<String> = took.map(|(of, took)| format!("{of} {took} s")).collect();
-        if !took.is_empty() {
-            let _ = writeln!(table, "\nIt took: {}.", took.join("; "));
-        }
-        table
+        let count = |marks: &[Mark]| of.iter().filter(|mark| marks.contains(mark)).count();
+        let _ = writeln!(
+            table,
+            "| {} | {} | {} | {} | {} | {} | {} | {} |",
+            kind.plural(),
+            of.len(),
+            count(&[Mark::SeenByRule]),
+            count(&[Mark::Seen]),
+            count(&[Mark::Decides]),
+            count(&[Mark::Late]),
+            count(&[Mark::Unseen, Mark::DecidesNothing]),
+            count(&[Mark::Untold]),
+        );
     }
+    let took = list.timings.iter().map(|timing| {
+        let kinds: Vec<&str> = timing.kinds.iter().map(|kind| kind.plural()).collect();
+        format!("{} {} s", kinds.join(", "), timing.seconds)
+    });
+    let mut took: Vec<String> = took.collect();
+    took.sort();
+    if !took.is_empty() {
+        let _ = writeln!(table, "\nIt took: {}.", took.join("; "));
+    }
+    table
+}
 
-    /// A page of Markdown with these figures in the place that it keeps for those of `system`.
-    ///
-    /// # Errors
-    /// The two lines that the page lacks.
-    pub fn figures_in(&self, page: &str, system: &str) -> Result<String, String> {
-        let begin = format!("<!-- figures of {system} -->");
-        let lacking = || format!("`{begin}` and `{END}`");
-        let (before, rest) = page.split_once(&begin).ok_or_else(lacking)?;
-        let (_, after) = rest.split_once(END).ok_or_else(lacking)?;
-        Ok(format!(
-            "{before}{begin}\n\n{}\n{END}{after}",
-            self.figures()
-        ))
-    }
+/// A page of Markdown with these figures in the place that it keeps for those of `system`.
+///
+/// # Errors
+/// The two lines that the page lacks.
+pub fn figures_in(list: &List, page: &str, system: &str) -> Result<String, String> {
+    let begin = format!("<!-- figures of {system} -->");
+    let lacking = || format!("`{begin}` and `{END}`");
+    let (before, rest) = page.split_once(&begin).ok_or_else(lacking)?;
+    let (_, after) = rest.split_once(END).ok_or_else(lacking)?;
+    Ok(format!(
+        "{before}{begin}\n\n{}\n{END}{after}",
+        figures(list)
+    ))
 }
 
 #[cfg(test)]
@@ -68,18 +65,18 @@ mod tests {
 
     #[test]
     fn a_page_gets_the_figures_of_one_system_and_keeps_all_else() {
-        let list = Accepted::default();
+        let list = List::default();
         let page = format!(
             "a\n<!-- figures of shop -->\nstale\n{END}\n<!-- figures of desk -->\nkept\n{END}\n"
         );
-        let filled = list.figures_in(&page, "shop").unwrap();
+        let filled = figures_in(&list, &page, "shop").unwrap();
         assert!(
             filled.starts_with("a\n") && filled.contains("| kind |") && filled.contains("kept")
         );
         assert!(!filled.contains("stale"), "{filled}");
-        assert_eq!(list.figures_in(&filled, "shop").unwrap(), filled);
+        assert_eq!(figures_in(&list, &filled, "shop").unwrap(), filled);
         assert!(
-            list.figures_in(&page, "mill")
+            figures_in(&list, &page, "mill")
                 .unwrap_err()
                 .contains("figures of mill")
         );

@@ -8,7 +8,7 @@ use crate::gherkin::Scenario;
 use crate::history::hex;
 
 /// A short digest of a scenario's name and steps; its place, comments and layout do not count.
-pub(super) fn fingerprint(scenario: &Scenario) -> String {
+pub fn fingerprint(scenario: &Scenario) -> String {
     let mut digest = Sha256::new();
     let mut add = |text: &str| {
         digest.update(text);

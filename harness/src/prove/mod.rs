@@ -12,7 +12,6 @@
 //!                                                        └─ no ─▶ the others, several variants at once
 //! ```
 
-mod accepted;
 mod answer;
 mod claim;
 mod control;
@@ -21,8 +20,8 @@ mod defect;
 mod figures;
 mod fingerprint;
 mod found;
+pub mod gate;
 mod meant;
-mod merge;
 mod page;
 mod results;
 mod runner;
@@ -33,12 +32,11 @@ mod unused;
 mod variant;
 mod wire;
 
-pub use accepted::Accepted;
 pub use answer::Answer;
 pub use course::{Course, Progress, ProveError, Request, known, prove};
-pub use fingerprint::of_manifest;
+pub use figures::figures_in;
+pub use fingerprint::{fingerprint, of_manifest};
 pub use found::{Found, Seen};
-pub use merge::{MergeError, merge};
 pub use results::{Results, Tried, VariantResult};
 pub use unused::unused;
 pub use variant::{Made, Mark, Variant, VariantKind};

@@ -62,20 +62,9 @@ pub(super) fn page(results: &Results) -> String {
     page
 }
 
-/// A text as it stands in HTML, also within quotes.
+/// Escapes text for an element or a double-quoted attribute.
 fn escaped(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&#39;"),
-            other => escaped.push(other),
-        }
-    }
-    escaped
+    crate::escape::html(text).replace('"', "&quot;")
 }
 
 /// The scenarios that anything was tried with, numbered in the order of their places.
@@ -270,7 +259,6 @@ mod tests {
             system: "a<b".to_owned(),
             green: 2,
             scenarios: 2,
-            shard: None,
             variants: vec![VariantResult {
                 kind: VariantKind::Wire,
                 name: "the worker repeats".to_owned(),

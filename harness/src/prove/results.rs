@@ -1,6 +1,5 @@
 //! What was found, as a file that programs read.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::found::Seen;
 use super::page;
 use super::variant::{Mark, Variant, VariantKind};
-use crate::private_dir::create_output_dir;
-use crate::redact::{printable, redactor};
+use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
+use crate::redact::printable;
 
-pub(super) const FILE: &str = "prove.json";
+const FILE: &str = "prove.json";
 const PAGE: &str = "report.html";
 /// A system that never comes to rest does so in every scenario: after so many no other is
 /// tried.
@@ -25,7 +24,6 @@ pub struct Tried {
     pub scenario: String,
     pub name: String,
     /// A digest of the scenario as it was then.
-    #[serde(default)]
     pub fingerprint: String,
     /// What it makes of the variant.
     pub mark: Mark,
@@ -59,16 +57,13 @@ pub struct VariantResult {
 }
 
 /// All that was found.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Results {
     pub system: String,
     /// How many scenarios are green as they are.
     pub green: usize,
     /// Of how many.
     pub scenarios: usize,
-    /// Which share of the variants was tried, and of how many; none: all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shard: Option<(u32, u32)>,
     /// What became of each variant.
     pub variants: Vec<VariantResult>,
     /// The wire mutants that turned out to be none: their calls have no text to alter.
@@ -87,14 +82,33 @@ impl Results {
     ///
     /// # Errors
     /// When they cannot be written.
-    pub fn write(&self, directory: &Path) -> std::io::Result<PathBuf> {
-        create_output_dir(directory)?;
+    pub fn write(&self, directory: &Path) -> Result<PathBuf, FileError> {
         let path = directory.join(FILE);
-        let mut text = serde_json::to_string_pretty(self).map_err(std::io::Error::other)?;
-        text.push('\n');
-        fs::write(&path, &*redactor().json(&text))?;
-        fs::write(directory.join(PAGE), printable(&page::page(self)))?;
+        write_redacted_json(&path, self)?;
+        write_file(&directory.join(PAGE), &printable(&page::page(self)))?;
         Ok(path)
+    }
+
+    /// Combines the results in these run directories. The time is that of the slowest shard.
+    ///
+    /// # Errors
+    /// If one cannot be read.
+    pub fn merge(runs: &[&Path]) -> Result<Self, FileError> {
+        let mut merged = Self::default();
+        for run in runs {
+            let shard: Self = read_json(&run.join(FILE))?;
+            merged.system = shard.system;
+            merged.green = merged.green.max(shard.green);
+            merged.scenarios = merged.scenarios.max(shard.scenarios);
+            merged.took = merged.took.max(shard.took);
+            merged.variants.extend(shard.variants);
+            merged.textless.extend(shard.textless);
+            if merged.unused.is_empty() {
+                merged.unused = shard.unused;
+            }
+        }
+        merged.variants.sort_by_key(|it| (it.kind, it.name.clone()));
+        Ok(merged)
     }
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::seen::Seen;
 use super::writing;
-use crate::explore::{Mark, Order, rehearse};
+use crate::explore::{Mark, Order, Trial, rehearse_both};
+use crate::gherkin::{Interrupt, RunInfo};
 use crate::ids::MessageName;
 use crate::manifest::{Editor, Manifest, ManifestError};
 use crate::rehearsal::{Environment, RehearsalError, Title};
@@ -39,16 +40,6 @@ pub enum Step {
     Again,
     /// Nothing more is missing.
     Done,
-}
-
-/// What a watch needs to know.
-pub struct Watch {
-    /// The run that it belongs to.
-    pub run: String,
-    /// Where histories go.
-    pub directory: PathBuf,
-    /// Every random choice comes from it.
-    pub seed: u64,
 }
 
 impl Recording {
@@ -177,41 +168,38 @@ impl Recording {
     }
 }
 
-/// Two rehearsals without faults.
+/// Runs two rehearsals without faults. Returns `None` if they are interrupted.
 ///
 /// # Errors
 /// When the system cannot be run at all.
-pub async fn watch(
+pub fn watch(
     environment: &Arc<Environment>,
-    watch: &Watch,
-) -> Result<Vec<Seen>, RehearsalError> {
+    run: &RunInfo,
+    interrupt: &Interrupt,
+) -> Result<Option<Vec<Seen>>, RehearsalError> {
     let order = |number: usize| Order {
         title: Title {
-            run: watch.run.clone(),
+            run: run.id.to_string(),
             scenario: "no fault".to_owned(),
             place: format!("recording {}", number + 1),
-            seed: watch.seed,
+            seed: run.seed,
             real_time: false,
         },
         messages: Recording::submitted(environment.manifest()),
         kinds: Recording::of_other_kinds(environment.manifest()),
         lingers: Box::new(|_, _| false),
-        turn: None,
         faults: Vec::new(),
         offset: OFFSETS[number],
-        directory: watch.directory.join(format!("recording-{}", number + 1)),
+        directory: run.directory.join(format!("recording-{}", number + 1)),
         instances: Vec::new(),
         recorded: true,
         rest: None,
     };
-    let (first, second) = futures::join!(
-        rehearse(environment, order(0)),
-        rehearse(environment, order(1))
-    );
-    let seen = [first?, second?].map(|trial| {
+    let trials = rehearse_both(environment, [order(0), order(1)], interrupt)?;
+    let seen = |trial: Trial| {
         let (mark, reasons) = Mark::of(&trial, &[]);
         let (calls, known) = trial.recording;
         Seen::new(calls, known, mark, reasons)
-    });
-    Ok(seen.into())
+    };
+    Ok(trials.map(|trials| trials.map(seen).into()))
 }

@@ -22,6 +22,6 @@ mod stages;
 mod timers;
 mod writing;
 
-pub use course::{Recording, Step, Watch, watch};
+pub use course::{Recording, Step, watch};
 pub use seen::Seen;
 pub use sites::table;

@@ -54,7 +54,7 @@ fn options_of_every_command_are_heard_from_the_environment() {
 fn the_list_of_proved_variants_stands_beside_the_manifest() {
     let elsewhere = TempDir::new().unwrap();
     let manifest = repository().join("harness/tests/fixtures/judge/rehearsal.yaml");
-    let beside = manifest.with_file_name("rehearsal-proved.json");
+    let beside = manifest.with_file_name("features/rehearsal-proved.json");
     let given = ["prove", "--manifest", manifest.to_str().unwrap(), "--check"];
     let done = rehearse(elsewhere.path(), &given, &[]);
     let told = String::from_utf8_lossy(&done.stderr).into_owned();

@@ -249,3 +249,31 @@ fn a_report_that_cannot_be_written_is_the_harnesss_failure() {
     assert!(done.err.contains("cannot write the report"), "{}", done.err);
     assert!(done.out.contains("1 passed, 0 failed"));
 }
+
+#[test]
+fn merged_shards_have_all_scenarios_and_the_worst_verdict() {
+    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
+    let shard = |name: &str, options: &[&str]| {
+        let reports = format!("DIR/{name}");
+        let common = ["--manifest", "DIR/rehearsal.yaml", "--reports", &reports];
+        workshop.rehearse(&[&common, options].concat());
+        format!("{reports}/latest")
+    };
+    let (first, second) = (
+        shard("a", &["--shard", "1/2"]),
+        shard("b", &["--shard", "2/2"]),
+    );
+    let foreign = shard("c", &["--shard", "2/2", "--tags", "not @fast"]);
+    let merge = |runs: &[&str]| {
+        let words = [&["merge", "--reports", "DIR/reports"], runs].concat();
+        workshop.rehearse(&words).exit
+    };
+    assert_eq!(merge(&[&first]), Exit::Invalid);
+    assert_eq!(merge(&[&first, &second, &second]), Exit::Invalid);
+    assert_eq!(merge(&[&first, &foreign]), Exit::Invalid);
+    assert_eq!(merge(&[&second, &first]), Exit::Failed);
+    let summary: serde_json::Value =
+        serde_json::from_str(&workshop.report("summary.json")).unwrap();
+    let counts = serde_json::json!({ "error": 1, "failed": 1, "passed": 2 });
+    assert_eq!(summary["counts"], counts);
+}

@@ -241,6 +241,12 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
         "{}",
         said(&merged)
     );
+    let twice = system.rehearse(&["merge", &first, &first, &second]);
+    assert_eq!(twice.status.code(), Some(2), "{}", said(&twice));
+    for gate in ["--accept", "--check"] {
+        let done = system.rehearse(&["merge", &first, &second, gate]);
+        assert_eq!(done.status.code(), Some(0), "{}", said(&done));
+    }
     let other = system.rehearse(&["explore", "--resume", &first, "--effect", "refused"]);
     assert_eq!(other.status.code(), Some(2), "{}", said(&other));
     let resumed = system.rehearse(&["explore", "--resume", &first]);

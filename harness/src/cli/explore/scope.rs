@@ -2,19 +2,19 @@
 //! would drop what it has found.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches as _};
 use serde::{Deserialize, Serialize};
 
-use super::{ExploreArguments, Halt, reports_of, run_directory};
+use super::{ExploreArguments, Halt};
+use crate::accepted::{Accepted, read_json, write_json};
+use crate::explore::gate::PointKind;
 use crate::explore::{Request, Strike, read_outcomes};
-use crate::gherkin::RunOptions;
+use crate::gherkin::{RunInfo, RunOptions};
 use crate::ids::{MessageName, RoleName};
 use crate::manifest::{Manifest, nearest};
-use crate::private_dir::create_output_dir;
 
 const FILE: &str = "options.json";
 
@@ -57,7 +57,7 @@ pub(super) struct Scope {
     /// Every random choice comes from it
     #[arg(long, value_name = "N",
         value_parser = crate::cli::figure::whole, default_value_t = 1)]
-    seed: u64,
+    pub(super) seed: u64,
 }
 
 /// How often a fault strikes.
@@ -70,27 +70,27 @@ enum Often {
 
 impl Scope {
     pub(super) fn keep(&self, run: &Path) -> Result<(), Halt> {
-        let text = serde_json::to_string(self).expect("options are plain data");
-        create_output_dir(run)
-            .and_then(|()| fs::write(run.join(FILE), text))
-            .map_err(|error| {
-                Halt::broken(miette::miette!(
-                    "cannot write to {}: {error}",
-                    run.display()
-                ))
-            })
+        write_json(&run.join(FILE), self).map_err(Halt::broken)
+    }
+
+    pub(super) fn read(run: &Path) -> Result<Self, Halt> {
+        read_json(&run.join(FILE)).map_err(Halt::invalid)
+    }
+
+    /// The accepted results of the effects and processes that these options select.
+    pub(super) fn select(&self, all: &Accepted<PointKind>) -> Result<Accepted<PointKind>, Halt> {
+        let effects = strikes(self)?;
+        let processes: Vec<RoleName> = self.process.iter().map(|it| it.as_str().into()).collect();
+        let mut selected = all.clone();
+        selected
+            .results
+            .retain(|_, entry| entry.kind.is_selected(&effects, &processes));
+        Ok(selected)
     }
 
     /// Those of an earlier run, unless these contradict them. Only its time may be another.
     pub(super) fn resumed(&self, run: &Path) -> Result<Self, Halt> {
-        let path = run.join(FILE);
-        let read = fs::read(&path).and_then(|text| Ok(serde_json::from_slice::<Self>(&text)?));
-        let earlier = read.map_err(|error| {
-            Halt::invalid(miette::miette!(
-                "--resume: cannot read {}: {error}",
-                path.display()
-            ))
-        })?;
+        let earlier = Self::read(run)?;
         let none = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
         let usual = Self::from_arg_matches(&none).expect("each option has a default");
         let is = |other: &Self| {
@@ -104,7 +104,7 @@ impl Scope {
             return Err(Halt::invalid(miette::miette!(
                 help = "leave them out: the run's own are taken",
                 "--resume: the run had other options, see {}",
-                path.display()
+                run.join(FILE).display()
             )));
         }
         let until = self.until.clone().or(earlier.until.clone());
@@ -117,8 +117,7 @@ pub(super) fn request(
     arguments: &ExploreArguments,
     scope: &Scope,
     manifest: &Manifest,
-    run: &str,
-    directory: PathBuf,
+    run: &RunInfo,
 ) -> Result<Request, Halt> {
     let (strikes, processes) = (strikes(scope)?, processes(scope, manifest)?);
     let until = scope.until.as_deref().map(|written| {
@@ -144,11 +143,11 @@ pub(super) fn request(
     }
     let done = match &arguments.resume {
         None => BTreeMap::new(),
-        Some(run) => read_outcomes(&run_directory(run, &reports_of(arguments)))
+        Some(run) => read_outcomes(&arguments.system.run_directory(run))
             .map_err(|error| Halt::invalid(miette::miette!("--resume: {error}")))?,
     };
     Ok(Request {
-        run: run.to_owned(),
+        run: run.id.to_string(),
         messages,
         of: MessageName::new(scope.of.as_str()),
         processes,
@@ -163,7 +162,7 @@ pub(super) fn request(
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
         shard: arguments.shard,
         seed: scope.seed,
-        directory,
+        directory: run.directory.clone(),
         done,
     })
 }

@@ -92,7 +92,7 @@ impl FromStr for TagExpression {
 }
 
 /// The `number`-th of `of` shares: `2/3`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Shard {
     /// Which, from 1.
     pub number: usize,

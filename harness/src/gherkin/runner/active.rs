@@ -2,7 +2,6 @@
 //! thread is blocked can be given up.
 
 use std::collections::BTreeMap;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::event::{RunEvent, ScenarioId};
@@ -14,9 +13,6 @@ use super::project::Limits;
 use super::thread;
 use crate::gherkin::Exit;
 
-/// How many may linger for each that runs: each has a deployment of its own.
-const LINGERING: usize = 3;
-
 /// The scenarios that run now.
 pub(super) struct Active {
     limits: Limits,
@@ -24,7 +20,6 @@ pub(super) struct Active {
 }
 
 struct Running {
-    thread: JoinHandle<()>,
     begun: Instant,
     /// What it does, and until when it must have done something else.
     phase: String,
@@ -33,8 +28,6 @@ struct Running {
     /// What would be reported if its thread never answered again.
     so_far: ScenarioOutcome,
     step: Option<usize>,
-    /// Whether it does nothing any more but be watched.
-    lingers: bool,
 }
 
 impl Active {
@@ -45,35 +38,15 @@ impl Active {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty()
-    }
-
-    /// Whether another may begin beside those that run: whoever lingers takes no place,
-    /// as long as they are not too many for the `most` places that there may ever be.
-    pub(super) fn has_room(&self, places: usize, most: usize) -> bool {
-        let lingering = self.running.values().filter(|one| one.lingers).count();
-        let at_work = self.running.len() - lingering;
-        at_work < places && lingering < most.saturating_mul(LINGERING)
-    }
-
-    pub(super) fn linger(&mut self, scenario: ScenarioId) {
-        if let Some(running) = self.running.get_mut(&scenario) {
-            running.lingers = true;
-        }
-    }
-
-    pub(super) fn enter<W>(&mut self, scenario: &Planned<W>, thread: JoinHandle<()>) {
+    pub(super) fn enter<W>(&mut self, scenario: &Planned<W>) {
         let now = Instant::now();
         let running = Running {
-            thread,
             begun: now,
             phase: "opening".to_owned(),
             until: now + self.limits.scenario + self.limits.grace,
             interrupted: false,
             so_far: ScenarioOutcome::begun(thread::steps(scenario)),
             step: None,
-            lingers: false,
         };
         self.running.insert(scenario.info.id, running);
     }
@@ -112,15 +85,8 @@ impl Active {
         }
     }
 
-    /// A scenario is over by itself. Whether it still ran; one that was abandoned has
-    /// its report already.
-    pub(super) fn leave(&mut self, scenario: ScenarioId) -> bool {
-        let Some(running) = self.running.remove(&scenario) else {
-            return false;
-        };
-        // It has nothing left to do; a panic on its way out was reported by its hook.
-        let _ = running.thread.join();
-        true
+    pub(super) fn leave(&mut self, scenario: ScenarioId) {
+        self.running.remove(&scenario);
     }
 
     /// Gives up the scenarios that should have ended what they do long ago.

@@ -111,11 +111,8 @@ pub(crate) enum Message {
         what: String,
         within: Duration,
     },
-    /// A scenario did all it had to do, and is watched: another may begin.
-    Lingers { scenario: ScenarioId },
-    /// A scenario is over; its thread is about to end.
-    Done {
-        scenario: ScenarioId,
-        outcome: Box<ScenarioOutcome>,
-    },
+    /// The job with this number only waits from now on, so another may start.
+    Released(usize),
+    /// The thread of the job with this number is about to end.
+    Exited(usize),
 }

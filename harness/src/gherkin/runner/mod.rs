@@ -16,22 +16,22 @@ pub(super) mod outcome;
 pub(super) mod plan;
 pub(super) mod project;
 pub(super) mod run_id;
+pub(super) mod scheduler;
 mod thread;
 pub(super) mod world;
 
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use self::active::Active;
 use self::event::{Message, RunEvent, RunResult, ScenarioId};
-use self::idle::Idleness;
 use self::interrupt::Interrupt;
 use self::outcome::{Evidence, ScenarioOutcome};
 use self::plan::Plan;
 use self::project::{Limits, Project, Shared};
+use self::scheduler::{Scheduler, TICK};
 use self::world::{Context, Notes, RunInfo};
 use crate::gherkin::Exit;
 use crate::private_dir::create_output_dir;
@@ -87,8 +87,6 @@ impl RunOptions {
     }
 }
 
-const TICK: Duration = Duration::from_millis(100);
-
 /// Runs a plan and tells a listener all that happens.
 pub fn rehearse<P: Project>(
     project: &Arc<P>,
@@ -98,50 +96,39 @@ pub fn rehearse<P: Project>(
     interrupt: &Interrupt,
     listener: &mut dyn Listener,
 ) -> RunResult {
-    keep_places_of_panics();
     // The first report that cannot be written shows the error with its path.
     let _ = create_output_dir(&run.directory);
-    let (to, messages) = channel();
-    let mut course = Dispatcher {
-        begun: Instant::now(),
-        limits: options.limits,
-        fail_fast: options.fail_fast,
-        interrupt: interrupt.clone(),
-        listener,
-        messages,
-        told_interrupt: false,
-        evidence: Vec::new(),
-        remarks: Vec::new(),
-        outcomes: vec![None; plan.scenarios.len()],
-    };
-    course.tell(&RunEvent::RunStarted {
+    let mut dispatcher = Dispatcher::new(options, interrupt, listener);
+    dispatcher.outcomes = vec![None; plan.scenarios.len()];
+    dispatcher.tell(&RunEvent::RunStarted {
         run: Arc::clone(run),
         scenarios: plan.infos().cloned().collect(),
         jobs: options.jobs.get(),
     });
-    match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-    {
-        Ok(runtime) => {
-            if let Some(shared) = course.prepare(&runtime, project, run, &to) {
-                let shared = Arc::new(shared);
-                course.perform(plan, run, &shared, options, &to);
-                if !interrupt.is_raised() {
-                    course.remarks = project.remarks(run, &shared);
-                }
-                course.finish(&runtime, project, shared);
-            }
-            runtime.shutdown_timeout(options.limits.grace);
+    dispatcher.with_shared(project, run, |dispatcher, shared| {
+        dispatcher.perform(plan, run, shared);
+        if !interrupt.is_raised() {
+            dispatcher.remarks = project.remarks(run, shared);
         }
-        Err(error) => {
-            course.evidence.push(Evidence::new(
-                Exit::Broken,
-                format!("cannot start threads: {error}"),
-            ));
-        }
-    }
-    course.end(plan, run)
+    });
+    dispatcher.end(plan, run)
+}
+
+/// Prepares a project, calls `work` with the shared servers, and always finishes the project.
+///
+/// Returns the result of `work` and the first failure to prepare or finish. The result is `None`
+/// if preparing failed or was interrupted.
+pub fn with_shared<P: Project, T>(
+    project: &Arc<P>,
+    run: &Arc<RunInfo>,
+    interrupt: &Interrupt,
+    work: impl FnOnce(&Shared<P>) -> T,
+) -> (Option<T>, Option<Evidence>) {
+    let mut silent = |_: &RunEvent| {};
+    let options = RunOptions::new(None, project.limits());
+    let mut dispatcher = Dispatcher::new(options, interrupt, &mut silent);
+    let result = dispatcher.with_shared(project, run, |_, shared| work(shared));
+    (result, dispatcher.evidence.into_iter().next())
 }
 
 struct Dispatcher<'a> {
@@ -150,14 +137,57 @@ struct Dispatcher<'a> {
     fail_fast: Option<NonZeroUsize>,
     interrupt: Interrupt,
     listener: &'a mut dyn Listener,
-    messages: Receiver<Message>,
+    scheduler: Scheduler<ScenarioOutcome>,
     told_interrupt: bool,
     evidence: Vec<Evidence>,
     remarks: Vec<String>,
     outcomes: Vec<Option<Arc<ScenarioOutcome>>>,
 }
 
-impl Dispatcher<'_> {
+impl<'a> Dispatcher<'a> {
+    fn new(options: RunOptions, interrupt: &Interrupt, listener: &'a mut dyn Listener) -> Self {
+        keep_places_of_panics();
+        Self {
+            begun: Instant::now(),
+            limits: options.limits,
+            fail_fast: options.fail_fast,
+            interrupt: interrupt.clone(),
+            listener,
+            scheduler: Scheduler::new(options.jobs, options.spare),
+            told_interrupt: false,
+            evidence: Vec::new(),
+            remarks: Vec::new(),
+            outcomes: Vec::new(),
+        }
+    }
+
+    fn with_shared<P: Project, T>(
+        &mut self,
+        project: &Arc<P>,
+        run: &Arc<RunInfo>,
+        work: impl FnOnce(&mut Self, &Arc<Shared<P>>) -> T,
+    ) -> Option<T> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build();
+        let runtime = match runtime {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                let message = format!("cannot start threads: {error}");
+                self.evidence.push(Evidence::new(Exit::Broken, message));
+                return None;
+            }
+        };
+        let result = self.prepare(&runtime, project, run).map(|shared| {
+            let shared = Arc::new(shared);
+            let result = work(self, &shared);
+            self.finish(&runtime, project, shared);
+            result
+        });
+        runtime.shutdown_timeout(self.limits.grace);
+        result
+    }
+
     fn tell(&mut self, event: &RunEvent) {
         let mut event = event.clone();
         if let RunEvent::RunNote { text }
@@ -170,18 +200,16 @@ impl Dispatcher<'_> {
     }
 
     /// The next message, or nothing if none came for a moment.
-    fn next(&mut self) -> Option<Message> {
+    fn next(&mut self, timeout: Duration) -> Option<Message> {
         if self.interrupt.is_raised() && !self.told_interrupt {
             self.told_interrupt = true;
             self.tell(&RunEvent::Interrupted);
         }
-        match self.messages.recv_timeout(TICK) {
-            Ok(message) => Some(message),
-            Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-                self.listener.tick();
-                None
-            }
+        let message = self.scheduler.receive(timeout);
+        if message.is_none() {
+            self.listener.tick();
         }
+        message
     }
 
     fn prepare<P: Project>(
@@ -189,12 +217,11 @@ impl Dispatcher<'_> {
         runtime: &tokio::runtime::Runtime,
         project: &Arc<P>,
         run: &Arc<RunInfo>,
-        to: &Sender<Message>,
     ) -> Option<Shared<P>> {
         let (project, run) = (Arc::clone(project), Arc::clone(run));
         let notes = Notes {
             scenario: None,
-            to: to.clone(),
+            to: self.scheduler.sender(),
         };
         let interrupt = self.interrupt.clone();
         let prepared = self.aside(runtime, "prepare", None, async move {
@@ -260,7 +287,10 @@ impl Dispatcher<'_> {
         let begun = Instant::now();
         let mut urgent_since = None;
         while !thread.is_finished() {
-            self.pass_on();
+            // A short timeout, so that the end of the thread is noticed at once.
+            if let Some(Message::Event(event)) = self.next(Duration::from_millis(5)) {
+                self.tell(&event);
+            }
             if limit.is_some_and(|limit| begun.elapsed() > limit + self.limits.grace) {
                 let limit = limit.unwrap_or_default();
                 let message = format!("the run's {what} did not end within {limit:?}");
@@ -286,23 +316,8 @@ impl Dispatcher<'_> {
         }
     }
 
-    fn pass_on(&mut self) {
-        // Short, so that the end of what is awaited is seen at once.
-        match self.messages.recv_timeout(Duration::from_millis(5)) {
-            Ok(Message::Event(event)) => self.tell(&event),
-            Ok(_) => {}
-            Err(_) => {
-                if self.interrupt.is_raised() && !self.told_interrupt {
-                    self.told_interrupt = true;
-                    self.tell(&RunEvent::Interrupted);
-                }
-                self.listener.tick();
-            }
-        }
-    }
-
     fn drain(&mut self) {
-        while let Ok(message) = self.messages.try_recv() {
+        while let Some(message) = self.scheduler.receive(Duration::ZERO) {
             if let Message::Event(event) = message {
                 self.tell(&event);
             }
@@ -314,19 +329,11 @@ impl Dispatcher<'_> {
         plan: &Plan<W>,
         run: &Arc<RunInfo>,
         shared: &Arc<W::Shared>,
-        options: RunOptions,
-        to: &Sender<Message>,
     ) {
         let mut waiting = plan.scenarios.iter();
         let mut active = Active::new(self.limits);
-        let mut idleness = Idleness::new();
-        let mut has_room = |active: &Active| {
-            let jobs = options.jobs.get();
-            let most = jobs.saturating_add(options.spare);
-            active.has_room(if idleness.has_room() { most } else { jobs }, most)
-        };
         loop {
-            while has_room(&active) && !self.interrupt.is_raised() && !self.is_enough() {
+            while self.scheduler.has_room() && !self.interrupt.is_raised() && !self.is_enough() {
                 let Some(scenario) = waiting.next() else {
                     break;
                 };
@@ -336,16 +343,22 @@ impl Dispatcher<'_> {
                     directory: run.directory.join(scenario.info.slug()),
                     notes: Notes {
                         scenario: Some(scenario.info.id),
-                        to: to.clone(),
+                        to: self.scheduler.sender(),
                     },
                     interrupt: self.interrupt.clone(),
                 };
                 self.tell(&RunEvent::ScenarioStarted {
                     scenario: scenario.info.id,
                 });
-                let spawned = thread::spawn(scenario, context, self.limits, to.clone());
+                let (planned, limits) = (Arc::clone(scenario), self.limits);
+                let info = &scenario.info;
+                let spawned = self
+                    .scheduler
+                    .spawn(info.id.0, info.selector(), move |slot| {
+                        thread::run(&planned, &context, limits, slot)
+                    });
                 match spawned {
-                    Ok(handle) => active.enter(scenario, handle),
+                    Ok(()) => active.enter(scenario),
                     Err(error) => {
                         let mut outcome = ScenarioOutcome::begun(thread::steps(scenario));
                         outcome.add(Evidence::new(
@@ -356,23 +369,26 @@ impl Dispatcher<'_> {
                     }
                 }
             }
-            if active.is_empty() {
+            if self.scheduler.is_empty() {
                 return;
             }
-            match self.next() {
+            match self.next(TICK) {
                 Some(Message::Event(event)) if active.follow(&event) => self.tell(&event),
                 Some(Message::Phase {
                     scenario,
                     what,
                     within,
                 }) => active.phase(scenario, what, within),
-                Some(Message::Lingers { scenario }) => active.linger(scenario),
-                Some(Message::Done { scenario, outcome }) if active.leave(scenario) => {
-                    self.ended(scenario, *outcome);
+                Some(Message::Exited(id)) => {
+                    active.leave(ScenarioId(id));
+                    if let Some(outcome) = self.scheduler.join(id) {
+                        self.ended(ScenarioId(id), outcome);
+                    }
                 }
-                Some(Message::Event(_) | Message::Done { .. }) | None => {}
+                Some(Message::Event(_) | Message::Released(_)) | None => {}
             }
             for (scenario, outcome) in active.abandon_blocked(&self.interrupt) {
+                self.scheduler.abandon(scenario.0);
                 self.ended(scenario, outcome);
             }
         }

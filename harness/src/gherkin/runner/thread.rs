@@ -3,9 +3,7 @@
 
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::event::{Message, RunEvent, ScenarioId};
@@ -13,6 +11,7 @@ use super::guard::{self, Ended, guarded};
 use super::outcome::{Closing, Evidence, ScenarioOutcome, StepRecord};
 use super::plan::Planned;
 use super::project::Limits;
+use super::scheduler::{Slot, block_on};
 use super::world::{Context, World};
 use crate::gherkin::Exit;
 use crate::gherkin::Inputs;
@@ -29,54 +28,44 @@ pub(super) fn steps<W>(scenario: &Planned<W>) -> Vec<StepRecord> {
     steps.map(record).collect()
 }
 
-pub(super) fn spawn<W: World>(
-    scenario: &Arc<Planned<W>>,
-    context: Context<W::Shared>,
+/// Runs a scenario on the current thread.
+pub(super) fn run<W: World>(
+    scenario: &Planned<W>,
+    context: &Context<W::Shared>,
     limits: Limits,
-    to: Sender<Message>,
-) -> io::Result<JoinHandle<()>> {
-    let scenario = Arc::clone(scenario);
-    std::thread::Builder::new()
-        .name(scenario.info.selector())
-        .spawn(move || {
-            let id = scenario.info.id;
-            let begun = Instant::now();
-            let outcome = ScenarioOutcome::begun(steps(&scenario));
-            let mut act = Act {
-                scenario: &scenario,
-                limits,
-                to: &to,
-                begun,
-                lingered: Duration::ZERO,
-                outcome,
-            };
-            let (result, _) = guard::watching(|| {
-                let result = std::panic::catch_unwind(AssertUnwindSafe(|| act.run(&context)));
-                result.map_err(|panic| guard::describe(&*panic, &guard::panics(), "the scenario"))
-            });
-            let problem = match result {
-                Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(format!("cannot start a runtime: {error}")),
-                Err(panic) => Some(panic),
-            };
-            if let Some(problem) = problem {
-                act.outcome.add(Evidence::new(Exit::Broken, problem));
-            }
-            act.outcome.took = begun.elapsed().saturating_sub(act.lingered);
-            let outcome = Box::new(act.outcome);
-            // The context holds a share of the run's things; it goes first.
-            drop(context);
-            let _ = to.send(Message::Done {
-                scenario: id,
-                outcome,
-            });
-        })
+    slot: &Slot,
+) -> ScenarioOutcome {
+    let begun = Instant::now();
+    let mut act = Act {
+        scenario,
+        limits,
+        to: &context.notes.to,
+        slot,
+        begun,
+        lingered: Duration::ZERO,
+        outcome: ScenarioOutcome::begun(steps(scenario)),
+    };
+    let (result, _) = guard::watching(|| {
+        let result = std::panic::catch_unwind(AssertUnwindSafe(|| act.run(context)));
+        result.map_err(|panic| guard::describe(&*panic, &guard::panics(), "the scenario"))
+    });
+    let problem = match result {
+        Ok(Ok(())) => None,
+        Ok(Err(error)) => Some(format!("cannot start a runtime: {error}")),
+        Err(panic) => Some(panic),
+    };
+    if let Some(problem) = problem {
+        act.outcome.add(Evidence::new(Exit::Broken, problem));
+    }
+    act.outcome.took = begun.elapsed().saturating_sub(act.lingered);
+    act.outcome
 }
 
 struct Act<'a, W> {
     scenario: &'a Planned<W>,
     limits: Limits,
     to: &'a Sender<Message>,
+    slot: &'a Slot,
     begun: Instant,
     /// How long it was watched after its end, which is no time of its own.
     lingered: Duration,
@@ -89,20 +78,14 @@ impl<W: World> Act<'_, W> {
     }
 
     fn run(&mut self, context: &Context<W::Shared>) -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let local = tokio::task::LocalSet::new();
-        local.block_on(&runtime, async {
+        block_on(async {
             if let Some(mut world) = self.open(context).await {
                 self.steps(&mut world, context).await;
                 self.settle(&mut world, context).await;
                 self.linger(&world, context).await;
                 self.close(&mut world, context).await;
             }
-        });
-        drop(local);
-        runtime.shutdown_background();
+        })?;
         self.stray_panics("a task of the scenario", None);
         Ok(())
     }
@@ -212,9 +195,7 @@ impl<W: World> Act<'_, W> {
             return;
         }
         self.phase("lingering", lingers);
-        let _ = self.to.send(Message::Lingers {
-            scenario: self.id(),
-        });
+        self.slot.release();
         let begun = Instant::now();
         let watching = tokio::time::sleep(lingers);
         let interrupted = context.interrupt.raised();

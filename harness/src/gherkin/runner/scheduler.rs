@@ -1,0 +1,241 @@
+//! Runs jobs in parallel, each on its own thread. Scenarios, crash points and recordings all
+//! go through this scheduler.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::num::NonZeroUsize;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::event::Message;
+use super::idle::Idleness;
+
+/// How many jobs may continue without a slot, per slot. Each still has a deployment.
+const MAX_RELEASED_PER_SLOT: usize = 3;
+
+/// How often interrupts and deadlines are checked while no message arrives.
+pub(super) const TICK: Duration = Duration::from_millis(100);
+
+/// Limits how many jobs run at once and collects their results.
+///
+/// Dropping the scheduler cancels the remaining jobs and waits for their threads.
+pub struct Scheduler<T> {
+    slots: NonZeroUsize,
+    spare: usize,
+    idleness: Idleness,
+    running: BTreeMap<usize, Job<T>>,
+    to: Sender<Message>,
+    messages: Receiver<Message>,
+    cancelled: watch::Sender<bool>,
+}
+
+struct Job<T> {
+    thread: JoinHandle<T>,
+    released: bool,
+}
+
+impl<T: Send + 'static> Scheduler<T> {
+    /// Runs `slots` jobs at a time, and up to `spare` more while a core is idle.
+    pub fn new(slots: NonZeroUsize, spare: usize) -> Self {
+        let (to, messages) = channel();
+        Self {
+            slots,
+            spare,
+            idleness: Idleness::new(),
+            running: BTreeMap::new(),
+            to,
+            messages,
+            cancelled: watch::Sender::new(false),
+        }
+    }
+
+    /// Runs jobs with distinct numbers and yields each result as it arrives, until all have
+    /// ended or `cancel` returns true. A job is taken from `jobs` only when it can start.
+    /// The result is an error if the job's thread could not be started.
+    pub fn run<J: FnOnce(&Slot) -> T + Send + 'static>(
+        mut self,
+        jobs: impl IntoIterator<Item = (usize, J)>,
+        cancel: impl Fn() -> bool,
+    ) -> impl Iterator<Item = (usize, io::Result<T>)> {
+        let mut jobs = jobs.into_iter().fuse();
+        std::iter::from_fn(move || {
+            while !cancel() {
+                while self.has_room()
+                    && let Some((id, job)) = jobs.next()
+                {
+                    if let Err(error) = self.spawn(id, "rehearsal".to_owned(), job) {
+                        return Some((id, Err(error)));
+                    }
+                }
+                if self.is_empty() {
+                    break;
+                }
+                if let Some(Message::Exited(id)) = self.receive(TICK) {
+                    return self.join(id).map(|result| (id, Ok(result)));
+                }
+            }
+            None
+        })
+    }
+
+    pub(super) fn sender(&self) -> Sender<Message> {
+        self.to.clone()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// Whether another job may start now.
+    pub(super) fn has_room(&mut self) -> bool {
+        let max = self.slots.get().saturating_add(self.spare);
+        let is_idle = self.idleness.has_room();
+        let slots = if is_idle { max } else { self.slots.get() };
+        let released = self.running.values().filter(|job| job.released).count();
+        self.running.len() - released < slots
+            && released < max.saturating_mul(MAX_RELEASED_PER_SLOT)
+    }
+
+    pub(super) fn spawn(
+        &mut self,
+        id: usize,
+        name: String,
+        job: impl FnOnce(&Slot) -> T + Send + 'static,
+    ) -> io::Result<()> {
+        let (to, cancelled) = (self.sender(), self.cancelled.subscribe());
+        let builder = std::thread::Builder::new().name(name);
+        let thread = builder.spawn(move || job(&Slot { id, to, cancelled }))?;
+        let released = false;
+        self.running.insert(id, Job { thread, released });
+        Ok(())
+    }
+
+    /// Returns the next message, or `None` if none arrives within `timeout`.
+    pub(super) fn receive(&mut self, timeout: Duration) -> Option<Message> {
+        let message = self.messages.recv_timeout(timeout).ok()?;
+        if let Message::Released(id) = &message
+            && let Some(job) = self.running.get_mut(id)
+        {
+            job.released = true;
+        }
+        Some(message)
+    }
+
+    /// Returns the result of a job that has exited, or `None` if it was abandoned. If the job
+    /// panicked, the panic continues on this thread.
+    pub(super) fn join(&mut self, id: usize) -> Option<T> {
+        let result = self.running.remove(&id)?.thread.join();
+        Some(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    }
+
+    /// Stops waiting for a job whose thread is blocked, and frees its slot.
+    pub(super) fn abandon(&mut self, id: usize) {
+        self.running.remove(&id);
+    }
+}
+
+impl<T> Drop for Scheduler<T> {
+    fn drop(&mut self) {
+        self.cancelled.send_replace(true);
+        // Scenarios do not watch for cancellation, so joining could delay a panic indefinitely.
+        if std::thread::panicking() {
+            return;
+        }
+        for job in std::mem::take(&mut self.running).into_values() {
+            let _ = job.thread.join();
+        }
+    }
+}
+
+/// A running job's handle to its scheduler.
+pub struct Slot {
+    id: usize,
+    to: Sender<Message>,
+    cancelled: watch::Receiver<bool>,
+}
+
+impl Slot {
+    /// Lets another job start while this one only waits.
+    pub fn release(&self) {
+        let _ = self.to.send(Message::Released(self.id));
+    }
+
+    /// Runs a future on a fresh runtime, and drops it if the job is cancelled.
+    ///
+    /// # Errors
+    /// If the runtime cannot be started or the job is cancelled.
+    pub fn block_on<F: Future>(&self, future: F) -> io::Result<F::Output> {
+        let mut cancelled = self.cancelled.clone();
+        block_on(async {
+            tokio::select! {
+                output = future => Ok(output),
+                _ = cancelled.wait_for(|cancelled| *cancelled) => {
+                    Err(io::ErrorKind::Interrupted.into())
+                }
+            }
+        })?
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let _ = self.to.send(Message::Exited(self.id));
+    }
+}
+
+/// Runs a future on a fresh runtime. Its tasks, files and sockets end with that runtime.
+pub(super) fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let output = tokio::task::LocalSet::new().block_on(&runtime, future);
+    runtime.shutdown_background();
+    Ok(output)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn a_released_slot_lets_the_next_job_start() {
+        let barrier = Arc::new(tokio::sync::Barrier::new(2));
+        let jobs = (0..2).map(|id| {
+            let barrier = Arc::clone(&barrier);
+            let job = move |slot: &Slot| {
+                slot.release();
+                let met = async { tokio::time::timeout(TICK * 600, barrier.wait()).await };
+                slot.block_on(met).unwrap().is_ok()
+            };
+            (id, job)
+        });
+        let results = Scheduler::new(NonZeroUsize::MIN, 0).run(jobs, || false);
+        let met: Vec<bool> = results.map(|(_, met)| met.unwrap()).collect();
+        assert_eq!(met, [true, true]);
+    }
+
+    #[test]
+    fn cancelling_ends_running_jobs_and_starts_no_more() {
+        let (started, ended) = (Arc::new(AtomicBool::new(false)), Arc::default());
+        let jobs = (0..2).map(|id| {
+            assert_eq!(id, 0, "the only slot is taken");
+            let (started, ended): (_, Arc<AtomicBool>) = (Arc::clone(&started), Arc::clone(&ended));
+            let job = move |slot: &Slot| {
+                started.store(true, Ordering::SeqCst);
+                let result = slot.block_on(std::future::pending::<()>());
+                ended.store(result.is_err(), Ordering::SeqCst);
+            };
+            (id, job)
+        });
+        let scheduler = Scheduler::new(NonZeroUsize::MIN, 0);
+        let results = scheduler.run(jobs, || started.load(Ordering::SeqCst));
+        assert_eq!(results.count(), 0);
+        assert!(ended.load(Ordering::SeqCst));
+    }
+}
