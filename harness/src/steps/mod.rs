@@ -10,6 +10,7 @@ mod consumption;
 mod durable;
 mod fault;
 mod figure;
+mod findings;
 mod foreign;
 mod instance;
 mod message;
