@@ -2,6 +2,8 @@
 //! and proves what was lost, repeated, blocked or wrongly given up.
 
 pub mod accepted;
+#[warn(missing_docs)]
+mod api;
 pub mod call;
 pub mod checkpoint;
 pub mod cli;
@@ -11,6 +13,7 @@ pub mod escape;
 pub mod explore;
 pub mod fault;
 pub mod gherkin;
+mod helper;
 pub mod history;
 pub mod ids;
 mod index;
@@ -27,6 +30,7 @@ pub mod record;
 pub mod redact;
 pub mod rehearsal;
 pub mod report;
+pub mod serve_queue;
 pub mod shape;
 pub mod shards;
 pub mod sql;
@@ -40,3 +44,5 @@ mod timeless;
 pub mod timeline;
 pub mod tls;
 pub mod url;
+
+pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Verdict};

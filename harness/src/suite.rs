@@ -1,19 +1,20 @@
 //! A team's suite: its manifest, with the phrases that its features may use and the
 //! world that each scenario runs in.
 
+use std::env;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use nix::unistd::Uid;
+
 use crate::dependency::postgres::Search;
 use crate::deployment::{DriverKind, Reexecute, Variables};
 use crate::gherkin::{self, Interrupt, Notes, Project, RunInfo, Shared, StepError, Vocabulary};
+use crate::helper::WATCHDOG;
 use crate::manifest::Manifest;
 use crate::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use crate::steps::{self, ScenarioWorld};
-
-/// The argument that makes the harness's own program a watchdog.
-pub(crate) const WATCHDOG: &str = "__watchdog";
 
 /// The variable that says how processes are run where no command line does.
 const DRIVER: &str = "REHEARSE_DRIVER";
@@ -33,6 +34,15 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// Describes this process, with `program` as the harness's own program.
+    pub fn with_program(program: PathBuf) -> Self {
+        Self {
+            ambient: env::vars_os().collect(),
+            state_root: env::temp_dir().join(format!("rehearsal-{}", Uid::current())),
+            program,
+        }
+    }
+
     /// How the harness's own program becomes a watchdog.
     pub(crate) fn watchdog(&self) -> Reexecute {
         let arguments = vec![OsString::from(WATCHDOG)];
@@ -47,6 +57,7 @@ impl Machine {
 pub struct Suite {
     manifest: Arc<Manifest>,
     machine: Machine,
+    custom_steps: fn() -> Vec<steps::Step>,
 }
 
 impl Suite {
@@ -55,6 +66,15 @@ impl Suite {
         Self {
             manifest: Arc::new(manifest),
             machine,
+            custom_steps: Vec::new,
+        }
+    }
+
+    /// Adds steps to the built-in ones.
+    pub(crate) fn with_steps(self, custom_steps: fn() -> Vec<steps::Step>) -> Self {
+        Self {
+            custom_steps,
+            ..self
         }
     }
 
@@ -73,107 +93,7 @@ impl Suite {
             _ => Ok(self.manifest.driver),
         }
     }
-}
 
-impl Project for Suite {
-    fn warnings(&self) -> Vec<String> {
-        let manifest = &self.manifest;
-        let mut warnings = manifest.remarks.clone();
-        warnings.extend(manifest.unclaimed_ends());
-        warnings.extend(manifest.vague_ends());
-        warnings
-    }
-
-    fn objections(&self) -> Vec<String> {
-        self.manifest.objections.clone()
-    }
-
-    fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
-        let profiles = self.manifest.profiles.iter().cloned();
-        profiles
-            .map(|profile| (profile.name, profile.options))
-            .collect()
-    }
-
-    type World = ScenarioWorld;
-
-    fn vocabulary(&self) -> Vocabulary<ScenarioWorld> {
-        steps::vocabulary(&self.manifest)
-    }
-
-    fn system(&self) -> String {
-        self.manifest.name.clone()
-    }
-
-    fn limits(&self) -> gherkin::Limits {
-        let limits = &self.manifest.limits;
-        gherkin::Limits {
-            step: limits.step,
-            scenario: limits.scenario,
-            // A scenario that passed is brought to rest once more when it is closed.
-            close: 2 * limits.quiet + gherkin::Limits::default().close,
-            ..gherkin::Limits::default()
-        }
-    }
-
-    fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
-        // What is wrong with the driver's name is said when the run is prepared.
-        let driver = self.driver(run).ok()?;
-        let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
-        let other = DriverKind::ALL.iter().copied().find(tagged)?;
-        (!tagged(&driver.name)).then(|| {
-            format!("it is tagged @{other}, and the driver is `{driver}`: add `--driver {other}`")
-        })
-    }
-
-    async fn prepare(
-        &self,
-        run: &Arc<RunInfo>,
-        notes: &Notes,
-        _: &Interrupt,
-    ) -> Result<Shared<Self>, StepError> {
-        let notes = notes.clone();
-        let tell = Arc::new(move |line: &str| notes.say(line));
-        self.environment(run, tell).await.map(Arc::new)
-    }
-
-    fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
-        let mut remarks = shared.inferred();
-        remarks.extend(crate::rehearsal::unjudged(&self.manifest));
-        // Of a selection it is no wonder.
-        if !run.whole {
-            return remarks;
-        }
-        let never = shared.never_passed();
-        if never.is_empty() {
-            return remarks;
-        }
-        let count = never.len();
-        let (were, are) = if count == 1 {
-            ("stage was", "is it")
-        } else {
-            ("stages were", "are they")
-        };
-        remarks.push(format!(
-            "{count} {were} passed by nobody in the whole run: {}; {are} written right, and is there a scenario that leads there?",
-            never.join(", ")
-        ));
-        remarks
-    }
-
-    async fn finish(&self, shared: Arc<Shared<Self>>) -> Result<(), StepError> {
-        let left = shared.close().await;
-        if left.is_empty() {
-            return Ok(());
-        }
-        Err(StepError::broken(format!(
-            "the run left something behind: {}",
-            left.join("; ")
-        )))
-    }
-}
-
-impl Suite {
     pub fn manifest(&self) -> &Arc<Manifest> {
         &self.manifest
     }
@@ -257,5 +177,103 @@ impl Suite {
                 Err(error)
             }
         }
+    }
+}
+
+impl Project for Suite {
+    fn warnings(&self) -> Vec<String> {
+        let manifest = &self.manifest;
+        let mut warnings = manifest.remarks.clone();
+        warnings.extend(manifest.unclaimed_ends());
+        warnings.extend(manifest.vague_ends());
+        warnings
+    }
+
+    fn objections(&self) -> Vec<String> {
+        self.manifest.objections.clone()
+    }
+
+    fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
+        let profiles = self.manifest.profiles.iter().cloned();
+        profiles
+            .map(|profile| (profile.name, profile.options))
+            .collect()
+    }
+
+    type World = ScenarioWorld;
+
+    fn vocabulary(&self) -> Vocabulary<ScenarioWorld> {
+        steps::vocabulary(&self.manifest, (self.custom_steps)())
+    }
+
+    fn system(&self) -> String {
+        self.manifest.name.clone()
+    }
+
+    fn limits(&self) -> gherkin::Limits {
+        let limits = &self.manifest.limits;
+        gherkin::Limits {
+            step: limits.step,
+            scenario: limits.scenario,
+            // A scenario that passed is brought to rest once more when it is closed.
+            close: 2 * limits.quiet + gherkin::Limits::default().close,
+            ..gherkin::Limits::default()
+        }
+    }
+
+    fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
+        // What is wrong with the driver's name is said when the run is prepared.
+        let driver = self.driver(run).ok()?;
+        let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
+        let other = DriverKind::ALL.iter().copied().find(tagged)?;
+        (!tagged(&driver.name)).then(|| {
+            format!("it is tagged @{other}, and the driver is `{driver}`: add `--driver {other}`")
+        })
+    }
+
+    async fn prepare(
+        &self,
+        run: &Arc<RunInfo>,
+        notes: &Notes,
+        _: &Interrupt,
+    ) -> Result<Shared<Self>, StepError> {
+        let notes = notes.clone();
+        let tell = Arc::new(move |line: &str| notes.say(line));
+        self.environment(run, tell).await.map(Arc::new)
+    }
+
+    fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
+        let mut remarks = shared.inferred();
+        remarks.extend(crate::rehearsal::unjudged(&self.manifest));
+        // Of a selection it is no wonder.
+        if !run.whole {
+            return remarks;
+        }
+        let never = shared.never_passed();
+        if never.is_empty() {
+            return remarks;
+        }
+        let count = never.len();
+        let (were, are) = if count == 1 {
+            ("stage was", "is it")
+        } else {
+            ("stages were", "are they")
+        };
+        remarks.push(format!(
+            "{count} {were} passed by nobody in the whole run: {}; {are} written right, and is there a scenario that leads there?",
+            never.join(", ")
+        ));
+        remarks
+    }
+
+    async fn finish(&self, shared: Arc<Shared<Self>>) -> Result<(), StepError> {
+        let left = shared.close().await;
+        if left.is_empty() {
+            return Ok(());
+        }
+        Err(StepError::broken(format!(
+            "the run left something behind: {}",
+            left.join("; ")
+        )))
     }
 }

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use rehearsal::test_target::{self, Target};
+use rehearsal::Harness;
 
 fn main() -> ExitCode {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let target = Target::new("rehearsals", root.join("features")).reports(root.join("reports"));
-    test_target::rehearse(&target, &root.join("rehearsal.yaml"))
+    Harness::new(root.join("rehearsal.yaml"))
+        .reports(root.join("reports"))
+        .run_features(root.join("features"))
 }

@@ -22,7 +22,6 @@ mod run;
 mod selection;
 mod serve;
 mod serve_database;
-pub mod serve_queue;
 mod show;
 mod steps;
 mod surroundings;
@@ -43,7 +42,7 @@ use crate::gherkin::{Evidence, Exit, Interrupt, Project, RunInfo, StepError, wit
 use crate::manifest::Manifest;
 use crate::rehearsal::Environment;
 use crate::suite::Suite;
-pub use rehearsals::{Rehearsals, watch_if_asked};
+pub use rehearsals::Rehearsals;
 
 /// What became of the queries of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]

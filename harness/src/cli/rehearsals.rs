@@ -3,19 +3,17 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::{env, io};
 
 use miette::Report;
-use nix::unistd::Uid;
 
 use super::{Application, Examination, Surroundings};
 use crate::dependency::postgres::{self, Search};
-use crate::deployment::{self, RunError, RunGuard, RunOptions, guard};
+use crate::deployment::{self, RunError, RunGuard, RunOptions};
 use crate::gherkin::{Exit, Interrupt, StepError, new_run_id};
 use crate::manifest::{Manifest, Provide};
 use crate::rehearsal::EnvironmentError;
-use crate::suite::{Machine, Suite, WATCHDOG};
+use crate::suite::{Machine, Suite};
 
 /// A manifest with as little as one can hold: phrases are the same with any.
 const NAMELESS: &str = "\
@@ -28,20 +26,6 @@ processes:
 messages:
   submit: { queue: queue/jobs, body: { id: \"${message.key}\" } }
 ";
-
-/// If this process was started as the watchdog of a run, is it, and says how it ends.
-/// Every program that rehearses calls this first: the watchdog is the program itself.
-pub fn watch_if_asked() -> Option<ExitCode> {
-    let mut arguments = env::args_os().skip(1);
-    if arguments.next()? != WATCHDOG {
-        return None;
-    }
-    let directory = PathBuf::from(arguments.next()?);
-    Some(match guard(io::stdin(), &directory) {
-        Ok(_) => ExitCode::SUCCESS,
-        Err(_) => ExitCode::FAILURE,
-    })
-}
 
 /// Rehearses whichever manifest it is given.
 pub struct Rehearsals {
@@ -65,14 +49,8 @@ impl Rehearsals {
 
     /// With the environment of this process and the `rehearse` at this place.
     pub fn with_program(program: PathBuf) -> Self {
-        let state_root = env::temp_dir().join(format!("rehearsal-{}", Uid::current()));
-        let ambient = env::vars_os().collect();
         Self {
-            machine: Machine {
-                ambient,
-                state_root,
-                program,
-            },
+            machine: Machine::with_program(program),
         }
     }
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 
 use super::serve_database::{self, ServeDatabase};
-use super::serve_queue::{self, ServeQueue};
 use super::{Application, Halt, Surroundings};
 use crate::gherkin::Exit;
+use crate::serve_queue::{self, ServeQueue};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ServeArguments {

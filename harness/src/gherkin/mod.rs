@@ -35,7 +35,7 @@ pub use runner::project::{Limits, ProfileOptions, Project, Shared};
 pub use runner::run_id::new_run_id;
 pub use runner::scheduler::{Scheduler, Slot};
 pub use runner::world::{Context, Notes, RunInfo, ScenarioInfo, World};
-pub use runner::{Listener, RunOptions, keep_places_of_panics, rehearse, with_shared};
+pub use runner::{Listener, RunOptions, claim_panic, keep_places_of_panics, rehearse, with_shared};
 pub use vocabulary::arguments::Arguments;
 pub use vocabulary::error::{VocabularyError, VocabularyErrors};
 pub(crate) use vocabulary::nearness::stem as word_stem;

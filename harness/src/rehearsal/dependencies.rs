@@ -249,6 +249,24 @@ impl Dependencies {
         place.map_or_else(String::new, |place| format!(" ({place})"))
     }
 
+    /// Runs a `select` and returns each row by column name.
+    pub(super) async fn select(
+        &self,
+        dependency: &DependencyName,
+        query: &str,
+    ) -> Result<Vec<Value>, DependencyError> {
+        let rows = self.texts(dependency, as_json(query).1).await?;
+        let parse = |row: &String| {
+            serde_json::from_str(row).map_err(|_| DependencyError::Shape {
+                dependency: dependency.clone(),
+                query: query.to_owned(),
+                expected: "rows that can be read as JSON",
+                seen: row.clone(),
+            })
+        };
+        rows.iter().map(parse).collect()
+    }
+
     /// Every table of a database with its rows.
     pub(super) async fn tables(
         &self,

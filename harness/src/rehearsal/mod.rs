@@ -316,6 +316,18 @@ impl Rehearsal {
         self.coordinator.faults().arm(fault)
     }
 
+    /// Runs a `select` on a database of the manifest, bypassing the proxies. Each row is a JSON object.
+    ///
+    /// # Errors
+    /// When the database rejects the query.
+    pub async fn select(
+        &self,
+        database: &DependencyName,
+        query: &str,
+    ) -> Result<Vec<serde_json::Value>, RehearsalError> {
+        Ok(self.dependencies.select(database, query).await?)
+    }
+
     /// Takes all faults back.
     pub fn disarm_all(&mut self) {
         self.coordinator.faults().disarm_all();

@@ -191,7 +191,8 @@ impl Plan {
         self.overrides.clone()
     }
 
-    pub(super) fn instances(&self, role: &RoleName, process: &Process) -> u32 {
+    /// How many instances of a role run.
+    pub fn instances(&self, role: &RoleName, process: &Process) -> u32 {
         self.instances
             .get(role)
             .copied()

@@ -57,13 +57,7 @@ pub(super) fn counted_at(
     arguments: &Arguments,
     table: Option<&Table>,
 ) -> Vec<DependencyName> {
-    let of_total = |name: &str| {
-        let witness = manifest
-            .totals
-            .get(name)
-            .and_then(|total| total.witness.as_ref());
-        witness.map_or_else(Vec::new, |witness| witness.add.clone())
-    };
+    let of_total = |name: &str| stages_of_total(manifest, name);
     let argument = |parameter: &str| {
         let (before, _) = phrase.split_once(parameter)?;
         Some(arguments.get::<String>(before.matches('{').count()))
@@ -91,6 +85,21 @@ pub(super) fn counted_at(
         },
         _ => Vec::new(),
     };
+    tried_at(manifest, &stages)
+}
+
+/// The dependencies at which a total counts calls that were only tried.
+pub(super) fn counted_by_total(manifest: &Manifest, total: &str) -> Vec<DependencyName> {
+    tried_at(manifest, &stages_of_total(manifest, total))
+}
+
+fn stages_of_total(manifest: &Manifest, name: &str) -> Vec<StageName> {
+    let total = manifest.totals.get(name);
+    let witness = total.and_then(|total| total.witness.as_ref());
+    witness.map_or_else(Vec::new, |witness| witness.add.clone())
+}
+
+fn tried_at(manifest: &Manifest, stages: &[StageName]) -> Vec<DependencyName> {
     let tried = |stage: &StageName| match &manifest.stages.get(stage)?.binding {
         Binding::Boundary {
             side: Side::Before,

@@ -184,7 +184,11 @@ fn reappears(
 }
 
 /// The stage, passed by this process.
-fn point(manifest: &Manifest, process: ProcessRef, stage: StageName) -> Result<Point, StepError> {
+pub(crate) fn point(
+    manifest: &Manifest,
+    process: ProcessRef,
+    stage: StageName,
+) -> Result<Point, StepError> {
     let ProcessRef { role, instance } = process;
     let owners = &manifest.stages[&stage].roles;
     if !owners.contains(&role) {
@@ -223,7 +227,7 @@ fn check_passes(manifest: &Manifest, role: &RoleName) -> StepResult {
 }
 
 /// A fault that suits the call that its stage is bound to.
-fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
+pub(crate) fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
     if let Point::Stage { stage, .. } = &fault.scope.point {
         check_effect(manifest, stage, &fault.effect)?;
         check_reach(manifest, stage, &fault)?;

@@ -14,14 +14,7 @@ pub(super) fn pack() -> Vec<Step> {
             .alias("the message {message}")
             .doc("Declares messages. They carry what the manifest lists first under `messages.kinds`.")
             .example("Given the messages M1 to M5")
-            .run(async |world: &mut ScenarioWorld, messages: Messages| {
-                let kinds = &world.manifest().messages.kinds;
-                let kind = kinds.keys().next().cloned().unwrap_or_default();
-                for message in &messages {
-                    world.plan("messages")?.declare(message, &kind);
-                }
-                Ok(())
-            }),
+            .run(declare),
         Phrase::given("{messages} carry/carries a {kind} content")
             .alias("{messages} carry/carries an {kind} content")
             .alias("{messages} is/are {kind}")
@@ -60,8 +53,22 @@ pub(super) fn pack() -> Vec<Step> {
             .known_as("submit send sent post posted enqueued")
             .doc("The client submits these messages, one after the other.")
             .example("When M1 and M2 are submitted")
-            .run(async |world: &mut ScenarioWorld, messages: Messages| submit(world, &messages, AtATime::Exactly(1)).await),
+            .run(submit_in_order),
     ]
+}
+
+#[expect(clippy::unused_async, reason = "step functions are asynchronous")]
+pub(crate) async fn declare(world: &mut ScenarioWorld, messages: Messages) -> StepResult {
+    let kinds = &world.manifest().messages.kinds;
+    let kind = kinds.keys().next().cloned().unwrap_or_default();
+    for message in &messages {
+        world.plan("messages")?.declare(message, &kind);
+    }
+    Ok(())
+}
+
+pub(crate) async fn submit_in_order(world: &mut ScenarioWorld, messages: Messages) -> StepResult {
+    submit(world, &messages, AtATime::Exactly(1)).await
 }
 
 /// How many messages the client submits at a time.

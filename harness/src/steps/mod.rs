@@ -32,6 +32,11 @@ mod world;
 
 use std::sync::Arc;
 
+pub(crate) use fault::{point, suitable};
+pub(crate) use message::{declare, submit_in_order};
+pub(crate) use outage::{heal, unconditional_outage};
+pub(crate) use total::total_when_idle;
+pub(crate) use waiting::wait;
 pub use world::ScenarioWorld;
 
 use self::checks::{declared, instances, submitted, tags};
@@ -41,14 +46,22 @@ use crate::gherkin::{self, Deed, StepError, Vocabulary};
 use crate::ids::MessageName;
 use crate::manifest::Manifest;
 
-type Step = gherkin::Step<ScenarioWorld>;
+pub(crate) type Step = gherkin::Step<ScenarioWorld>;
 type StepResult = Result<(), StepError>;
 type Messages = Vec<MessageName>;
 
-/// All phrases, with the names that this manifest gives.
-pub(crate) fn vocabulary(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> {
-    Vocabulary::new(parameters::of(manifest))
-        .with(steps(manifest))
+/// All phrases, with the names that this manifest gives, followed by the `custom` steps.
+pub(crate) fn vocabulary(manifest: &Arc<Manifest>, custom: Vec<Step>) -> Vocabulary<ScenarioWorld> {
+    let built_in = if custom.is_empty() {
+        let names = parameters::of(manifest);
+        Vocabulary::new(names)
+            .with(steps(manifest))
+            .explained_by(plain::Plain::of(manifest))
+    } else {
+        checked_at_run_time(manifest)
+    };
+    built_in
+        .with(custom)
         .checked_by(declared::check)
         .checked_by(submitted::check)
         .checked_by(|scenario, _| tags::check(scenario))
@@ -56,6 +69,25 @@ pub(crate) fn vocabulary(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> 
             let manifest = Arc::clone(manifest);
             move |scenario, steps| instances::check(&manifest, scenario, steps)
         })
+}
+
+/// The built-in steps for use beside Rust code. The checks of a whole scenario cannot see what that
+/// code does, so each step is checked against the world just before it runs.
+pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> {
+    let steps = steps(manifest).map(|step| {
+        step.preceded_by(|world, phrase, arguments, table| {
+            declared::check_now(world, phrase, arguments, table)?;
+            instances::check_now(world, arguments, table)?;
+            world.check_attempts_seen(&calls::counted_at(
+                world.manifest(),
+                phrase,
+                arguments,
+                table,
+            ))
+        })
+    });
+    Vocabulary::new(parameters::of(manifest))
+        .with(steps)
         .explained_by(plain::Plain::of(manifest))
 }
 

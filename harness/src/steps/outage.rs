@@ -92,12 +92,7 @@ pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
             .of_a_fault()
             .doc("Ends every outage of a dependency and waits until it can be reached.")
             .example("When the outside is well again")
-            .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
-                if world.running().await?.heal(&dependency).await == 0 {
-                    return Err(StepError::invalid(format!("the {dependency} was not ill")));
-                }
-                Ok(())
-            }),
+            .run(heal),
     ]
 }
 
@@ -126,6 +121,24 @@ fn ill<Own: Argument>(
 
 async fn strike(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
     world.strike(outage).await
+}
+
+pub(crate) async fn heal(world: &mut ScenarioWorld, dependency: DependencyName) -> StepResult {
+    if world.running().await?.heal(&dependency).await == 0 {
+        return Err(StepError::invalid(format!("the {dependency} was not ill")));
+    }
+    Ok(())
+}
+
+/// Builds an outage of all calls to a dependency that lasts until a step ends it.
+pub(crate) fn unconditional_outage(
+    manifest: &Manifest,
+    dependency: DependencyName,
+    effect: Effect,
+    is_status: bool,
+) -> Result<Fault, StepError> {
+    outage(manifest, dependency, (effect, is_status), None)
+        .map_err(|mut wrong| wrong.swap_remove(0).into())
 }
 
 fn status(code: i64) -> String {

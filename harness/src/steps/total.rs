@@ -77,6 +77,17 @@ async fn compare(world: &mut ScenarioWorld, expected: Vec<Expected>) -> StepResu
     Err(StepError::differs("the totals differ", rows).shown_by(counted(world, &differing)))
 }
 
+/// Waits until the system is idle and returns one total.
+pub(crate) async fn total_when_idle(
+    world: &mut ScenarioWorld,
+    total: &str,
+) -> Result<i64, StepError> {
+    check_total(world.manifest(), total, None)?;
+    check_seen(world, total)?;
+    world.check_attempts_seen(&super::calls::counted_by_total(world.manifest(), total))?;
+    Ok(world.snapshot().await?.total(total, None))
+}
+
 async fn of_each(
     world: &mut ScenarioWorld,
     messages: Messages,

@@ -53,7 +53,7 @@ pub(super) fn in_passing() -> Vec<Step> {
     ]
 }
 
-async fn wait(
+pub(crate) async fn wait(
     world: &mut ScenarioWorld,
     messages: Messages,
     stage: StageName,

@@ -1,6 +1,7 @@
 //! The world of one scenario: first a plan, then, from the first thing that happens on, a
 //! rehearsal.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::calls::counted_at;
 use super::figure::Figure;
-use super::findings::{convicting, evidence_of, warnings_of};
+use super::findings::{conclusion, convicting, evidence_of, warnings_of};
 use crate::deployment::flush_log;
 use crate::fault::{Effect, Fault};
 use crate::gherkin::{
@@ -19,7 +20,7 @@ use crate::gherkin::{
     Table, World,
 };
 use crate::history::{self, Event};
-use crate::ids::{DependencyName, MessageName, StageName};
+use crate::ids::{DependencyName, MessageName, RoleName, StageName};
 use crate::judge;
 use crate::manifest::Manifest;
 use crate::rehearsal::{
@@ -41,10 +42,16 @@ pub struct ScenarioWorld {
     client_answers: Vec<ClientAnswer>,
     /// Dependencies at which some step counts the calls that were tried.
     counted: BTreeSet<DependencyName>,
+    /// Dependencies that refused connections. No proxy saw those attempts.
+    refused: BTreeSet<DependencyName>,
+    /// Whether Rust code of the test's author ran, so that the scenario was not fully checked before it started.
+    custom: bool,
+    /// The author's `cucumber::World`, between custom steps.
+    custom_state: Option<Box<dyn Any>>,
 }
 
 impl ScenarioWorld {
-    pub(super) fn manifest(&self) -> &Arc<Manifest> {
+    pub(crate) fn manifest(&self) -> &Arc<Manifest> {
         self.environment.manifest()
     }
 
@@ -60,7 +67,7 @@ impl ScenarioWorld {
     }
 
     /// The messages that were declared.
-    pub(super) fn declared(&self) -> Vec<MessageName> {
+    pub(crate) fn declared(&self) -> Vec<MessageName> {
         self.plan
             .messages()
             .map(|message| message.name.clone())
@@ -78,7 +85,7 @@ impl ScenarioWorld {
         Ok(())
     }
 
-    pub(super) fn check_declared<'m>(
+    pub(crate) fn check_declared<'m>(
         &self,
         messages: impl IntoIterator<Item = &'m MessageName>,
     ) -> Result<(), StepError> {
@@ -88,6 +95,39 @@ impl ScenarioWorld {
                 .map_err(|error| StepError::invalid(error.to_string()))?;
         }
         Ok(())
+    }
+
+    /// Checks that an instance of a role, counted from 1, is part of this scenario.
+    pub(crate) fn check_instance(&self, role: &RoleName, instance: u32) -> Result<(), StepError> {
+        let process = self.manifest().processes.get(role);
+        let count = process.map_or(0, |process| self.plan.instances(role, process));
+        if (1..=count).contains(&instance) {
+            return Ok(());
+        }
+        Err(StepError::invalid(format!(
+            "there is no `{role}-{instance}`: the number of `{role}` instances is {count}"
+        )))
+    }
+
+    /// Checks that every attempt to call these dependencies was visible. Steps that run from Rust
+    /// code are not known in advance, so an earlier outage may have hidden attempts.
+    pub(super) fn check_attempts_seen(&self, counted: &[DependencyName]) -> Result<(), StepError> {
+        let Some(name) = counted.iter().find(|name| self.refused.contains(*name)) else {
+            return Ok(());
+        };
+        let message =
+            format!("cannot count calls to `{name}`: refused connections are not recorded");
+        Err(StepError::invalid(message).with_help("reset the connections instead of refusing them"))
+    }
+
+    /// Notes that Rust code of the test's author runs in this scenario.
+    pub(crate) fn mark_custom(&mut self) {
+        self.custom = true;
+    }
+
+    /// The state that custom steps keep.
+    pub(crate) fn custom_state(&mut self) -> &mut Option<Box<dyn Any>> {
+        &mut self.custom_state
     }
 
     /// Whether messages came into the system at all: of one that did not, nothing that it
@@ -134,7 +174,7 @@ impl ScenarioWorld {
     }
 
     /// Arms a fault, before or while the system runs.
-    pub(super) fn arm(&mut self, fault: Fault) -> Result<(), StepError> {
+    pub(crate) fn arm(&mut self, fault: Fault) -> Result<(), StepError> {
         self.check_declared(fault.scope.whose.named())?;
         match &mut self.rehearsal {
             Some(rehearsal) => {
@@ -157,13 +197,16 @@ impl ScenarioWorld {
     }
 
     /// Arms an outage, before or while the system runs.
-    pub(super) async fn strike(&mut self, mut outage: Fault) -> Result<(), StepError> {
+    pub(crate) async fn strike(&mut self, mut outage: Fault) -> Result<(), StepError> {
         let Some(name) = outage.outage().map(|calls| calls.dependency.clone()) else {
             return self.arm(outage);
         };
         // No tap sees what the kernel refuses: a storm of retries would count as none.
         if outage.effect == Effect::Refuse && self.counted.contains(&name) {
             outage.effect = Effect::Reset;
+        }
+        if outage.effect == Effect::Refuse {
+            self.refused.insert(name.clone());
         }
         self.check_declared(outage.scope.whose.named())?;
         let Some(rehearsal) = &mut self.rehearsal else {
@@ -181,7 +224,7 @@ impl ScenarioWorld {
     }
 
     /// The running system, started if this is the first time it is needed.
-    pub(super) async fn running(&mut self) -> Result<&mut Rehearsal, StepError> {
+    pub(crate) async fn running(&mut self) -> Result<&mut Rehearsal, StepError> {
         if self.rehearsal.is_none() {
             self.notes.say("starting the system");
             let started = Rehearsal::start(
@@ -205,7 +248,7 @@ impl ScenarioWorld {
     }
 
     /// The figures of the present moment, once everything is quiet.
-    pub(super) async fn snapshot(&mut self) -> Result<Snapshot, StepError> {
+    pub(crate) async fn snapshot(&mut self) -> Result<Snapshot, StepError> {
         self.notes.say("waiting until everything is quiet");
         let snapshot = self
             .running()
@@ -220,7 +263,7 @@ impl ScenarioWorld {
     }
 
     /// The running system, once everything is quiet and counted.
-    pub(super) async fn at_rest(&mut self) -> Result<&mut Rehearsal, StepError> {
+    pub(crate) async fn at_rest(&mut self) -> Result<&mut Rehearsal, StepError> {
         self.snapshot().await?;
         self.running().await
     }
@@ -450,6 +493,9 @@ impl World for ScenarioWorld {
             last_answer: None,
             client_answers: Vec::new(),
             counted: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            custom: false,
+            custom_state: None,
         })
     }
 
@@ -465,7 +511,12 @@ impl World for ScenarioWorld {
         let Some(mut rehearsal) = self.rehearsal.take() else {
             return Vec::new();
         };
-        let unsettled = self.count_once_more(&mut rehearsal).await;
+        let mut unsettled = self.count_once_more(&mut rehearsal).await;
+        let history = rehearsal.history();
+        if self.custom && history.read(|entries| judge::submitted(entries).is_empty()) {
+            let nothing = "no message was submitted, so nothing was tested";
+            unsettled.get_or_insert(Evidence::new(Exit::Unproven, nothing));
+        }
         if unsettled.is_none() && !rehearsal.manifest().limits.linger.is_zero() {
             rehearsal.history().append(Event::Lingers);
             self.notes.say("watching what comes later");
@@ -500,7 +551,7 @@ impl World for ScenarioWorld {
             Some(_) => Exit::Broken,
             None => outcome.verdict,
         };
-        rehearsal.conclude(findings::conclusion(concluded), reasons);
+        rehearsal.conclude(conclusion(concluded), reasons);
         self.notes.say("ending");
         rehearsal.end().await;
         let trouble = trouble.or_else(|| rehearsal.history().trouble());

@@ -1,25 +1,17 @@
-//! Scenarios as tests of `cargo test` and `cargo nextest`: a target with
-//! `harness = false` whose `main` is [`rehearse`]. Each scenario, and each row of examples,
-//! is one test.
-//!
-//! ```ignore
-//! fn main() -> ExitCode {
-//!     test_target::rehearse(&Target::new("rehearsals", "features"), Path::new("rehearsal.yaml"))
-//! }
-//! ```
+//! Runs scenarios as tests of `cargo test` and `cargo nextest`, in a target with
+//! `harness = false`. Each scenario, and each row of examples, is one test.
 
 mod arguments;
 mod progress;
 
 use std::env;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use self::arguments::TestOptions;
 use self::progress::Progress;
-use crate::cli::{self, Application as _, Rehearsals, watch_if_asked};
 use crate::gherkin::{
     self, Exit, Interrupt, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario,
     Selection, Selector, new_run_id,
@@ -67,33 +59,6 @@ impl Target {
         self.seed = seed;
         self
     }
-}
-
-/// The `main` of a test target (`harness = false`) in which each scenario is a test. The
-/// target's own program also serves as the harness's: as watchdog and as queue server.
-pub fn rehearse(target: &Target, manifest: &Path) -> ExitCode {
-    if let Some(exit) = watch_if_asked() {
-        return exit;
-    }
-    let rehearsals = match Rehearsals::of_process() {
-        Ok(rehearsals) => rehearsals,
-        Err(error) => return broken(&format!("cannot find the harness's own program: {error}")),
-    };
-    if env::args_os().nth(1).as_deref() == Some("serve".as_ref()) {
-        return match cli::Surroundings::of_process() {
-            Ok(mut surroundings) => rehearsals
-                .main(env::args_os().collect(), &mut surroundings)
-                .into(),
-            Err(error) => broken(&format!("cannot listen to signals: {error}")),
-        };
-    }
-    main(target, || rehearsals.load(manifest))
-}
-
-fn broken(reason: &str) -> ExitCode {
-    // A main has nobody else to tell.
-    let _ = writeln!(io::stderr(), "{reason}");
-    Exit::Broken.into()
 }
 
 /// The `main` of a test target for any project: reads the process's arguments, writes to its standard
@@ -238,7 +203,7 @@ fn list(names: &[String], terse: bool, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-fn run_of(target: &Target, system: String, whole: bool) -> Arc<RunInfo> {
+pub(crate) fn run_of(target: &Target, system: String, whole: bool) -> Arc<RunInfo> {
     let id = new_run_id();
     Arc::new(RunInfo {
         directory: target.reports.join(id.as_str()),
@@ -251,7 +216,7 @@ fn run_of(target: &Target, system: String, whole: bool) -> Arc<RunInfo> {
     })
 }
 
-fn wanted(target: &Target, repeat: Repeat) -> Wanted {
+pub(crate) fn wanted(target: &Target, repeat: Repeat) -> Wanted {
     let ci = target.ci.clone().unwrap_or_default();
     Wanted {
         reports: target.reports.clone(),

@@ -46,7 +46,7 @@ const NEVER: &[(&str, &[&str])] = &[
 ];
 
 /// Modules that nobody uses but these.
-const USED_ONLY_BY: &[(&str, &[&str])] = &[("cli", &["test_target"]), ("test_target", &[])];
+const USED_ONLY_BY: &[(&str, &[&str])] = &[("cli", &[]), ("test_target", &["api"])];
 
 /// Lines of a file of the library, its tests included.
 const LONGEST_FILE: usize = 450;

@@ -41,6 +41,7 @@ mod state;
 pub use callers::OWN_APPLICATION;
 pub use error::QueueError;
 pub(crate) use lease::QueueService;
+pub use provider::QUEUE_SERVER_VARIABLE;
 pub(crate) use provider::QueueServices;
 pub use server::{QueueOptions, QueueServer};
 

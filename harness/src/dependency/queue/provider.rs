@@ -19,6 +19,9 @@ use crate::deployment::{Child, Logs, Registry, Start, Variables, readiness};
 use crate::manifest::Provide;
 use crate::protocol::sqs::Queue;
 
+/// Set for the harness's own program when it is started as the embedded server.
+pub const QUEUE_SERVER_VARIABLE: &str = "REHEARSAL_QUEUE_SERVER";
+
 /// How long the server may take to start.
 const START: Duration = Duration::from_secs(30);
 
@@ -66,6 +69,7 @@ impl Provider for QueueServices {
         ContainerSpec {
             image: OwnImage::Queue(site.means.program.clone()),
             arguments: vec!["--data".to_owned(), "/data".to_owned()],
+            variables: vec![(QUEUE_SERVER_VARIABLE.to_owned(), "1".to_owned())],
             ..ContainerSpec::default()
         }
     }
@@ -114,7 +118,7 @@ impl Launcher {
             name: "queue server".to_owned(),
             program: self.program.clone(),
             arguments,
-            environment: Variables::default(),
+            environment: Variables::from([(QUEUE_SERVER_VARIABLE.into(), "1".into())]),
             directory: self.directory.clone(),
             logs: Logs::together(self.directory.join("queue.log")),
             account: None,

@@ -56,6 +56,15 @@ pub(super) fn panics() -> Vec<String> {
     PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
+/// Returns the message and location of a panic that a step caught from its author's code. The
+/// runner then no longer reports it as a panic of the harness.
+pub fn claim_panic(panic: &(dyn Any + Send)) -> String {
+    let text = payload(panic);
+    let kept =
+        PANICS.with_borrow_mut(|panics| panics.as_mut()?.pop_if(|last| last.starts_with(&text)));
+    kept.unwrap_or(text)
+}
+
 fn payload(payload: &(dyn Any + Send)) -> String {
     let text = payload
         .downcast_ref::<&str>()

@@ -36,7 +36,7 @@ use self::world::{Context, Notes, RunInfo};
 use crate::gherkin::Exit;
 use crate::private_dir::create_output_dir;
 
-pub use self::guard::keep_places_of_panics;
+pub use self::guard::{claim_panic, keep_places_of_panics};
 
 /// Takes what happens in a run, in order.
 pub trait Listener {

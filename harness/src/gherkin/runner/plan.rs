@@ -11,7 +11,7 @@ use crate::gherkin::vocabulary::lookup::Found;
 use crate::gherkin::vocabulary::step::Handler;
 use crate::gherkin::{
     Arguments, Compiled, Complaint, Inputs, Objection, Problem, ProblemKind, Problems, Scenario,
-    StepText,
+    Step, StepError, StepText,
 };
 
 /// The scenarios of a run, ready to run.
@@ -147,6 +147,14 @@ impl<W> Plan<W> {
         Self { scenarios }
     }
 
+    /// Runs all steps on an open world, up to the first error.
+    pub async fn run_steps(&self, world: &mut W) -> Result<(), StepError> {
+        for step in self.scenarios.iter().flat_map(|scenario| &scenario.steps) {
+            (step.run)(world, Inputs::new(&step.arguments, &step.text)).await?;
+        }
+        Ok(())
+    }
+
     /// The scenarios.
     pub fn infos(&self) -> impl Iterator<Item = &Arc<ScenarioInfo>> {
         self.scenarios.iter().map(|scenario| &scenario.info)
@@ -227,7 +235,7 @@ fn problem<W>(
             phrases: steps
                 .iter()
                 .map(|index| &vocabulary.steps()[*index])
-                .map(|step| step.expression.clone())
+                .map(Step::label)
                 .collect(),
         },
         Found::WrongValue {

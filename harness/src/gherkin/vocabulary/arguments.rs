@@ -14,11 +14,27 @@ use crate::ids::{DependencyName, MessageName, RoleName, StageName};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Arguments {
     values: Vec<Value>,
+    custom: bool,
 }
 
 impl Arguments {
     pub(super) fn new(values: Vec<Value>) -> Self {
-        Self { values }
+        Self {
+            values,
+            custom: false,
+        }
+    }
+
+    pub(super) fn custom() -> Self {
+        Self {
+            values: Vec::new(),
+            custom: true,
+        }
+    }
+
+    /// Whether the step is a custom one. Its arguments and its effect are unknown before it runs.
+    pub fn is_custom(&self) -> bool {
+        self.custom
     }
 
     pub fn values(&self) -> &[Value] {
@@ -35,6 +51,7 @@ impl Arguments {
             values: self.values[position..].iter(),
             table: None,
             text: None,
+            step: None,
         };
         inputs.argument()
     }

@@ -45,6 +45,7 @@ pub(super) struct Matcher {
     pub(super) lenient: LazyPattern,
     /// How much of it is fixed text.
     pub(super) literal: usize,
+    custom: bool,
 }
 
 impl Matcher {
@@ -90,13 +91,34 @@ impl Matcher {
             lenient,
             literal: expression.len().saturating_sub(fixed),
             parameters,
+            custom: false,
         })
+    }
+
+    /// Creates the matcher of a custom step.
+    pub(super) fn custom(step: usize, expression: &str, regex: &str) -> Self {
+        let pattern = || LazyPattern {
+            text: regex.to_owned(),
+            compiled: OnceLock::new(),
+        };
+        Self {
+            step,
+            expression: expression.to_owned(),
+            parameters: Vec::new(),
+            strict: pattern(),
+            lenient: pattern(),
+            literal: expression.len(),
+            custom: true,
+        }
     }
 
     pub(super) fn values(&self, text: &str, pattern: &LazyPattern) -> Values {
         let Some(captures) = pattern.regex().captures(text) else {
             return Values::No;
         };
+        if self.custom {
+            return Values::Right(Arguments::custom());
+        }
         let mut values: Vec<Value> = Vec::new();
         let mut wrong = Vec::new();
         for (parameter, group) in self.parameters.iter().zip(1..) {

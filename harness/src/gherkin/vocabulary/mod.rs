@@ -97,6 +97,10 @@ impl<W> Vocabulary<W> {
         let mut errors = Vec::new();
         let mut phrases = Vec::new();
         for (index, step) in self.steps.iter().enumerate() {
+            if let Some(regex) = &step.regex {
+                phrases.push(Matcher::custom(index, &step.expression, regex));
+                continue;
+            }
             for expression in std::iter::once(&step.expression).chain(&step.aliases) {
                 match Matcher::compile(index, expression, &step.signatures, &self.names) {
                     Ok(phrase) => phrases.push(phrase),
@@ -365,9 +369,14 @@ impl<W> Compiled<W> {
         }
     }
 
+    /// Custom steps are exempt here and from the check of examples: an ambiguous one is reported
+    /// where a feature uses it.
     fn find_duplicates(&self, errors: &mut Vec<VocabularyError>) {
         for (position, phrase) in self.phrases.iter().enumerate() {
             let step = &self.steps[phrase.step];
+            if step.regex.is_some() {
+                continue;
+            }
             let twin = self.phrases[..position].iter().find(|other| {
                 other.strict.text == phrase.strict.text
                     && [StepKind::Given, StepKind::When, StepKind::Then]
@@ -390,6 +399,9 @@ impl<W> Compiled<W> {
         // What is compiled and learnt for examples takes 7 MB, and goes with them.
         let all = self.matching.clone();
         for (index, step) in self.steps.iter().enumerate() {
+            if step.regex.is_some() {
+                continue;
+            }
             let text = step
                 .example
                 .lines()
@@ -411,7 +423,8 @@ impl<W> Compiled<W> {
                 continue;
             }
             let is_other = |phrase: &&Matcher| {
-                phrase.step != index && self.steps[phrase.step].may_be(step.kind)
+                let other = &self.steps[phrase.step];
+                phrase.step != index && other.regex.is_none() && other.may_be(step.kind)
             };
             if let Some(other) = matching.find(is_other) {
                 errors.push(VocabularyError::Overlap {

@@ -17,6 +17,7 @@ pub struct Inputs<'a> {
     pub(super) values: slice::Iter<'a, Value>,
     pub(super) table: Option<&'a Table>,
     pub(super) text: Option<&'a DocString>,
+    pub(super) step: Option<&'a StepText>,
 }
 
 impl<'a> Inputs<'a> {
@@ -25,6 +26,7 @@ impl<'a> Inputs<'a> {
             values: arguments.values().iter(),
             table: step.table.as_ref(),
             text: step.doc_string.as_ref(),
+            step: Some(step),
         }
     }
 

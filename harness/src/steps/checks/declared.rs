@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 
 use crate::gherkin::{Arguments, Complaint, Scenario, Table, Value};
 use crate::ids::MessageName;
-use crate::steps::{DECLARES, PUTS};
+use crate::steps::{DECLARES, PUTS, ScenarioWorld, StepResult};
 
 pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
     let mut known = Known::default();
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
+        // A custom step may declare messages. `check_now` takes over from here.
+        if arguments.is_custom() {
+            break;
+        }
         if *phrase == DECLARES {
             known.extend(named(arguments));
             continue;
@@ -34,6 +38,21 @@ pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)])
         }
     }
     complaints
+}
+
+/// Checks one step just before it runs.
+pub(in crate::steps) fn check_now(
+    world: &ScenarioWorld,
+    phrase: &str,
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> StepResult {
+    if phrase == DECLARES || phrase.starts_with(PUTS) {
+        return Ok(());
+    }
+    world.check_declared(named(arguments))?;
+    let mut rows = table.into_iter().flat_map(in_rows);
+    rows.try_for_each(|(_, message)| world.check_declared([&message]))
 }
 
 /// The messages that were declared, by their numbers.

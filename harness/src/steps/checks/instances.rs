@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::gherkin::{Arguments, Complaint, Scenario, Table, Value};
 use crate::ids::RoleName;
 use crate::manifest::Manifest;
+use crate::steps::{ScenarioWorld, StepResult};
 
 pub(in crate::steps) const RUN: &str = "{int} instances of the {process} run";
 
@@ -16,19 +17,19 @@ pub(in crate::steps) fn check(
     let mut running: BTreeMap<RoleName, i64> = BTreeMap::new();
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
+        // A custom step may add instances. `check_now` takes over from here.
+        if arguments.is_custom() {
+            break;
+        }
         if *phrase == RUN {
             running.insert(arguments.get(1), arguments.get(0));
             continue;
         }
-        let named = arguments.values().iter().filter_map(|value| match value {
-            Value::Process(process) => Some((None, process.role.clone(), process.instance?)),
-            _ => None,
-        });
         let table = scenario
             .steps
             .get(step)
             .and_then(|step| step.table.as_ref());
-        for (row, role, instance) in named.chain(table.into_iter().flat_map(in_rows)) {
+        for (row, role, instance) in named(arguments, table) {
             let usual = || {
                 let known = manifest.processes.get(&role);
                 known.map(|process| i64::from(process.instances))
@@ -51,6 +52,28 @@ pub(in crate::steps) fn check(
         }
     }
     complaints
+}
+
+/// Checks one step just before it runs.
+pub(in crate::steps) fn check_now(
+    world: &ScenarioWorld,
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> StepResult {
+    named(arguments, table)
+        .try_for_each(|(_, role, instance)| world.check_instance(&role, instance))
+}
+
+/// The instances that a step names, each with its table row if it has one.
+fn named(
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
+    let values = arguments.values().iter().filter_map(|value| match value {
+        Value::Process(process) => Some((None, process.role.clone(), process.instance?)),
+        _ => None,
+    });
+    values.chain(table.into_iter().flat_map(in_rows))
 }
 
 /// Instances in the rows of a step: `| of | worker-2 |`.

@@ -7,7 +7,11 @@ use crate::steps::{DECLARES, PUTS};
 pub(in crate::steps) fn check(_: &Scenario, steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
     let submits = |phrase: &str| phrase.contains("submit") || phrase.starts_with(PUTS);
     let mut declared = false;
-    for (step, (phrase, _)) in steps.iter().enumerate() {
+    for (step, (phrase, arguments)) in steps.iter().enumerate() {
+        // A custom step may submit. The world checks at the end that a message came in.
+        if arguments.is_custom() {
+            return Vec::new();
+        }
         declared |= *phrase == DECLARES;
         if phrase.starts_with("all messages are submitted") && !declared {
             return vec![Complaint {

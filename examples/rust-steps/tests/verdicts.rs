@@ -1,0 +1,183 @@
+//! Checks the verdicts that the Rust API gives, and that the guide shows the code of this crate.
+
+use std::process::{Command, ExitCode};
+use std::{env, fs};
+
+use cucumber::gherkin::Step;
+use cucumber::{given, then, when};
+use rehearsal::{Fault, Harness, Outage, Rehearsal, Verdict};
+
+fn harness() -> Harness {
+    Harness::new("rehearsal.yaml")
+        .program(env!("CARGO_BIN_EXE_packer"))
+        .reports(env!("CARGO_TARGET_TMPDIR"))
+}
+
+#[tokio::test]
+async fn a_test_can_run_inside_a_runtime() {
+    harness().test(async |rehearsal| {
+        rehearsal.declare("M1").await;
+        rehearsal.wait_until_idle().await;
+        rehearsal.start_outage(Outage::hang("database")).await;
+        rehearsal.submit("M1").await;
+        rehearsal.wait_for_stage("M1", "packing").await;
+        let sql = "select count(*) from parcels";
+        assert_eq!(rehearsal.query_now("database", sql).await[0]["count"], 0);
+        rehearsal.end_outage("database").await;
+        assert_eq!(rehearsal.query("database", sql).await[0]["count"], 1);
+    });
+}
+
+#[test]
+#[should_panic(expected = "expected the verdict Passed, got Inconclusive")]
+fn a_test_that_submits_nothing_does_not_pass() {
+    harness().test(async |rehearsal| rehearsal.wait_until_idle().await);
+}
+
+#[test]
+fn a_fault_that_never_hits_is_inconclusive() {
+    harness().test_expecting(Verdict::Inconclusive, async |rehearsal| {
+        rehearsal.declare("M1 and M2").await;
+        rehearsal
+            .inject(Fault::kill("worker", "packed").for_messages("M2"))
+            .await;
+        rehearsal.submit("M1").await;
+    });
+}
+
+#[test]
+fn an_unknown_name_is_invalid() {
+    let outcome = harness().test_expecting(Verdict::Invalid, async |rehearsal| {
+        rehearsal.inject(Fault::kill("worker", "shipped")).await;
+    });
+    assert!(outcome.reasons()[0].contains("shipped"), "{outcome:?}");
+}
+
+#[derive(Debug, Default, cucumber::World)]
+struct Probe(Rehearsal);
+
+impl AsMut<Rehearsal> for Probe {
+    fn as_mut(&mut self) -> &mut Rehearsal {
+        &mut self.0
+    }
+}
+
+#[given("an order")]
+async fn an_order(probe: &mut Probe) {
+    probe.0.declare("M1").await;
+    probe.0.submit("M1").await;
+}
+
+#[then("an assertion checks the table")]
+fn assertion(_: &mut Probe, step: &Step) {
+    assert_eq!(
+        step.table().map(|table| table.rows[0][0].as_str()),
+        Some("right")
+    );
+}
+
+#[then("an error is returned")]
+fn returned_error(_: &mut Probe) -> Result<(), &'static str> {
+    Err("the returned error")
+}
+
+#[then("a query is rejected")]
+async fn rejected_query(probe: &mut Probe) {
+    probe.0.query("database", "select * from nowhere").await;
+}
+
+#[when(regex = "^the worker is (?:killed|fired)$")]
+fn ambiguous(_: &mut Probe) {}
+
+/// Runs a scenario with the steps of `Probe` and checks its exit code and output.
+///
+/// `run_features_with` takes over the arguments and the output of its process, so the current test runs
+/// again in a child. The test's name selects both the test and the scenario there.
+#[track_caller]
+fn assert_scenario(steps: &str, code: i32, says: &str) {
+    const FEATURES: &str = "VERDICTS_FEATURES";
+    if let Some(features) = env::var_os(FEATURES) {
+        let exit = harness().run_features_with::<Probe>(features);
+        let code = (0..=u8::MAX).find(|code| exit == ExitCode::from(*code));
+        std::process::exit(code.unwrap().into());
+    }
+    let name = std::thread::current().name().unwrap().to_owned();
+    let features = tempfile::tempdir().unwrap();
+    let feature = format!("Feature: verdicts\nScenario: {name}\n{steps}\n");
+    fs::write(features.path().join("verdicts.feature"), feature).unwrap();
+    let mut child = Command::new(env::current_exe().unwrap());
+    let output = child
+        .arg(&name)
+        .env(FEATURES, features.path())
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    assert!(text.contains(says), "{text}");
+}
+
+#[test]
+fn a_failed_assertion_fails_the_scenario() {
+    let steps = "Given an order\nThen an assertion checks the table\n| wrong |";
+    assert_scenario(steps, 1, "Some(\"wrong\")");
+}
+
+#[test]
+fn a_returned_error_fails_the_scenario() {
+    assert_scenario(
+        "Given an order\nThen an error is returned",
+        1,
+        "the returned error",
+    );
+}
+
+#[test]
+fn a_harness_error_stays_an_error() {
+    assert_scenario("Given an order\nThen a query is rejected", 3, "nowhere");
+}
+
+#[test]
+fn an_ambiguous_step_is_invalid() {
+    assert_scenario(
+        "Given an order\nWhen the worker is killed",
+        2,
+        "verdicts.rs:",
+    );
+}
+
+#[test]
+fn hints_include_custom_steps() {
+    assert_scenario(
+        "Given an order\nThen a query was rejected",
+        2,
+        "a query is rejected",
+    );
+}
+
+#[test]
+fn an_undeclared_message_after_a_custom_step_is_invalid() {
+    assert_scenario("Given an order\nThen M2 never passed packed", 2, "M2");
+}
+
+#[test]
+fn a_missing_instance_after_a_custom_step_is_invalid() {
+    let steps = "Given an order\nThen the worker-2 was killed 0 times";
+    assert_scenario(steps, 2, "worker-2");
+}
+
+#[test]
+fn the_guide_shows_the_code_of_this_crate() {
+    let guide = include_str!("../../../docs/rust.md");
+    let sources = [
+        include_str!("../Cargo.toml"),
+        include_str!("../features/parcels.feature"),
+        include_str!("features.rs"),
+        include_str!("plain.rs"),
+    ];
+    let blocks: Vec<&str> = guide.split("```").skip(1).step_by(2).collect();
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        let (_language, code) = block.split_once('\n').unwrap();
+        assert!(sources.iter().any(|source| source.contains(code)), "{code}");
+    }
+}
