@@ -14,6 +14,8 @@ pub struct ContainerSpec {
     pub image: OwnImage,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
+    /// Files to copy into the container before it starts, as path and content.
+    pub files: Vec<(String, String)>,
     pub variables: Vec<(String, String)>,
     /// The account that these variables make.
     pub login: Login,
@@ -102,6 +104,7 @@ mod server {
                     .chain(spec.variables)
                     .collect(),
                 arguments: spec.arguments,
+                files: spec.files,
                 logs: Logs::together(site.means.logs.join(log)),
             };
             let started = DependencyContainer::start(engine, options, CONTAINER_START, &*site.tell);

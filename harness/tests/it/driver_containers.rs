@@ -382,6 +382,7 @@ async fn a_harness_that_panics_or_is_killed_leaves_nothing_in_the_engine() {
 
 async fn postgres(fixture: &Fixture, name: &str) -> DependencyContainer {
     let options = ContainerOptions {
+        files: Vec::new(),
         name: name.to_owned(),
         image: Image::Postgres,
         port: 5432,

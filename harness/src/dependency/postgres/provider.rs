@@ -66,6 +66,7 @@ impl Provider for Databases {
     fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
         let arguments = IN_CONTAINER.into_iter().flat_map(|setting| ["-c", setting]);
         ContainerSpec {
+            files: Vec::new(),
             image: OwnImage::Postgres,
             arguments: arguments.map(str::to_owned).collect(),
             variables: vec![("POSTGRES_PASSWORD".to_owned(), password.to_owned())],

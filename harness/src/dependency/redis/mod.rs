@@ -46,7 +46,11 @@ impl Provider for RedisServices {
 
     fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
         ContainerSpec {
-            arguments: server::container_arguments(password),
+            arguments: server::container_arguments(),
+            files: vec![(
+                server::CONTAINER_CONFIG.to_owned(),
+                server::config(password),
+            )],
             login: Login {
                 password: Some(password.to_owned()),
                 ..Login::default()

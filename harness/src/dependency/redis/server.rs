@@ -27,6 +27,7 @@ const PLACES: [&str; 4] = [
     "/opt/homebrew/bin",
 ];
 const CONFIG: &str = "redis.conf";
+pub(super) const CONTAINER_CONFIG: &str = "/rehearse-redis.conf";
 /// How long it may take to start, with what it kept.
 const START: Duration = Duration::from_secs(30);
 /// What it says once it serves.
@@ -85,9 +86,7 @@ impl RedisServer {
         let data = registry.make_directory(registry.directory(), &label)?;
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
-        // Other users can read command-line arguments.
-        std::fs::write(data.join(CONFIG), format!("requirepass {password}\n"))
-            .map_err(ServerError::Config)?;
+        std::fs::write(data.join(CONFIG), config(&password)).map_err(ServerError::Config)?;
         let child = launch(&program, &directory, &data, &registry, port).await?;
         Ok(Self {
             program,
@@ -234,8 +233,13 @@ fn arguments(port: u16) -> Vec<OsString> {
         .collect()
 }
 
+/// The password goes into a file, because other users can read command-line arguments.
+pub(super) fn config(password: &str) -> String {
+    format!("requirepass {password}\n")
+}
+
 /// What an image of Redis or Valkey is started with.
-pub(super) fn container_arguments(password: &str) -> Vec<String> {
+pub(super) fn container_arguments() -> Vec<String> {
     [
         "--appendonly",
         "yes",
@@ -248,8 +252,8 @@ pub(super) fn container_arguments(password: &str) -> Vec<String> {
         // Taps come from outside the container.
         "--protected-mode",
         "no",
-        "--requirepass",
-        password,
+        "--include",
+        CONTAINER_CONFIG,
     ]
     .map(str::to_owned)
     .to_vec()

@@ -38,6 +38,8 @@ pub struct ContainerOptions {
     pub environment: BTreeMap<String, String>,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
+    /// Files to copy into the container before it starts, as path and content.
+    pub files: Vec<(String, String)>,
     /// Where its output goes.
     pub logs: Logs,
 }
@@ -98,6 +100,9 @@ impl DependencyContainer {
             });
         for (name, value) in &options.environment {
             request = request.with_env_var(name, value);
+        }
+        for (path, content) in &options.files {
+            request = request.with_copy_to(path.clone(), content.clone().into_bytes());
         }
         for (volume, path) in &volumes {
             request = request.with_mount(Mount::volume_mount(volume, path));
