@@ -3,10 +3,11 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::unistd::Uid;
 
 /// A report cannot be written.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
@@ -42,8 +43,10 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
         _ => Path::new("."),
     };
     fs::create_dir_all(directory).map_err(failed)?;
-    if fs::symlink_metadata(path).is_ok_and(|standing| !standing.is_file()) {
-        return write_through(path, content).map_err(failed);
+    if let Ok(existing) = fs::symlink_metadata(path)
+        && !existing.is_file()
+    {
+        return write_through(path, &existing, content).map_err(failed);
     }
     let mut draft = tempfile::Builder::new()
         .prefix(".report-")
@@ -56,12 +59,19 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
 }
 
 /// A pipe that nobody reads is refused, not waited for.
-fn write_through(path: &Path, content: &str) -> io::Result<()> {
+fn write_through(path: &Path, existing: &fs::Metadata, content: &str) -> io::Result<()> {
+    let mut flags = OFlag::O_NONBLOCK;
+    if !existing.is_symlink() {
+        flags |= OFlag::O_NOFOLLOW;
+    } else if ![0, Uid::effective().as_raw()].contains(&existing.uid()) {
+        let reason = "it is a symbolic link that belongs to another user; remove it";
+        return Err(io::Error::other(reason));
+    }
     let mut standing = fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
-        .custom_flags(OFlag::O_NONBLOCK.bits())
+        .custom_flags(flags.bits())
         .open(path)?;
     fcntl(&standing, FcntlArg::F_SETFL(OFlag::empty()))?;
     standing.write_all(content.as_bytes())
@@ -72,6 +82,20 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn a_link_of_another_user_is_not_followed() {
+        // Only root can give a link away.
+        if !Uid::effective().is_root() {
+            return;
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+        symlink(&file, &link).unwrap();
+        std::os::unix::fs::lchown(&link, Some(65534), None).unwrap();
+        write(&link, "text").unwrap_err();
+        assert!(!file.exists());
+    }
 
     #[test]
     fn what_is_no_file_is_written_to_and_stays() {
