@@ -216,11 +216,7 @@ impl Redactor {
             let random = ring::rand::SystemRandom::new();
             hmac::Key::generate(hmac::HMAC_SHA256, &random).expect("the system has randomness")
         });
-        let tag = hmac::sign(key, content);
-        tag.as_ref().iter().fold(String::new(), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        })
+        hex(hmac::sign(key, content).as_ref())
     }
 
     /// Redacts text.
@@ -468,6 +464,13 @@ fn filter_bit(bytes: &[u8]) -> usize {
     (word.wrapping_mul(0x9e37_79b1) >> 16) as usize
 }
 
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut hex, byte| {
+        let _ = write!(hex, "{byte:02x}");
+        hex
+    })
+}
+
 fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
@@ -514,6 +517,8 @@ fn encodings(value: &str) -> BTreeSet<String> {
     forms.extend(forms.clone().iter().map(|form| json(form)));
     if is_distinctive(value) {
         forms.insert(base64::engine::general_purpose::STANDARD_NO_PAD.encode(value));
+        // PostgreSQL shows `bytea` values in hex.
+        forms.insert(hex(value.as_bytes()));
     }
     forms
 }

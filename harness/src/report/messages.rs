@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 
 use super::{Destination, Report, ReportError};
 use crate::gherkin::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
+use crate::redact::redactor;
 
 /// The version of the protocol that is spoken.
 const PROTOCOL: &str = "32.0.0";
@@ -96,6 +97,7 @@ impl Messages {
 fn source(path: &str) -> Value {
     // A feature that is gone by now is still one that ran.
     let data = std::fs::read_to_string(path).unwrap_or_default();
+    let data = redactor().text(&data);
     json!({ "source": { "uri": path, "data": data, "mediaType": "text/x.cucumber.gherkin+plain" } })
 }
 

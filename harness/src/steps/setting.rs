@@ -7,6 +7,7 @@ use super::{ScenarioWorld, Step, StepResult, demand};
 use crate::gherkin::{Objection, Phrase, ProcessRef, StepError, StepKind, read_duration};
 use crate::ids::RoleName;
 use crate::manifest::{MOST_INSTANCES, Manifest, OPERATOR};
+use crate::redact::redactor;
 
 pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
@@ -41,7 +42,7 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
                 overrides.set_variable(of.role, of.instance, &name, &value);
                 Ok(())
             })
-            .checked(manifest, |_: &Manifest, name: String, _: RoleName, _: String| check_variable(&name)),
+            .checked(manifest, |_: &Manifest, name: String, _: RoleName, value: String| check_variable(&name, &value)),
         Phrase::given("the variable {word} of every process is {string}")
             .known_as("environment env all processes everywhere")
             .doc("Sets an environment variable of all processes, and of what the operator runs, in this scenario.")
@@ -55,7 +56,7 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
                 }
                 Ok(())
             })
-            .checked(manifest, |_: &Manifest, name: String, _: String| check_variable(&name)),
+            .checked(manifest, |_: &Manifest, name: String, value: String| check_variable(&name, &value)),
         Phrase::given(instances::RUN)
             .known_as("two three several workers parallel scale concurrent copies replicas")
             .doc("Sets how many instances of a process run.")
@@ -115,7 +116,9 @@ fn too_many(count: i64) -> Result<u32, StepError> {
     })
 }
 
-fn check_variable(name: &str) -> StepResult {
+fn check_variable(name: &str, value: &str) -> StepResult {
+    // Reports quote the step even if no process starts.
+    redactor().observe_variable(name, value);
     let starts = |first: char| first.is_ascii_alphabetic() || first == '_';
     let others = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if name.starts_with(starts) && name.chars().all(others) {

@@ -17,13 +17,18 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     if table.is_some_and(|table| !tokens.iter().any(|token| is_name(*token, table))) {
         return Vec::new();
     }
+    let has = |keyword| tokens.iter().any(|token| token.is(keyword));
+    let updates_from_rows = has("set") && (has("from") || has("using"));
     let mut found = Vec::new();
     for (at, token) in tokens.iter().enumerate() {
         let rest = &tokens[at + 1..];
         if token.is("insert") {
             found.extend(inserted(rest, column));
-        } else if is_name(*token, column) {
-            found.extend(expression(rest));
+        } else if let Some(source) = operand(&tokens[at..], column) {
+            let is_bound = source.iter().any(|it| matches!(it, Token::Parameter(_)));
+            // In `set pin = v.pin from (values ...) v`, the value is elsewhere in the statement.
+            let is_indirect = updates_from_rows && !source.is_empty() && !is_bound;
+            found.extend(if is_indirect { &tokens[..] } else { source });
         }
     }
     let value = |token: &Token<'_>| match token {
@@ -42,6 +47,30 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
         token => token.content().map(Into::into),
     };
     found.into_iter().filter_map(value).collect()
+}
+
+/// The other side of `column = ...`, `value = column` or `(a, column) = ...` at the start of
+/// `tokens`.
+fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
+    match tokens {
+        [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
+        [open, ..] if open.is_sign("(") => {
+            let mut rest = tokens;
+            let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
+            let position = list(&mut rest)?.iter().position(is_column)?;
+            let (operator, mut rest) = rest.split_first()?;
+            let whole = expression(rest);
+            let is_row = operator.is_sign("=") && !whole.iter().any(|it| it.is("select"));
+            let items = list(&mut rest).filter(|_| is_row);
+            let item = items.and_then(|items| items.get(position).copied());
+            (operator.is_sign("=") || operator.is("in")).then(|| item.unwrap_or(whole))
+        }
+        [Token::Parameter(_), equals, rest @ ..] if equals.is_sign("=") => {
+            let is_column = is_name(*expression(rest).last()?, column);
+            is_column.then_some(&tokens[..1])
+        }
+        _ => None,
+    }
 }
 
 fn is_name(token: Token<'_>, name: &str) -> bool {
@@ -111,7 +140,15 @@ mod tests {
 
     #[test]
     fn values_are_matched_to_their_column() {
-        let cases: [(&str, &[&str]); 6] = [
+        let cases: [(&str, &[&str]); 11] = [
+            ("update t set (id, pin) = ($1, $2)", &["b"]),
+            ("update t set (id, pin) = (select $1, $2)", &["a", "b"]),
+            (
+                "update t set pin = v.p from (values ($1, $2)) v (i, p)",
+                &["a", "b"],
+            ),
+            ("select 1 from t where $2 = t.pin and id = $1", &["b"]),
+            ("select 1 from t where lower(pin) = $2 and id = $1", &["b"]),
             (
                 "insert into t (id, pin) values ($1, lower($2)), ('x', 'y')",
                 &["b", "y"],
