@@ -57,7 +57,7 @@ impl Encryption {
     /// Makes the run's authority, if any tap needs one.
     pub(crate) fn certify(&self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
         if !self.offered.is_empty() {
-            let authority = Authority::new(near_side, &registry.certificates())?;
+            let authority = Authority::new(near_side, &registry.create_certificates()?)?;
             self.authority.get_or_init(|| Arc::new(authority));
         }
         Ok(())
@@ -244,5 +244,52 @@ fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContex
         director: Arc::new(Unwatched::default()),
         gate: Arc::default(),
         tls,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Stdio;
+
+    use tokio::process::Command;
+
+    use super::*;
+
+    /// Sends a request as `uid` from a process that is not a descendant of this one.
+    async fn status_line(proxy: SocketAddr, uid: u32) -> String {
+        let script = format!(
+            "(read; exec 3<>/dev/tcp/127.0.0.1/{}; \
+             printf 'GET /?Action=A HTTP/1.1\\r\\nHost: h\\r\\n\\r\\n' >&3; head -c 8 <&3) <&0 &",
+            proxy.port()
+        );
+        let mut command = Command::new("bash");
+        command.args(["-c", &script]).uid(uid);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut parent = command.spawn().unwrap();
+        let start = parent.stdin.take();
+        parent.wait().await.unwrap();
+        drop(start);
+        String::from_utf8(parent.wait_with_output().await.unwrap().stdout).unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_signing_proxy_serves_only_the_current_user() {
+        let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
+            .map(|name| (name.into(), "signing-proxy-test".into()));
+        let signer = Signer::new("eu-north-1", &credentials.into_iter().collect()).unwrap();
+        let upstream = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let name = DependencyName::new("queue");
+        let context = unwatched(&name, upstream.local_addr().unwrap(), Tls::default());
+        let names = Arc::new(QueueNames::beginning_with("run"));
+        let proxy = protocol::sqs::open_signing(context, names, Some(Arc::new(signer)));
+        let proxy = proxy.await.unwrap();
+        let user = nix::unistd::Uid::effective();
+        assert_eq!(
+            status_line(proxy.address(), user.as_raw()).await,
+            "HTTP/1.1"
+        );
+        if user.is_root() {
+            assert_eq!(status_line(proxy.address(), 65534).await, "");
+        }
     }
 }

@@ -86,6 +86,7 @@ struct RegistryInner {
     directory: PathBuf,
     ambient: Variables,
     leftovers: Mutex<File>,
+    certificates: Mutex<Option<PathBuf>>,
     cut_logs: CutLogs,
 }
 
@@ -103,6 +104,7 @@ impl Registry {
             directory,
             ambient,
             leftovers,
+            certificates: Mutex::default(),
             cut_logs: CutLogs::default(),
         })))
     }
@@ -118,9 +120,25 @@ impl Registry {
 
     /// Where the certificates are that the run's processes trust, if it has any. Containers see
     /// them at the same path.
-    pub(crate) fn certificates(&self) -> PathBuf {
-        let directory = self.0.directory.join("certificates");
-        std::path::absolute(&directory).unwrap_or(directory)
+    pub(crate) fn certificates(&self) -> Option<PathBuf> {
+        let certificates = self.0.certificates.lock();
+        certificates.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Creates the directory for [`certificates`](Self::certificates) once. It is next to the
+    /// private state directory, so that a process that drops privileges can reach it.
+    pub(crate) fn create_certificates(&self) -> io::Result<PathBuf> {
+        let certificates = self.0.certificates.lock();
+        let mut certificates = certificates.unwrap_or_else(PoisonError::into_inner);
+        if let Some(directory) = &*certificates {
+            return Ok(directory.clone());
+        }
+        let record = std::path::absolute(&self.0.directory)?;
+        let parent = record.ancestors().nth(2).unwrap_or(&record);
+        let created = self.make_directory(parent, "certificates");
+        Ok(certificates
+            .insert(created.map_err(io::Error::other)?)
+            .clone())
     }
 
     /// What was cut out of the run's logs.

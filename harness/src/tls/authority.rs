@@ -60,7 +60,7 @@ impl Authority {
         let roots = rustls_native_certs::load_native_certs().certs;
         let bundle: String = std::iter::once(&root).chain(&roots).map(pem).collect();
         fs::create_dir_all(directory)?;
-        // A process in a container may run as any user.
+        // A process may run as any user.
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         for (name, text) in [(ALONE, pem(&root)), (BUNDLE, bundle)] {
             fs::write(directory.join(name), text)?;

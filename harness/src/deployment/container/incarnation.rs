@@ -194,8 +194,7 @@ fn request(
     if let Some(mount) = mount {
         request = request.with_mount(mount);
     }
-    let certificates = engine.registry().certificates();
-    if certificates.exists() {
+    if let Some(certificates) = engine.registry().certificates() {
         let path = certificates.display().to_string();
         let mount = Mount::bind_mount(path.clone(), path);
         request = request.with_mount(mount.with_access_mode(AccessMode::ReadOnly));

@@ -74,10 +74,10 @@ pub(super) async fn serve(
     view: Arc<View>,
     password: Option<Arc<str>>,
 ) -> String {
-    let password = match (password, client.peer_addr(), client.local_addr()) {
-        (Some(password), Ok(peer), Ok(local)) => {
-            let trusted = tokio::task::spawn_blocking(move || sockets::is_trusted((peer, local)));
-            trusted.await.unwrap_or(false).then_some(password)
+    let password = match (password, client.local_addr()) {
+        (Some(password), Ok(local)) => {
+            let trusted = sockets::is_trusted_peer(client.peer_addr(), local);
+            trusted.await.then_some(password)
         }
         _ => None,
     };

@@ -42,6 +42,7 @@ use super::http::connection::serve;
 use super::http::dialect::{Dialect, Plain, Refusal};
 use super::http::message::{RequestMessage, ResponseMessage};
 use crate::dependency::queue::admin::DELETIONS;
+use crate::deployment::sockets;
 use crate::redact::redactor;
 use crate::tap::{Call, Reply, Request, Tap, TapContext};
 
@@ -66,6 +67,9 @@ pub(crate) async fn open_signing(
                 Ok(address) => address,
                 Err(error) => return format!("the client was gone at once: {error}"),
             };
+            if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), own).await {
+                return "refused to sign requests for another user".to_owned();
+            }
             let dialect = SqsDialect {
                 own: if stream.is_encrypted() {
                     Origin::https(own)
