@@ -1,5 +1,7 @@
 //! Checks the guarantees of `docs/SECURITY.md` end to end. The fixtures are in `tests/security/`.
 
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs;
 use std::io::Read as _;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -32,6 +34,15 @@ impl Drop for Running {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
+    }
+}
+
+/// A container image that is removed when the test ends.
+struct Image(String);
+
+impl Drop for Image {
+    fn drop(&mut self) {
+        let _ = Command::new("docker").args(["rmi", &self.0]).output();
     }
 }
 
@@ -79,7 +90,8 @@ impl Project {
     }
 
     /// Asserts that neither `output` nor any report contains a secret, and that `output` is inert.
-    fn assert_clean(&self, output: &Output, generated: &[&str]) {
+    /// Returns the number of generated passwords that the fixture disclosed as `reversed:...`.
+    fn assert_clean(&self, output: &Output) -> usize {
         let text = said(output);
         for forbidden in ["\x1b", "\x07", "\u{9b}", "\u{202e}", "##["] {
             assert!(!text.contains(forbidden), "{forbidden:?} in {text:?}");
@@ -88,14 +100,23 @@ impl Project {
         assert!(!lines.any(|it| it.trim().starts_with("::")), "{text}");
         let mut contents = vec![(PathBuf::from("the output"), text)];
         read_all(&self.path("reports"), &mut contents);
-        // A prefix also finds a secret that was truncated before it was masked.
-        let secrets = generated.iter().map(|secret| &secret[..10]);
-        for secret in secrets.chain(["CANARY"]) {
+        let texts = contents.iter().map(|(_, content)| content);
+        let generated: BTreeSet<String> = texts
+            .flat_map(|content| content.split("reversed:").skip(1))
+            .filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric()).next())
+            .filter(|reversed| reversed.len() >= 32)
+            // A prefix also finds a secret that was truncated before it was masked.
+            .map(|reversed| reversed.chars().rev().take(10).collect())
+            .collect();
+        let canary_in_hex = "43414e415259";
+        let secrets = generated.iter().map(String::as_str);
+        for secret in secrets.chain(["CANARY", canary_in_hex]) {
             for (path, content) in &contents {
                 let line = content.lines().find(|line| line.contains(secret));
                 assert_eq!(line, None, "{secret} in {}", path.display());
             }
         }
+        generated.len()
     }
 }
 
@@ -205,7 +226,7 @@ fn the_password_of_an_external_server_is_masked() {
     let _redis = project.external_redis("rehearsal.yaml");
     let output = project.rehearse(&[]).output().unwrap();
     assert!(said(&output).contains("redis://:***@"), "{}", said(&output));
-    project.assert_clean(&output, &[]);
+    project.assert_clean(&output);
     let run = fs::metadata(project.path("reports/latest")).unwrap();
     assert_eq!(run.mode() & 0o777, 0o700);
 }
@@ -220,25 +241,54 @@ fn the_output_of_a_container_is_masked() {
     let mut run = project.rehearse(&["--manifest", "containers.yaml"]);
     let output = run.output().unwrap();
     assert!(said(&output).contains("generated=***"), "{}", said(&output));
-    project.assert_clean(&output, &[]);
+    project.assert_clean(&output);
 }
 
 #[test]
-fn no_canary_of_any_protocol_reaches_output_or_reports() {
+fn a_process_that_drops_privileges_can_read_the_ca_certificate() {
+    let project = Project::new("external");
+    let mut run = project.rehearse(&["--manifest", "certificates.yaml"]);
+    let text = said(&run.output().unwrap());
+    assert!(text.contains("read -----BEGIN CERTIFICATE"), "{text}");
+}
+
+#[test]
+fn no_canary_of_any_protocol_leaks_from_a_host_process() {
     if !needs::redis() || !needs::rabbitmq() {
         return;
     }
     let Some(path) = FIXTURES.path() else { return };
+    assert_no_canary_leaks(&Project::new("canary"), &path, "processes");
+}
+
+#[test]
+fn no_canary_of_any_protocol_leaks_from_a_container() {
+    if !needs::redis() || !needs::rabbitmq() || !needs::docker() {
+        return;
+    }
+    let Some(path) = FIXTURES.path() else { return };
     let project = Project::new("canary");
+    let image = Image(format!("rehearsal/test-canary:{}", std::process::id()));
+    let mut build = Command::new("python3");
+    build.arg(FIXTURES.source().join("image.py")).arg(&image.0);
+    build.arg(project.path("worker.py")).env("PATH", &path);
+    let built = build.output().unwrap();
+    assert!(built.status.success(), "{}", said(&built));
+    let manifest = fs::read_to_string(project.path("rehearsal.yaml")).unwrap();
+    let manifest = manifest.replace("rehearsal/test-canary", &format!("\"{}\"", image.0));
+    fs::write(project.path("rehearsal.yaml"), manifest).unwrap();
+    assert_no_canary_leaks(&project, &path, "containers");
+}
+
+fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
     let rehearse = |arguments: &[&str]| {
         let mut command = project.rehearse(arguments);
-        let output = command.env("PATH", &path).output().unwrap();
-        let generated = fs::read_to_string(project.path("generated.txt"));
-        let generated = generated.unwrap_or_else(|_| panic!("{}", said(&output)));
-        project.assert_clean(&output, &generated.split_whitespace().collect::<Vec<_>>());
+        let output = command.env("PATH", path).output().unwrap();
+        // PostgreSQL, RabbitMQ, and a Redis server for each of three scenarios.
+        assert!(project.assert_clean(&output) >= 5, "{}", said(&output));
         output
     };
-    let output = rehearse(&[]);
+    let output = rehearse(&["--driver", driver]);
     let summary = fs::read(project.path("reports/latest/summary.json")).unwrap();
     let summary: Value = serde_json::from_slice(&summary).unwrap();
     let scenarios = summary["scenarios"].as_array().unwrap();

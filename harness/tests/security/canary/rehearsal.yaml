@@ -1,7 +1,7 @@
 version: 1
 name: canary
 secrets:
-  environment: [API_TOKEN, PREPARE_TOKEN, BUILD_TOKEN, OPERATOR_TOKEN]
+  environment: [API_TOKEN, PREPARE_TOKEN, BUILD_TOKEN, OPERATOR_TOKEN, STEP_TOKEN]
   columns: [parcels.token]
   headers: [Authorization, X-Api-Key]
   members: [card]
@@ -30,6 +30,7 @@ processes:
       OTHER_URL: "https://user:CANARY%40url@example.com/"
     consumes: queue/orders
     restart: never
+    container: { image: rehearsal/test-canary }
 operator:
   inspect: { command: [sh, -c, "echo $$OPERATOR_TOKEN; echo $$OPERATOR_TOKEN >&2"], environment: { OPERATOR_TOKEN: CANARYoperator } }
 messages:

@@ -36,8 +36,9 @@ cache.execute_command("AUTH", "default", "CANARYredisauth")
 cache.execute_command("HELLO", "2", "AUTH", "default", "CANARYredishello")
 passwords = [urlsplit(env[name]).password for name in ("DATABASE_URL", "AMQP_URL")]
 passwords.append(cache.config_get("requirepass")["requirepass"])
-with open("generated.txt", "a") as generated:
-    print(*passwords, file=generated)
+# The test reads the generated passwords from the history. Reversed text is not masked.
+for password in passwords:
+    cache.get("reversed:" + password[::-1])
 channel = pika.BlockingConnection(pika.URLParameters(env["AMQP_URL"])).channel()
 
 print(dict(env), json.dumps(dict(env)), *passwords, unquote(urlsplit(env["OTHER_URL"]).password))
@@ -63,6 +64,9 @@ while True:
         # The summary of this statement is cut in the middle of the password.
         db.execute(f"select '{'x' * 92}{passwords[0]}'")
         db.execute("update parcels set token = 'CANARYliteral' where false")
+        db.execute("update parcels set (note, token) = (%s, %s) where false", ["x", "CANARYtuple"])
+        db.execute("update parcels set token = v.t from (values (%s)) v (t) where false", ["CANARYvalues"])
+        db.execute("select %s::bytea", [env["API_TOKEN"].encode()])
         try:
             db.execute("select %s::int", [EVIL + env["API_TOKEN"]])
         except psycopg.DataError as error:

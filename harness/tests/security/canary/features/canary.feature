@@ -7,6 +7,7 @@ Feature: Secrets stay out of reports
 
   Scenario: A failed comparison shows a row
     Given the message M1
+    And the variable STEP_TOKEN of the worker is "CANARYstep"
     When all messages are submitted
     And the operator runs inspect
     Then everything is quiet
