@@ -22,10 +22,14 @@ use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::hmac;
 
+/// The wildcard for any value but null in an expected row. It is never replaced with a digest.
+pub const ANY: &str = "<any>";
 const MASK: &str = "***";
 const DIGEST_PREFIX: &str = "digest:";
 /// Marks the place where text was shortened.
 const ELLIPSIS: &[u8] = "…".as_bytes();
+/// PostgreSQL ends a value with this when it shortens the value in an error.
+const DOTS: &[u8] = b"...";
 /// The filter hashes this many bytes, so no pattern is shorter.
 const MIN_PATTERN_LEN: usize = 3;
 /// The shortest value, or truncated part of one, that is masked without any context.
@@ -432,10 +436,16 @@ impl State {
         for (pattern, rule) in after.into_iter().chain(self.at_or_before(rest)) {
             let shared = common_prefix(pattern, rest);
             let is_cut = rest[shared..].starts_with(ELLIPSIS)
+                || rest[shared..].starts_with(DOTS)
                 || (end == End::Truncated && shared == rest.len());
             let is_value = matches!(rule, Rule::Secret(_) | Rule::Digest(_)) && applies(rule);
-            if is_cut && is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
-                return Match::Replace(0, shared, MASK);
+            if is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
+                if is_cut {
+                    return Match::Replace(0, shared, MASK);
+                }
+                if end == End::Open && DOTS.starts_with(&rest[shared..]) {
+                    return Match::Incomplete;
+                }
             }
         }
         let mut prefix = rest;
@@ -578,6 +588,7 @@ fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
     match length.map(|length| &value[..length]) {
         None => unfinished(start),
         Some(b"" | b"null") => Match::None,
+        Some(value) if value == ANY.as_bytes() => Match::None,
         Some(value) if value.starts_with(DIGEST_PREFIX.as_bytes()) => Match::None,
         Some(value) => Match::Value(start, start + value.len()),
     }
@@ -680,9 +691,10 @@ mod tests {
     fn a_stream_is_masked_wherever_it_is_split() {
         let redactor = with_password("s3cret\nvalue");
         redactor.add_name(Source::Member, "pin");
-        let text = "a s3cret\nvalue b://u:pw@h {\"pin\": 12} s3c.";
+        let text = "a s3cret\nvalue b://u:pw@h {\"pin\": 12} (s3cret\nv...) s3c.";
         let expected = redactor.text(text);
         assert!(expected.starts_with("a *** b://u:***@h {\"pin\": \"digest:"));
+        assert!(expected.ends_with("(***...) s3c."));
         for size in 1..text.len() {
             let (mut pending, mut output) = (Vec::new(), Vec::new());
             for chunk in text.as_bytes().chunks(size) {

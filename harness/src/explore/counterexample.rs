@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::baseline::Baseline;
 use super::difference::{Difference, DurableAt};
+use super::mask::without_secrets;
 use super::point::Point;
 use super::results::Outcome;
 use crate::gherkin::{Exit, RunResult};
@@ -36,8 +37,13 @@ impl Expected {
                     DurableAt::Service(name) => format!("service {name}"),
                     DurableAt::Queue(name) => format!("queue {name}"),
                 },
-                lines: baseline.expected(place),
+                lines: match place {
+                    DurableAt::Table(_) => without_secrets(&baseline.expected(place), redactor()),
+                    _ => baseline.expected(place),
+                },
             })
+            // A write with a secret in its path has no wildcard, and would never match.
+            .filter(|it| it.lines.iter().all(|line| redactor().text(line) == *line))
             .collect()
     }
 }

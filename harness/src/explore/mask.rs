@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use crate::redact::{ANY, Redactor};
 use crate::timeless::timeless;
-
-/// Stands for any value but null.
-const ANY: &str = "<any>";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Mask {
@@ -82,6 +80,28 @@ impl Mask {
     }
 }
 
+/// Replaces the values of each column that holds a secret with [`ANY`]. A masked value would
+/// never match the real one in a later run.
+pub(super) fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
+    let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
+    let rows: Vec<Value> = rows.collect();
+    let masks = names(rows.iter()).into_iter().map(|name| {
+        let is_secret = rows.iter().any(|row| {
+            let cell = serde_json::json!({ name: row[name] }).to_string();
+            redactor.text(&cell) != cell
+        });
+        (
+            name.clone(),
+            if is_secret {
+                Mask::Present
+            } else {
+                Mask::Exact
+            },
+        )
+    });
+    Mask::Members(masks.collect()).lines(&rows)
+}
+
 fn names<'v>(values: impl Iterator<Item = &'v Value>) -> BTreeSet<&'v String> {
     values
         .filter_map(Value::as_object)
@@ -102,6 +122,25 @@ mod tests {
     fn row(receipt: &Value, state: &str, second: u32) -> [Value; 1] {
         let at = format!("2026-12-01T10:00:0{second}+00:00");
         [json!({"receipt": receipt, "doc": {"at": at, "state": state}})]
+    }
+
+    #[test]
+    fn expected_rows_still_match_after_redaction() {
+        let redactor = Redactor::default();
+        redactor.add_password("s3cret-value");
+        redactor.add_name(crate::redact::Source::Column, "t.pin");
+        let rows = [
+            json!({"id": 1, "note": "t=s3cret-value", "pin": 12}),
+            json!({"id": 2, "note": "plain", "pin": null}),
+        ];
+        let lines = without_secrets(&Mask::Exact.lines(&rows), &redactor);
+        assert_eq!(lines[0], r#"{"id":1,"note":"<any>","pin":"<any>"}"#);
+        let parse = |line: &String| serde_json::from_str(&redactor.text(line)).unwrap();
+        let written: Vec<Value> = lines.iter().map(parse).collect();
+        assert_eq!(
+            Mask::written(&written).lines(&rows),
+            Mask::Exact.lines(&written)
+        );
     }
 
     #[test]
