@@ -15,7 +15,7 @@ env = os.environ
 db = psycopg.connect(env["DATABASE_URL"], autocommit=True)
 if sys.argv[1:] == ["migrate"]:
     print(env["DATABASE_URL"], env["PREPARE_TOKEN"])
-    db.execute("create table parcels (order_id text, note text, token text)")
+    db.execute("create table parcels (order_id text, note text not null, token text)")
     sys.exit()
 
 
@@ -67,6 +67,11 @@ while True:
         db.execute("update parcels set (note, token) = (%s, %s) where false", ["x", "CANARYtuple"])
         db.execute("update parcels set token = v.t from (values (%s)) v (t) where false", ["CANARYvalues"])
         db.execute("select %s::bytea", [env["API_TOKEN"].encode()])
+        try:
+            # The error quotes the first 64 bytes of each value.
+            db.execute("insert into parcels (note, token) values (null, %s)", ["CANARYlong" + "z" * 90])
+        except psycopg.IntegrityError as error:
+            print(error, flush=True)
         try:
             db.execute("select %s::int", [EVIL + env["API_TOKEN"]])
         except psycopg.DataError as error:
