@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rehearsal::dependency::postgres::Search;
 use rehearsal::deployment::{DriverKind, Reexecute, Variables};
 use rehearsal::gherkin::new_run_id;
 use rehearsal::ids::{MessageName, RoleName};
@@ -85,7 +84,6 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
         run: new_run_id(),
         directory: directory.path().to_owned(),
         state_root: directory.path().join("state"),
-        database: Search::from_variables(&ambient),
         ambient,
         watchdog: Reexecute {
             program: program.clone(),

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+pub use crate::boundary::CHECKPOINT as DEPENDENCY;
 use crate::ids::{Author, DependencyName};
 use crate::manifest::PathStep;
 use crate::place::lookup_body;
@@ -34,8 +35,6 @@ use crate::tap::{
 use crate::tls::{Stream, Tls};
 use crate::url::decode;
 
-/// The name under which announcements appear as calls.
-pub const DEPENDENCY: &str = "checkpoint";
 /// The variable that tells a process where to announce its stages.
 pub const VARIABLE: &str = "REHEARSE_CHECKPOINT_URL";
 

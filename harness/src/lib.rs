@@ -4,12 +4,16 @@
 pub mod accepted;
 #[warn(missing_docs)]
 mod api;
+pub mod boundary;
 pub mod call;
 pub mod checkpoint;
 pub mod cli;
 pub mod dependency;
 pub mod deployment;
+pub mod driver;
+pub mod durability;
 pub mod escape;
+pub mod excerpt;
 pub mod explore;
 pub mod fault;
 pub mod gherkin;
@@ -25,11 +29,13 @@ pub mod model;
 pub mod place;
 pub mod private_dir;
 pub mod protocol;
+pub mod protocols;
 pub mod prove;
 pub mod record;
 pub mod redact;
 pub mod rehearsal;
 pub mod report;
+pub mod runtime;
 pub mod serve_queue;
 pub mod shape;
 pub mod shards;
@@ -46,3 +52,4 @@ pub mod tls;
 pub mod url;
 
 pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Verdict};
+pub mod whose;

@@ -4,15 +4,12 @@
 //! This file answers, for one call (and its reply), which stages it passes and which
 //! ids and captured values stand in it. It knows protocols, not systems.
 
+pub use crate::boundary::JOB;
 use crate::call::{QueueNames, Subject};
 use crate::ids::{DependencyName, Incarnation, RoleName, StageName};
 use crate::manifest::{Binding, CapturePlace, Manifest, Pattern, Place, Recognise, Stage, nearest};
 use crate::protocol::postgres::PgReply;
 use crate::tap::{Call, Reply, Side};
-
-/// A value captured under this name is the job's id: known before any client learns it,
-/// and where no client ever does.
-pub const JOB: &str = "job";
 
 /// One passage of a stage, not yet attributed to messages.
 #[derive(Clone, Debug, PartialEq, Eq)]

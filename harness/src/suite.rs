@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use nix::unistd::Uid;
 
-use crate::dependency::postgres::Search;
 use crate::deployment::{DriverKind, Reexecute, Variables};
 use crate::gherkin::{self, Interrupt, Notes, Project, RunInfo, Shared, StepError, Vocabulary};
 use crate::helper::WATCHDOG;
@@ -90,7 +89,7 @@ impl Suite {
                 let parsed = written.to_string_lossy().parse();
                 parsed.map_err(|error: String| StepError::invalid(format!("${DRIVER}: {error}")))
             }
-            _ => Ok(self.manifest.driver),
+            _ => Ok(DriverKind::of_manifest(self.manifest.driver)),
         }
     }
 
@@ -164,7 +163,6 @@ impl Suite {
             run: run.id.clone(),
             directory: run.directory.clone(),
             state_root,
-            database: Search::from_variables(&ambient),
             ambient,
             watchdog: self.machine.watchdog(),
             program,

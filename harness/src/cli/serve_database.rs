@@ -4,7 +4,8 @@
 use std::future::Future;
 use std::path::PathBuf;
 
-use crate::dependency::postgres::{DatabaseError, PostgresServer, Search, ServerOptions, Tell};
+use crate::dependency::Tell;
+use crate::dependency::postgres::{DatabaseError, PostgresServer, Search, ServerOptions};
 use crate::deployment::Registry;
 
 /// Starts a Postgres server on 127.0.0.1 and stops it at Ctrl-C.

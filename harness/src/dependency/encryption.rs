@@ -10,12 +10,13 @@ use std::sync::{Arc, OnceLock};
 
 use super::error::ProvideError;
 use super::external::address_of;
+use super::provider::Relays;
 use crate::deployment::{Registry, Variables};
 use crate::ids::{Author, DependencyName};
 use crate::manifest::{Dependency, Manifest, Provide};
-use crate::protocol;
 use crate::protocol::amqp::AmqpConfig;
 use crate::protocol::sqs::{QueueNames, SQS, Signer};
+use crate::protocols::runtime;
 use crate::tap::{Tap, TapContext, Unwatched};
 use crate::tls::{Authority, Remote, Tls, Verification};
 
@@ -30,7 +31,6 @@ pub(crate) struct Encryption {
 /// A dependency that is reached over TLS.
 struct Secured {
     remote: Arc<Remote>,
-    signer: Option<Arc<Signer>>,
     relay: Tap,
     /// The relay to the management API of an AMQP broker.
     management: Option<Tap>,
@@ -75,10 +75,6 @@ impl Encryption {
         }
     }
 
-    pub(crate) fn signer(&self, name: &DependencyName) -> Option<Arc<Signer>> {
-        self.secured.get(name)?.signer.clone()
-    }
-
     /// Where the harness itself reaches an external dependency.
     pub(crate) fn address(
         &self,
@@ -91,22 +87,18 @@ impl Encryption {
         }
     }
 
-    /// Where the harness reaches the management API of an AMQP broker that speaks TLS.
-    pub(crate) fn management(&self, name: &DependencyName) -> Option<SocketAddr> {
-        self.secured
-            .get(name)?
-            .management
-            .as_ref()
-            .map(Tap::address)
-    }
-
-    /// Where the server is that the harness itself reaches at `address`.
-    pub(crate) fn behind(&self, address: SocketAddr) -> SocketAddr {
-        let found = self
-            .secured
-            .values()
-            .find(|it| it.relay.address() == address);
-        found.map_or(address, |secured| secured.remote.address)
+    /// The addresses of the relays, for providers.
+    pub(crate) fn relays(&self) -> Relays {
+        let mut relays = Relays::default();
+        for (name, secured) in &self.secured {
+            relays
+                .servers
+                .insert(secured.relay.address(), secured.remote.address);
+            if let Some(management) = &secured.management {
+                relays.management.insert(name.clone(), management.address());
+            }
+        }
+        relays
     }
 
     /// A relay that offers TLS to the commands of `prepare`, if the database's taps do.
@@ -118,8 +110,8 @@ impl Encryption {
         if !self.offered.contains(name) {
             return Ok(None);
         }
-        let context = unwatched(name, self.behind(database), self.of(name));
-        protocol::postgres::open(context).await.map(Some)
+        let context = unwatched(name, self.relays().behind(database), self.of(name));
+        crate::protocol::postgres::open(context).await.map(Some)
     }
 
     /// The placeholders of a dependency as they read where its taps offer TLS.
@@ -179,9 +171,9 @@ impl Secured {
         let relay = if dependency.protocol == SQS {
             // Like a tap of the system, it leads to the queues of this run only.
             let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
-            protocol::sqs::open_signing(context, names, signer.clone()).await
+            crate::protocol::sqs::open_signing(context, names, signer).await
         } else {
-            dependency.protocol.open(context).await
+            runtime(dependency.protocol).open(context).await
         };
         let relay = relay.map_err(ProvideError::Encryption)?;
         let mut management = None;
@@ -189,13 +181,13 @@ impl Secured {
             management_port, ..
         }) = dependency.config.get()
         {
-            let port = management_port.unwrap_or(protocol::amqp::TLS_MANAGEMENT_PORT);
+            let port =
+                management_port.unwrap_or(crate::manifest::protocol::amqp::TLS_MANAGEMENT_PORT);
             let address = SocketAddr::new(address.ip(), port);
             management = Some(https_relay(name, url, address, verification).await?);
         }
         Ok(Some(Self {
             remote,
-            signer,
             relay,
             management,
         }))
@@ -210,7 +202,7 @@ async fn https_relay(
     verification: &Verification,
 ) -> Result<Tap, ProvideError> {
     let (_, context) = probed(name, url, address, verification).await?;
-    let relay = protocol::http::open(context).await;
+    let relay = crate::protocol::http::open(context).await;
     relay.map_err(ProvideError::Encryption)
 }
 

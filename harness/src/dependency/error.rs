@@ -2,13 +2,10 @@
 
 use std::net::SocketAddr;
 
-use super::postgres::DatabaseError;
-use super::refused::why_of_database;
 use crate::deployment::StartError;
 use crate::deployment::container::EngineError;
 use crate::deployment::readiness::NotReady;
 use crate::ids::DependencyName;
-use crate::protocol::redis::ClaimError;
 use crate::tls::Remote;
 
 /// A server, or a rehearsal's part of it, cannot be had.
@@ -29,11 +26,11 @@ pub enum ProvideError {
     Claim {
         dependency: DependencyName,
         address: SocketAddr,
-        source: ClaimError,
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// No Postgres.
     #[error(transparent)]
-    Database(#[from] DatabaseError),
+    Database(Box<dyn std::error::Error + Send + Sync>),
     /// The embedded queue server did not start.
     #[error("cannot start the embedded queue server: {0}")]
     QueueServer(#[source] StartError),
@@ -68,14 +65,13 @@ pub enum ProvideError {
     },
     /// A database could not be made.
     #[error(
-        "`{dependency}` at {address} (is the server up, and are its address, user and password right in the manifest?): cannot {what}: {}", why_of_database(.cause)
+        "`{dependency}` at {address} (is the server up, and are its address, user and password right in the manifest?): cannot {what}: {reason}"
     )]
     Sql {
         dependency: DependencyName,
         address: SocketAddr,
         what: String,
-        /// Told above, and not again as what lies beneath.
-        cause: sqlx::Error,
+        reason: String,
     },
     /// A queue could not be made.
     #[error(

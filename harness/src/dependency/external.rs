@@ -6,6 +6,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use super::error::ProvideError;
 use super::server::{Login, Server};
 use crate::ids::DependencyName;
+use crate::manifest::protocol;
 use crate::url::decode;
 
 pub(super) struct External {
@@ -62,15 +63,11 @@ pub(super) fn address_of(
     };
     let parsed = reqwest::Url::parse(url).map_err(|error| failed(error.to_string()))?;
     let host = parsed.host_str().unwrap_or_default();
-    let port = parsed
-        .port_or_known_default()
-        .unwrap_or(match parsed.scheme() {
-            "amqp" => crate::protocol::amqp::PORT,
-            "amqps" => crate::protocol::amqp::TLS_PORT,
-            "postgres" | "postgresql" => 5432,
-            "redis" | "rediss" => 6379,
-            _ => 80,
-        });
+    let default = protocol::all()
+        .flat_map(|protocol| protocol.grammar().default_ports)
+        .find(|(scheme, _)| *scheme == parsed.scheme())
+        .map_or(80, |(_, port)| *port);
+    let port = parsed.port_or_known_default().unwrap_or(default);
     (host, port)
         .to_socket_addrs()
         .map_err(|error| failed(error.to_string()))?

@@ -8,10 +8,9 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 
+use super::runtime::ProtocolRuntime;
 use super::server::{Server, VisitorLog};
-use crate::ids::DependencyName;
-use crate::protocol::Protocol;
-use crate::protocol::redis::Expiry;
+use crate::ids::{CallId, DependencyName};
 use crate::tap::{Tap, TapContext};
 
 /// The ports from which others than the harness came; none if no record of them can be read.
@@ -45,7 +44,7 @@ pub trait Lease: Any + Send + Sync {
     /// Opens a tap before it. A lease overrides this where all its taps share something.
     fn open_tap<'a>(
         &'a self,
-        protocol: &dyn Protocol,
+        protocol: &dyn ProtocolRuntime,
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
         protocol.open(context)
@@ -139,4 +138,15 @@ pub struct Unlisted {
     pub taken: bool,
     /// What to tell, and how to mend it.
     pub told: String,
+}
+
+/// What became of a delivery whose owner is gone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// It is where the system itself finds it.
+    Stays,
+    /// It is visible again.
+    Visible,
+    /// It is nowhere: this call took it.
+    Lost(CallId),
 }

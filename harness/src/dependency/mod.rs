@@ -20,7 +20,7 @@ pub mod postgres;
 mod provider;
 pub mod queue;
 pub mod redis;
-pub(crate) mod refused;
+mod runtime;
 mod server;
 pub mod stub;
 mod supply;
@@ -28,7 +28,10 @@ mod supply;
 pub use self::container::{ContainerSpec, OwnImage};
 pub(crate) use self::encryption::Encryption;
 pub use self::error::ProvideError;
-pub use self::lease::{Lease, QueueCounts, QueueFailure, Queues, Unlisted, Visitors};
-pub use self::provider::{AddressOnly, Means, Provider, Site, Tenancy};
+pub use self::lease::{Expiry, Lease, QueueCounts, QueueFailure, Queues, Unlisted, Visitors};
+pub use self::provider::{
+    AddressOnly, DatabaseTemplate, Means, Provider, Relays, Site, Tell, Tenancy,
+};
+pub use self::runtime::ProtocolRuntime;
 pub use self::server::{Login, ManagedServer, Server, VisitorLog};
-pub(crate) use self::supply::{Provided, Supply, Tenant};
+pub(crate) use self::supply::{Provided, Supply, Tenant, placeholders};

@@ -1,6 +1,7 @@
 //! What a protocol knows of its servers.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,15 +9,13 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use super::container::ContainerSpec;
-use super::encryption::Encryption;
 use super::error::ProvideError;
 use super::lease::Lease;
-use super::postgres::{Search, Tell, TemplateDatabase};
 use super::server::{ManagedServer, Server};
 use crate::deployment::Registry;
 use crate::deployment::container::Engine;
 use crate::ids::DependencyName;
-use crate::manifest::{Manifest, Provide};
+use crate::manifest::{Manifest, Provide, Refusal};
 
 /// Starts the servers of one dependency, and gives each rehearsal its part of one.
 pub trait Provider: Send + Sync {
@@ -38,7 +37,11 @@ pub trait Provider: Send + Sync {
     }
 
     /// The database on a server that the commands of `prepare` fill, and that leases copy.
-    fn template(&self, _site: &Site<'_>, _server: &dyn Server) -> Option<TemplateDatabase> {
+    fn template(
+        &self,
+        _site: &Site<'_>,
+        _server: &dyn Server,
+    ) -> Option<Box<dyn DatabaseTemplate>> {
         None
     }
 
@@ -55,15 +58,62 @@ pub struct Means {
     pub manifest: Arc<Manifest>,
     /// Whatever is started or made is registered here, so that it goes with the run.
     pub registry: Registry,
-    /// Where programs are looked for.
-    pub search: Search,
     /// The harness's own program, which also serves queues.
     pub program: PathBuf,
     /// The directory of the run's logs.
     pub logs: PathBuf,
     pub(crate) engine: Option<Engine>,
-    pub(crate) encryption: Arc<Encryption>,
+    pub relays: Relays,
 }
+
+impl Means {
+    /// The value of `PATH`, where server programs are looked for.
+    pub fn path(&self) -> Option<&OsStr> {
+        let path = self.registry.ambient().get(OsStr::new("PATH"))?;
+        (!path.is_empty()).then_some(path.as_os_str())
+    }
+}
+
+/// The loopback relays through which the harness reaches dependencies that require TLS.
+#[derive(Default)]
+pub struct Relays {
+    /// The address of the server behind each relay.
+    pub servers: BTreeMap<SocketAddr, SocketAddr>,
+    /// The relay to the management API of each dependency that has one.
+    pub management: BTreeMap<DependencyName, SocketAddr>,
+}
+
+impl Relays {
+    /// Returns the address of the server that the harness reaches at `address`.
+    pub fn behind(&self, address: SocketAddr) -> SocketAddr {
+        self.servers.get(&address).copied().unwrap_or(address)
+    }
+}
+
+/// A database that the `prepare` commands fill and that each rehearsal copies.
+pub trait DatabaseTemplate: Send + Sync {
+    fn dependency(&self) -> &DependencyName;
+
+    /// The address at which the harness reaches its server.
+    fn address(&self) -> SocketAddr;
+
+    /// The placeholder values for a command that connects at `at`, without `host` and `port`.
+    fn values(&self, at: SocketAddr) -> Vec<(String, String)>;
+
+    /// Creates the empty database.
+    fn make(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
+
+    fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
+
+    /// Returns the queries that the database rejects, each with its index in the manifest.
+    fn rejected_queries<'a>(
+        &'a self,
+        manifest: &'a Manifest,
+    ) -> BoxFuture<'a, Result<Vec<(usize, Refusal)>, ProvideError>>;
+}
+
+/// Gets a line for the terminal when something happens that takes long.
+pub type Tell = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 
 /// For whom a server is started or leased.
 pub struct Site<'a> {

@@ -6,20 +6,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::container;
+use super::encryption::Encryption;
 use super::error::ProvideError;
 use super::external::External;
 use super::lease::{Lease, Visitors};
-use super::postgres::{Tell, TemplateDatabase};
-use super::provider::{AddressOnly, Means, Provider, Site, Tenancy};
+use super::provider::{AddressOnly, DatabaseTemplate, Means, Provider, Site, Tell, Tenancy};
 use super::server::{ManagedServer, Server};
 use super::stub::Stub;
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
+use crate::protocols::runtime;
 use crate::redact::redactor;
 
 /// The servers that all rehearsals of a run share, and the means to start others.
 pub(crate) struct Supply {
     pub(crate) means: Means,
+    pub(crate) encryption: Arc<Encryption>,
     /// Of every server in a container of this run.
     password: String,
     providers: BTreeMap<DependencyName, Box<dyn Provider>>,
@@ -27,7 +29,7 @@ pub(crate) struct Supply {
     /// Those of the shared servers that the run started, each once.
     started: Vec<Arc<dyn ManagedServer>>,
     /// The template databases that the run made on shared servers.
-    templates: Vec<TemplateDatabase>,
+    templates: Vec<Box<dyn DatabaseTemplate>>,
 }
 
 /// The rehearsal that asks for its dependencies.
@@ -50,15 +52,16 @@ pub(crate) struct Provided {
 }
 
 impl Supply {
-    pub(crate) fn new(means: Means) -> Self {
+    pub(crate) fn new(means: Means, encryption: Arc<Encryption>) -> Self {
         let dependencies = means.manifest.dependencies.iter();
-        let providers =
-            dependencies.map(|(name, it)| (name.clone(), it.protocol.provider(&*it.config)));
+        let providers = dependencies
+            .map(|(name, it)| (name.clone(), runtime(it.protocol).provider(&*it.config)));
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         Self {
             providers: providers.collect(),
             means,
+            encryption,
             password,
             shared: BTreeMap::new(),
             started: Vec::new(),
@@ -73,7 +76,7 @@ impl Supply {
         for (name, dependency) in &manifest.dependencies {
             let server: Arc<dyn Server> = match &dependency.provide {
                 Provide::External { url } => {
-                    let address = self.means.encryption.address(name, url)?;
+                    let address = self.encryption.address(name, url)?;
                     Arc::new(External::of_url(address, url))
                 }
                 provide if !self.providers[name].shares(provide) => continue,
@@ -189,11 +192,11 @@ impl Supply {
         &self,
         name: &DependencyName,
         server: &dyn Server,
-    ) -> Option<TemplateDatabase> {
+    ) -> Option<Box<dyn DatabaseTemplate>> {
         self.providers[name].template(&self.site(name, None), server)
     }
 
-    pub(crate) fn templates(&self) -> &[TemplateDatabase] {
+    pub(crate) fn templates(&self) -> &[Box<dyn DatabaseTemplate>] {
         &self.templates
     }
 
@@ -243,7 +246,7 @@ impl Provided {
 }
 
 /// A dependency's placeholders by their whole names, with its host and its port.
-pub(super) fn placeholders(
+pub(crate) fn placeholders(
     name: &DependencyName,
     at: SocketAddr,
     parts: Vec<(String, String)>,

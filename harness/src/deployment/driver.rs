@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use super::child::{Child, Start, StartError};
 use super::container::Engine;
 use super::registry::Registry;
+pub use crate::driver::Room;
 
 /// Runs processes, somewhere.
 pub trait Driver: Send + Sync + 'static {
@@ -88,17 +89,6 @@ pub type Opened<'a> = BoxFuture<'a, Result<Arc<dyn Driver>, DriverError>>;
 
 /// An error of a driver's own.
 pub type DriverError = Box<dyn std::error::Error + Send + Sync>;
-
-/// What a process is given to run in, where that can be chosen. Host processes run in
-/// the host.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Room {
-    /// The image; if none, one with nothing but the libraries of this machine, into
-    /// which the program is put.
-    pub image: Option<String>,
-    /// How many processors' time it may use.
-    pub cpus: Option<f64>,
-}
 
 /// A placement could not be cut off or joined.
 #[derive(Debug, thiserror::Error)]

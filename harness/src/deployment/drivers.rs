@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use super::driver::{Opened, Opening};
 use super::{container, process};
+use crate::driver;
 
 /// A way to run a deployment. Two of one name are the same.
 #[derive(Clone, Copy)]
@@ -20,14 +21,14 @@ pub struct DriverKind {
 impl DriverKind {
     /// As processes of this machine.
     pub const PROCESSES: Self = Self {
-        name: "processes",
+        name: driver::PROCESSES,
         needs_engine: false,
         open: process::open,
     };
 
     /// Each in a container of its own.
     pub const CONTAINERS: Self = Self {
-        name: "containers",
+        name: driver::CONTAINERS,
         needs_engine: true,
         open: container::open,
     };
@@ -36,15 +37,12 @@ impl DriverKind {
     const KNOWN: &[Self] = &[Self::PROCESSES, Self::CONTAINERS];
 
     /// Their names.
-    pub const ALL: &[&str] = &{
-        let mut names = [""; Self::KNOWN.len()];
-        let mut at = 0;
-        while at < names.len() {
-            names[at] = Self::KNOWN[at].name;
-            at += 1;
-        }
-        names
-    };
+    pub const ALL: &[&str] = driver::DRIVERS;
+
+    /// Returns the driver that a validated manifest names.
+    pub fn of_manifest(name: &str) -> Self {
+        name.parse().expect("a manifest names a known driver")
+    }
 }
 
 impl Default for DriverKind {

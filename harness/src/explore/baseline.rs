@@ -7,14 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::Value;
-
 use super::difference::{Difference, DurableAt};
-use super::mask::Mask;
 use super::survey::Written;
+use crate::durability::Mask;
+use crate::durability::{rows, values, writes};
 use crate::ids::MessageName;
 use crate::manifest::{Explore, Manifest, nearest};
-use crate::rehearsal::{Durable, Row, Site, Write};
+use crate::rehearsal::{Durable, Site};
 
 /// What is durable without faults.
 #[derive(Clone, Debug)]
@@ -247,46 +246,10 @@ impl Baseline {
     }
 }
 
-pub(crate) fn rows<'d>(durable: &'d Durable, table: &str, whole: bool) -> Vec<&'d Row> {
-    let unnamed = if whole { &durable.unnamed[..] } else { &[] };
-    let rows = durable.rows.iter().chain(unnamed);
-    rows.filter(|row| row.table == table).collect()
-}
-
-/// Rows as JSON objects.
-pub(super) fn values(rows: &[&Row]) -> Vec<Value> {
-    let member = |(name, text): (&String, &String)| {
-        (
-            name.clone(),
-            serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.as_str().into()),
-        )
-    };
-    rows.iter()
-        .map(|row| row.columns.iter().map(member).collect())
-        .collect()
-}
-
-/// The writes of a service as lines.
-pub(crate) fn writes(durable: &Durable, service: &str, excused: &[MessageName]) -> Vec<String> {
-    let writes = durable.writes.iter();
-    let of_service = writes.filter(|write| write.service.as_str() == service);
-    let kept = of_service.filter(|write| {
-        let message = write.message.as_ref();
-        !message.is_some_and(|message| excused.contains(message))
-    });
-    kept.map(written).collect()
-}
-
-fn written(write: &Write) -> String {
-    match &write.message {
-        Some(message) => format!("{} of {message}", write.request),
-        None => write.request.clone(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rehearsal::{Row, Write};
 
     fn durable(rows: &[(&str, &[(&str, &str)])], writes: usize) -> Durable {
         let rows: Vec<Row> = rows

@@ -11,6 +11,7 @@ use super::difference::{Difference, DurableAt};
 use super::mask::without_secrets;
 use super::point::Point;
 use super::results::Outcome;
+use crate::durability::NOTHING;
 use crate::gherkin::{Exit, RunResult};
 use crate::private_dir::create_output_dir;
 use crate::redact::redactor;
@@ -187,9 +188,6 @@ fn struck(point: &Point) -> Vec<String> {
     });
     lines.collect()
 }
-
-/// What stands in a table where nothing should be.
-pub(crate) const NOTHING: &str = "nothing";
 
 /// A text as a cell of a table in a feature.
 fn escaped(text: &str) -> String {

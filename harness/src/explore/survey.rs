@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::baseline::{rows, values};
-use super::mask::Mask;
 use super::trial::Trial;
+use crate::durability::Mask;
+use crate::durability::{rows, values};
 use crate::history::Event;
 use crate::ids::{CallId, Incarnation};
 use crate::rehearsal::Site;

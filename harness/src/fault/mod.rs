@@ -15,15 +15,14 @@ pub(crate) mod inject;
 mod scope;
 mod times;
 mod trigger;
-mod whose;
 
 use std::fmt;
 
+pub use crate::whose::Whose;
 pub use effect::{Effect, Until};
 pub use scope::{Calls, Point, Scope};
 pub use times::Times;
 pub use trigger::{Trigger, TriggerError, TriggerNames};
-pub use whose::Whose;
 
 /// Something done to the deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]

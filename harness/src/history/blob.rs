@@ -1,5 +1,6 @@
 //! Contents of calls, kept once by their hash and shown in full only where short.
 
+use crate::text::hex;
 use base64::Engine as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -65,15 +66,6 @@ impl Blob {
     pub fn is_inline(&self) -> bool {
         self.text.is_some() || self.base64.is_some()
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
-    let mut hex = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        hex.extend([digit(byte >> 4), digit(byte & 0xf)]);
-    }
-    hex
 }
 
 #[cfg(test)]

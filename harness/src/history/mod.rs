@@ -17,8 +17,9 @@ mod times;
 mod values;
 mod writer;
 
+pub use crate::boundary::Said;
+pub(crate) use crate::text::hex;
 pub use blob::Blob;
-pub(crate) use blob::hex;
 pub use entry::{Entry, SCHEMA};
 pub use event::Event;
 pub use reader::{UnreadableHistory, read, read_as_far};
@@ -32,4 +33,4 @@ pub use values::{
     Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other,
     Transaction,
 };
-pub use writer::{History, HistoryError, Said};
+pub use writer::{History, HistoryError};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
 
-use super::blob::hex;
 use super::kinds::Told;
 use super::{Entry, Event, SCHEMA, naming};
+use crate::text::hex;
 
 /// A file is no history that can be judged.
 #[derive(Debug, thiserror::Error)]

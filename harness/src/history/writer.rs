@@ -12,13 +12,14 @@ use rustc_hash::FxHashSet;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use super::blob::hex;
 use super::kinds::Kinds;
 use super::shelf::Shelf;
 use super::thin::Thinning;
 use super::{Blob, Content, Entry, Event, Tally, Text, Words, naming};
+use crate::boundary::Said;
 use crate::private_dir::create_output_dir;
 use crate::redact::redactor;
+use crate::text::hex;
 
 /// So many entries may come before memory looks for those that are over.
 const LOOK: usize = 100_000;
@@ -108,31 +109,6 @@ impl Inner {
         if self.entries.capacity() < self.look {
             let _ = self.entries.try_reserve(7 * kept);
         }
-    }
-}
-
-/// What a call says.
-#[derive(Debug, Default)]
-pub struct Said {
-    /// Its statements, one a line: they stand with its kind where they can.
-    pub statements: Option<String>,
-    /// Its body; or what is bound to each of its statements, one a line.
-    pub content: Vec<u8>,
-}
-
-impl Said {
-    /// All of it, where its statements stand nowhere else.
-    fn whole(self) -> Vec<u8> {
-        let Some(statements) = self.statements else {
-            return self.content;
-        };
-        let bound = String::from_utf8_lossy(&self.content);
-        let mut bound = bound.lines();
-        let lines: Vec<String> = statements
-            .lines()
-            .map(|line| format!("{line} {}", bound.next().unwrap_or_default()))
-            .collect();
-        lines.join("\n").into_bytes()
     }
 }
 

@@ -9,8 +9,8 @@ use super::keys;
 use super::node::{Node, Value};
 use super::table::Table;
 use super::value::{choice, named, number, scalar, text, wrong_type};
-use crate::deployment::Room;
-use crate::protocol::Protocol;
+use crate::driver::Room;
+use crate::manifest::protocol::Protocol;
 
 /// What a process gets where it runs in a container.
 #[derive(Clone, Debug, Default)]

@@ -15,7 +15,7 @@ use super::source::{Source, Span};
 use super::suggestion::nearest;
 use super::template::TemplateFault;
 use super::{Query, Template};
-use crate::protocol::{self, Protocol, http};
+use crate::manifest::protocol::{self, Protocol, http};
 
 /// See the module.
 pub(crate) struct Context<'n> {

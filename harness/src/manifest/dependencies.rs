@@ -13,7 +13,7 @@ use super::table::Table;
 use super::value::{choice, named_things};
 use super::{Dependency, Provide, keys, tls};
 use crate::ids::{DependencyName, RoleName};
-use crate::protocol::{self, Protocol};
+use crate::manifest::protocol::{self, Protocol};
 
 /// The table of one dependency, from which its protocol reads its own keys.
 pub struct Section<'s, 'n> {

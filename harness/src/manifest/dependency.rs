@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::TlsOptions;
 use crate::ids::RoleName;
-use crate::protocol::http::{HttpConfig, Route};
-use crate::protocol::{Config, Protocol};
+use crate::manifest::protocol::http::{HttpConfig, Route};
+use crate::manifest::protocol::{Config, Protocol};
 
 /// What processes talk to.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use super::pipeline::{DECODERS, PipelineFault};
 use super::problem::{TOO_LARGE, yaml_message};
 use super::route::RouteFault;
 use super::template::TemplateFault;
-use crate::protocol::Protocol;
+use crate::manifest::protocol::Protocol;
 
 pub(super) fn meant<S: AsRef<str>>(
     nearest: Option<&str>,
@@ -100,7 +100,11 @@ pub(super) fn of_attribute(name: &str, nearest: Option<&str>) -> String {
             "write it as `dead_letter: { queue: …, max_receives: … }` beside `attributes`"
                 .to_owned()
         }
-        (_, nearest) => meant(nearest, crate::protocol::sqs::QUEUE_ATTRIBUTES, "SQS has"),
+        (_, nearest) => meant(
+            nearest,
+            crate::manifest::protocol::sqs::QUEUE_ATTRIBUTES,
+            "SQS has",
+        ),
     }
 }
 

@@ -30,7 +30,7 @@ use super::stages::read_stages;
 use super::table::Table;
 use super::totals::{read_order, read_resting, read_stage_name, read_terminal, read_totals};
 use super::value::{choice, text, wrong_type};
-use crate::deployment::DriverKind;
+use crate::driver::DRIVERS;
 use crate::redact::Redactor;
 
 /// The version of the manifest that is read here.
@@ -198,12 +198,10 @@ fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
     Some(table)
 }
 
-fn read_driver<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<DriverKind> {
+fn read_driver<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<&'static str> {
     let what = "`driver` of the manifest".to_owned();
     let written = text(cx, node, &what)?;
-    choice(cx, node.span, what, written, DriverKind::ALL)?
-        .parse()
-        .ok()
+    choice(cx, node.span, what, written, DRIVERS)
 }
 
 /// The value under `version`, if the file has one.

@@ -19,7 +19,7 @@ use super::totals::read_stage_name;
 use super::value::{choice, named, named_things, template, text, wrong_type};
 use super::{Place, Recognise, Submit, SubmitPut, SubmitRequest, Template};
 use crate::ids::{DependencyName, RoleName};
-use crate::protocol::Receiving;
+use crate::manifest::protocol::Receiving;
 
 /// How a message is submitted and recognised.
 #[derive(Clone, Debug)]

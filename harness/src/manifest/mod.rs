@@ -41,6 +41,7 @@ pub(crate) mod placeholders;
 mod problem;
 mod processes;
 mod profiles;
+pub mod protocol;
 mod query;
 mod recognising;
 mod reference;
@@ -65,10 +66,9 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 
-use crate::deployment::DriverKind;
 use crate::ids::{DependencyName, RoleName, StageName};
-use crate::protocol::Protocol;
-use crate::protocol::http::{HTTP, Route};
+use crate::manifest::protocol::Protocol;
+use crate::manifest::protocol::http::{HTTP, Route};
 use crate::url::match_path;
 
 pub use background::{Background, Backlog, Tick};
@@ -118,7 +118,7 @@ pub use template::{
     render_table,
 };
 pub use template::{Template, TemplatePart};
-pub use tls::{TlsFault, TlsOptions};
+pub use tls::{TlsFault, TlsOptions, Verification, read_certificates};
 
 /// A whole manifest, checked.
 #[derive(Clone, Debug)]
@@ -178,7 +178,7 @@ pub struct Manifest {
     /// How long things may take.
     pub limits: Limits,
     /// How processes are run, unless the command line says otherwise.
-    pub driver: DriverKind,
+    pub driver: &'static str,
     /// Options of a run that `--profile` chooses, by name.
     pub profiles: Vec<Profile>,
     /// Settings that nothing uses: a scenario that sets one would change nothing.
@@ -308,6 +308,22 @@ impl Manifest {
     pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
         let known = self.dependencies.get(dependency);
         known.map_or(HTTP, |known| known.protocol)
+    }
+
+    /// Returns the path of a request to a service, with its IDs replaced by placeholders.
+    pub fn path_shape(&self, dependency: &DependencyName, path: &str) -> String {
+        let routes = self
+            .dependencies
+            .get(dependency)
+            .map_or(&[][..], Dependency::routes);
+        crate::shape::path::without_ids(path, routes.iter().map(|route| route.path.as_str()))
+    }
+
+    /// Returns the method and the [`path_shape`](Self::path_shape) of a request line.
+    pub fn request_shape(&self, dependency: &DependencyName, request: &str) -> String {
+        let (method, path) = request.split_once(' ').unwrap_or((request, ""));
+        let path = path.split('?').next().unwrap_or_default();
+        format!("{method} {}", self.path_shape(dependency, path))
     }
 
     /// The queues that take what was given up, as `dependency/queue`.

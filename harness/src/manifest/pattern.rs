@@ -9,8 +9,8 @@ use super::route::{check_path_pattern, split_request};
 use super::table::Table;
 use super::value::{choice, text};
 use crate::ids::DependencyName;
-use crate::protocol::redis::{KeyPattern, read_key};
-use crate::protocol::{self, Movement, Protocol, redis};
+use crate::manifest::protocol::redis::{KeyPattern, read_key};
+use crate::manifest::protocol::{self, Movement, Protocol, redis};
 use crate::sql::Sql;
 
 /// Which calls are meant.

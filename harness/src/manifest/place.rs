@@ -12,7 +12,7 @@ use super::source::Span;
 use super::table::Table;
 use super::value::{number, text, wrong_type};
 use super::{BindPlace, CapturePlace};
-use crate::protocol::redis::{KeyPattern, read_key};
+use crate::manifest::protocol::redis::{KeyPattern, read_key};
 
 /// Where a job's id (or a message's name) stands in a call.
 #[derive(Clone, Debug, PartialEq, Eq)]

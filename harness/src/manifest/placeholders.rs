@@ -3,7 +3,7 @@
 use super::context::DeclaredNames;
 use super::problem::Defect;
 use super::suggestion::nearest;
-use crate::protocol::Protocol;
+use crate::manifest::protocol::Protocol;
 
 /// The first parts of placeholders, which no dependency may be named.
 pub(super) const RESERVED: &[&str] = &[

@@ -13,7 +13,7 @@ use super::route::RouteFault;
 use super::source::Spot;
 use super::suggestion::any_of;
 use super::template::TemplateFault;
-use crate::protocol::Protocol;
+use crate::manifest::protocol::Protocol;
 
 /// One mistake and where it stands.
 #[derive(Debug)]

@@ -286,7 +286,7 @@ pub(super) fn read_queue<'n>(
     let names = cx.dependency(node.span, dependency)?;
     if let Some(protocol) = names.protocol.filter(|&protocol| !protocol.has_queues()) {
         let (what, dependency) = (what.to_owned(), dependency.to_owned());
-        let needed = crate::protocol::sqs::SQS;
+        let needed = crate::manifest::protocol::sqs::SQS;
         cx.report(
             node.span,
             Defect::WrongProtocol {

@@ -6,7 +6,7 @@ use super::node::{Node, Value};
 use super::noun::Noun;
 use super::table::Table;
 use super::value::{choice, list, named_things, number, scalar, wrong_type};
-use crate::deployment::DriverKind;
+use crate::driver::DRIVERS;
 
 /// Options of a run under one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ fn read_option<'n>(
     }
     let written = scalar(cx, node, &what)?;
     let known: &'static [&'static str] = match key {
-        "driver" => DriverKind::ALL,
+        "driver" => DRIVERS,
         "color" => &["auto", "always", "never"],
         _ => return Some(vec![written.to_owned()]),
     };

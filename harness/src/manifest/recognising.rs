@@ -51,25 +51,3 @@ impl Manifest {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::judge::story::MANIFEST;
-
-    #[test]
-    fn what_is_said_under_recognise_is_not_asked_for() {
-        let (said, unsaid) = ("carrier".into(), "nowhere".into());
-        assert!(MANIFEST.messages.recognise.contains_key(&said));
-        assert!(
-            MANIFEST
-                .how_to_recognise(&said)
-                .contains("held no known id")
-        );
-        assert!(MANIFEST.how_to_recognise(&unsaid).starts_with("say under"));
-        assert!(
-            MANIFEST
-                .how_to_recognise_at(&"unheard of".into())
-                .contains("announce")
-        );
-    }
-}

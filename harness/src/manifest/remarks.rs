@@ -6,8 +6,8 @@ use super::source::{Span, Spot};
 use super::table::Table;
 use super::{Binding, Dependency, Manifest, Pattern, Process, Subscriber};
 use crate::ids::{DependencyName, RoleName, StageName};
-use crate::protocol::Receiving;
-use crate::protocol::sqs::SqsConfig;
+use crate::manifest::protocol::Receiving;
+use crate::manifest::protocol::sqs::SqsConfig;
 use indexmap::IndexMap;
 
 impl Manifest {

@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 use super::keys::{ALL, Keys};
 use super::reference::{entries, title};
-use crate::protocol;
-use crate::protocol::Protocol;
+use crate::manifest::protocol;
+use crate::manifest::protocol::Protocol;
 
 /// The schema.
 pub fn schema() -> Value {

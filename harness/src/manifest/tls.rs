@@ -1,7 +1,11 @@
 //! Encryption that a manifest asks for: of a dependency in its `url`, of taps in what processes
 //! are given. What cannot be kept is refused, never passed over.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 
 use reqwest::Url;
 
@@ -10,8 +14,7 @@ use super::problem::Defect;
 use super::source::Span;
 use super::table::Table;
 use super::{Provide, Template};
-use crate::protocol::Protocol;
-use crate::tls::{Verification, read_certificates};
+use crate::manifest::protocol::Protocol;
 
 /// What is encrypted on the way to a dependency.
 #[derive(Clone, Debug, Default)]
@@ -133,7 +136,7 @@ pub(super) fn read<'n>(
     if encrypted.is_none() {
         table.refuse(cx, &["ca"], "a dependency whose `url` asks for TLS");
     }
-    let Some(url) = encrypted.filter(|_| protocol == crate::protocol::sqs::SQS) else {
+    let Some(url) = encrypted.filter(|_| protocol == crate::manifest::protocol::sqs::SQS) else {
         table.refuse(cx, &["region"], "an SQS whose `url` begins with `https://`");
         return Some(options);
     };
@@ -255,9 +258,11 @@ pub(super) fn check_variable(
 /// One of these databases, and whether its taps offer TLS; by preference one whose taps do.
 fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
-    all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && among(name))
-        .map(|(name, it)| (*name, it.tls))
-        .min_by_key(|(_, tls)| !tls)
+    all.filter(|(name, it)| {
+        it.protocol == Some(crate::manifest::protocol::postgres::POSTGRES) && among(name)
+    })
+    .map(|(name, it)| (*name, it.tls))
+    .min_by_key(|(_, tls)| !tls)
 }
 
 /// Why the taps of a database cannot give what a parameter asks for.
@@ -299,6 +304,28 @@ fn decoded(text: &str) -> String {
     let parsed = Url::parse(&query).ok();
     let pair = parsed.and_then(|url| Some(url.query_pairs().next()?.0.into_owned()));
     pair.unwrap_or_else(|| text.to_owned())
+}
+
+/// How a dependency's certificate is verified. It always is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verification {
+    /// It bears the host's name, and a root of this machine vouches for it.
+    SystemRoots,
+    /// It bears the host's name, and this PEM file holds it or its authority.
+    File(PathBuf),
+    /// The same under any name: `sslmode=verify-ca`.
+    FileAnyName(PathBuf),
+}
+
+/// The certificates of a PEM file, at least one.
+pub fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    let text = std::fs::read(file)?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let certificates = certificates.map_err(io::Error::other)?;
+    if certificates.is_empty() {
+        return Err(io::Error::other("it holds no certificate in PEM"));
+    }
+    Ok(certificates)
 }
 
 #[cfg(test)]

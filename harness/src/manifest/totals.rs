@@ -225,7 +225,7 @@ pub(super) fn read_claim<'n>(
         cx.dependency_speaking(
             span,
             name,
-            crate::protocol::postgres::POSTGRES,
+            crate::manifest::protocol::postgres::POSTGRES,
             &table.title,
         )?;
         Some(name.into())

@@ -226,8 +226,7 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
 /// The path of a shape as a manifest writes it: that of its route, if it has one.
 fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> String {
     let mut routes = manifest.dependencies[dependency].routes().iter();
-    let route =
-        routes.find(|route| crate::shape::without_ids(manifest, dependency, &route.path) == path);
+    let route = routes.find(|route| manifest.path_shape(dependency, &route.path) == path);
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 

@@ -10,18 +10,15 @@ use serde_json::Map;
 use serde_json::Value;
 use sqlx::postgres::PgPool;
 
-use crate::dependency::postgres::Database;
-use crate::dependency::postgres::as_json;
+use crate::dependency::Expiry;
+use crate::dependency::postgres::{Database, as_json, why_of_database};
 use crate::dependency::queue::QueueService;
-use crate::dependency::refused::why_of_database;
 use crate::dependency::stub::Stub;
 use crate::dependency::{Encryption, Lease, Provided, QueueCounts, QueueFailure, Queues};
 use crate::ids::DependencyName;
 use crate::manifest::Manifest;
-use crate::protocol::redis::Expiry;
 use crate::protocol::sqs::SqsConfig;
-use crate::redact::Source;
-use crate::redact::redactor;
+use crate::redact::{Source, redactor};
 
 /// A dependency could not be asked.
 #[derive(Debug, thiserror::Error)]

@@ -17,7 +17,6 @@ use crate::dependency::postgres::Database;
 use crate::history::Event;
 use crate::ids::{DependencyName, MessageName};
 use crate::manifest::Manifest;
-use crate::shape::Shape;
 
 /// A number with fewer digits is no id by itself.
 const SHORTEST_NUMBER: usize = 5;
@@ -215,7 +214,7 @@ impl DurableReader {
                     let meant = job.as_deref().and_then(|job| names.meaning(job));
                     Some(Write {
                         service: dependency.clone(),
-                        request: Shape::of_request(&self.manifest, dependency, request),
+                        request: self.manifest.request_shape(dependency, request),
                         message: message.clone().or(meant),
                     })
                 }

@@ -28,6 +28,7 @@ use super::overrides::Overrides;
 use super::process_error::ProcessError;
 use super::tracking::lifecycles::Lifecycle;
 use super::wiring::Wiring;
+use crate::dependency::Expiry;
 use crate::deployment::Child;
 use crate::deployment::ExitOutcome;
 use crate::deployment::Logs;
@@ -45,7 +46,6 @@ use crate::manifest::Ready;
 use crate::manifest::Restart;
 use crate::model::Delivery;
 use crate::protocol::Receiving;
-use crate::protocol::redis::Expiry;
 use crate::tap::Tap;
 
 /// All processes of one rehearsal.

@@ -94,14 +94,16 @@ impl Wiring {
             let context = TapContext {
                 author: author.clone(),
                 dependency: name.clone(),
-                upstream: encryption.behind(dependencies.address(name)),
+                upstream: encryption.relays().behind(dependencies.address(name)),
                 near_side,
                 director: Arc::clone(&director),
                 gate: Arc::clone(&gate),
                 tls: encryption.of(name),
             };
             let lease = &dependencies.provided[name].lease;
-            let opened = lease.open_tap(dependency.protocol, context).await;
+            let opened = lease
+                .open_tap(crate::protocols::runtime(dependency.protocol), context)
+                .await;
             let tap = opened.map_err(|source| ProcessError::Tap {
                 incarnation: incarnation.clone(),
                 dependency: name.clone(),

@@ -24,7 +24,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::DependencyName;
-use crate::manifest::Manifest;
 
 pub use self::form::Form;
 pub(crate) use self::writes::calls_function;
@@ -62,23 +61,6 @@ pub enum Asked {
     },
     /// Commands of Redis: one, or all of a transaction.
     Commands(Vec<String>),
-}
-
-impl Shape {
-    /// Method and route of a request to a service.
-    pub fn of_request(manifest: &Manifest, dependency: &DependencyName, request: &str) -> String {
-        let (method, path) = request.split_once(' ').unwrap_or((request, ""));
-        let path = path.split('?').next().unwrap_or_default();
-        format!("{method} {}", without_ids(manifest, dependency, path))
-    }
-}
-
-pub(crate) fn without_ids(manifest: &Manifest, dependency: &DependencyName, path: &str) -> String {
-    let routes = manifest
-        .dependencies
-        .get(dependency)
-        .map_or(&[][..], |dependency| dependency.routes());
-    path::without_ids(path, routes.iter().map(|route| route.path.as_str()))
 }
 
 impl Shape {
@@ -128,6 +110,3 @@ impl fmt::Display for Asked {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{ScenarioWorld, Step, StepResult};
-use crate::explore::{Durability, NOTHING};
+use crate::durability::{Durability, NOTHING};
 use crate::gherkin::{Objection, Phrase, Row, StepError, Table};
 use crate::manifest::Manifest;
 

@@ -95,19 +95,6 @@ fn whole(pattern: &str) -> Regex {
     Regex::new(&format!("^(?:{pattern})$")).expect("the patterns of this file are valid")
 }
 
-impl Argument for Whose {
-    const KINDS: &[&str] = &["whose"];
-
-    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
-        match inputs.value()? {
-            Value::Messages(messages) => Some(Self::These(messages.clone())),
-            Value::Text(text) if text == "any message" => Some(Self::Any),
-            Value::Text(text) if text == "each message" => Some(Self::Each),
-            _ => None,
-        }
-    }
-}
-
 /// `{times}`: how often a fault acts.
 pub(super) struct HowOften {
     times: Times,

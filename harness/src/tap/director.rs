@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use super::{Call, Extent, Gate, Reply};
+use crate::boundary::Side;
 use crate::call::QueueEffect;
 use crate::ids::{Author, CallId, ConnectionId, DependencyName};
 
@@ -136,18 +137,6 @@ pub trait Director: Send + Sync + 'static {
     /// The client went away while the call was held at this side, or before its
     /// reply came ([`Side::After`]).
     fn abandoned(&self, call: &Call, side: Side);
-}
-
-/// Which of a call's two boundaries.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum Side {
-    /// No byte of the call reached the dependency.
-    Before,
-    /// The effect took place and no byte of the reply reached the caller.
-    After,
 }
 
 /// What happens to a call that was held before the dependency.

@@ -1,6 +1,7 @@
 //! The gate of one incarnation: once closed, not one more byte of that incarnation
 //! reaches any dependency.
 
+use crate::boundary::Extent;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -8,19 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::Poll;
 
 use tokio::sync::watch;
-
-/// How much of a call the dependency got.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Extent {
-    /// Every byte.
-    Whole,
-    /// Some bytes, perhaps all of them: the write was under way when the gate closed
-    /// or the connection broke.
-    Partly,
-    /// Not one byte.
-    Nothing,
-}
 
 /// Shared by all taps of one incarnation. A killed process's bytes still arrive from
 /// its socket buffers; closing the gate *before* the signal makes sure that they go

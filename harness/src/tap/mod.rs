@@ -22,9 +22,10 @@ mod recorder;
 mod unwatched;
 pub(crate) mod wire;
 
+pub use crate::boundary::{Extent, Side};
 pub use crate::call::{Call, Reply, Request};
-pub use director::{After, Before, Director, Discard, Side};
-pub use gate::{Extent, Gate};
+pub use director::{After, Before, Director, Discard};
+pub use gate::Gate;
 pub use line::Line;
 pub use listener::{ConnectionContext, Tap, TapContext};
 pub use recorder::{Recorder, Told};

@@ -7,8 +7,6 @@ use super::{Line, LineKind, Weight, printed};
 use crate::history::Entry;
 use crate::ids::MessageName;
 
-/// What stands above a printed excerpt.
-pub const LEGEND: &str = "what led there (`▶` shows it, `!` disturbed):";
 /// So many lines of a history tell why a rehearsal did not pass.
 const ROOM: usize = 10;
 

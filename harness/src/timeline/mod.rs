@@ -8,8 +8,9 @@ mod printed;
 mod record;
 mod spans;
 
+pub use crate::excerpt::LEGEND;
 pub use ended::{Part, Whereabouts};
-pub use excerpt::{LEGEND, leading_to};
+pub use excerpt::leading_to;
 pub use line::{Line, LineKind, Weight, lines};
 pub use printed::{Mark, printed};
 pub use record::{CountedTotal, Lane, LaneOf, Log, Moment, RECORD, Record};

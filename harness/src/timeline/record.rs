@@ -13,13 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::ended::{self, Whereabouts};
 use super::line::{Line, LineKind, Weight, teller};
 use super::spans::{self, Span};
+pub use crate::excerpt::RECORD;
 use crate::history::{CountSource, Event};
 use crate::ids::MessageName;
 use crate::judge::{Evidence, Ledger};
 use crate::redact::{printable, redactor};
-
-/// The name of a record's file beside its history.
-pub const RECORD: &str = "timeline.json.gz";
 
 /// Of how many messages the way is drawn: each takes 5 kB of memory, with its calls up to 30.
 const FOLLOWED: usize = 500;

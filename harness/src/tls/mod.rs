@@ -21,8 +21,7 @@ pub(crate) use self::remote::Remote;
 pub(crate) use self::session::is_refusal;
 pub use self::stream::Stream;
 pub(crate) use self::stream::{ReadHalf, WriteHalf};
-pub use self::verifier::Verification;
-pub(crate) use self::verifier::read_certificates;
+pub use crate::manifest::Verification;
 
 /// Which sides of a tap speak TLS. By default neither does.
 #[derive(Clone, Default)]

@@ -11,8 +11,9 @@ use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection,
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::verifier::{Verification, Verifier};
+use super::verifier::Verifier;
 use super::{Stream, provider};
+use crate::manifest::Verification;
 
 /// How long the first handshake may take. A server without TLS may wait for more for ever.
 const HANDSHAKE: Duration = Duration::from_secs(10);

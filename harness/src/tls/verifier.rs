@@ -1,37 +1,14 @@
 //! Which certificates of a dependency are accepted.
 
+use crate::manifest::{Verification, read_certificates};
 use std::io;
-use std::path::{Path, PathBuf};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
-
-/// How a dependency's certificate is verified. It always is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verification {
-    /// It bears the host's name, and a root of this machine vouches for it.
-    SystemRoots,
-    /// It bears the host's name, and this PEM file holds it or its authority.
-    File(PathBuf),
-    /// The same under any name: `sslmode=verify-ca`.
-    FileAnyName(PathBuf),
-}
-
-/// The certificates of a PEM file, at least one.
-pub(crate) fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let text = std::fs::read(file)?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let certificates = certificates.map_err(io::Error::other)?;
-    if certificates.is_empty() {
-        return Err(io::Error::other("it holds no certificate in PEM"));
-    }
-    Ok(certificates)
-}
 
 #[derive(Debug)]
 pub(super) struct Verifier {

@@ -55,7 +55,6 @@ pub(crate) async fn open(
         run: RunId::new(run),
         directory: directory.join("reports"),
         state_root: directory.join("state"),
-        database: Search::from_variables(&ambient()),
         ambient: ambient(),
         watchdog: Reexecute {
             program: program.clone(),

@@ -38,7 +38,6 @@ mod gherkin_toy;
 mod how_to;
 mod judge_bypass;
 mod judge_histories;
-mod layers;
 mod manifest_load;
 mod manifest_messages;
 mod manifest_properties;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use rehearsal::call::{Answers, Asks, Concerns, IdCandidate, Subject, Wire};
+use rehearsal::dependency::ProtocolRuntime;
 use rehearsal::history::Said;
 use rehearsal::ids::DependencyName;
 use rehearsal::manifest::{Manifest, Pattern, Stage};
@@ -50,6 +51,12 @@ impl Protocol for Line {
         (code == "BUSY")
             .then_some(())
             .ok_or("no error of Line; write BUSY")
+    }
+}
+
+impl ProtocolRuntime for Line {
+    fn protocol(&self) -> &'static dyn Protocol {
+        &Line
     }
 
     fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {

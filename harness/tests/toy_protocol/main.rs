@@ -44,7 +44,7 @@ terminal:
 
 fn register() {
     static REGISTERED: Once = Once::new();
-    REGISTERED.call_once(|| protocol::register(&line::Line).unwrap());
+    REGISTERED.call_once(|| rehearsal::protocols::register(&line::Line).unwrap());
 }
 
 /// A server that says `OK` to everything; its address, and the lines that it got.
@@ -145,7 +145,7 @@ fn a_manifest_is_checked_by_the_protocol_s_own_grammar() {
 #[test]
 fn no_two_protocols_have_one_key() {
     register();
-    assert!(protocol::register(&line::Line).is_err());
+    assert!(rehearsal::protocols::register(&line::Line).is_err());
     assert!(protocol::register(protocol::http::HTTP).is_err());
 }
 

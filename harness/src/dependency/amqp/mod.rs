@@ -17,13 +17,12 @@ use super::{
     ContainerSpec, Lease, Login, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure,
     Queues, Server, Site, Tenancy, Unlisted, VisitorLog, Visitors,
 };
+use crate::dependency::Expiry;
+use crate::dependency::ProtocolRuntime;
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
-use crate::protocol::Protocol;
-use crate::protocol::amqp::{
-    AmqpAccess, AmqpQueue, Broker, MANAGEMENT_PORT, Management, open_before,
-};
-use crate::protocol::redis::Expiry;
+use crate::manifest::protocol::amqp::MANAGEMENT_PORT;
+use crate::protocol::amqp::{AmqpAccess, AmqpQueue, Broker, Management, open_before};
 use crate::redact::redactor;
 use crate::tap::{Tap, TapContext};
 
@@ -40,7 +39,7 @@ impl Brokers {
         let port = self.management_port.unwrap_or(MANAGEMENT_PORT);
         embedded
             .and_then(RabbitServer::management)
-            .or_else(|| site.means.encryption.management(site.name))
+            .or_else(|| site.means.relays.management.get(site.name).copied())
             .unwrap_or(SocketAddr::new(server.address().ip(), port))
     }
 }
@@ -57,7 +56,7 @@ impl Provider for Brokers {
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
             (site.tell)("starting RabbitMQ");
-            let (path, registry) = (site.means.search.path.as_deref(), &site.means.registry);
+            let (path, registry) = (site.means.path(), &site.means.registry);
             let access = AmqpAccess::own(&uuid::Uuid::new_v4().simple().to_string());
             redactor().add_password(&access.password);
             let shared = site.rehearsal.is_none();
@@ -131,7 +130,7 @@ impl Lease for Broker {
 
     fn open_tap<'a>(
         &'a self,
-        _: &dyn Protocol,
+        _: &dyn ProtocolRuntime,
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
         Box::pin(open_before(context, Arc::clone(&self.view)))

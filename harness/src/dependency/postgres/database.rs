@@ -13,16 +13,16 @@ use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
 
 use super::template_database::{TemplateDatabase, own_session, quoted};
 use super::visitors::Visitor;
-use crate::dependency::refused::why_of_database;
+use crate::dependency::Expiry;
+use crate::dependency::ProtocolRuntime;
+use crate::dependency::postgres::why_of_database;
 use crate::dependency::server::read_log;
 use crate::dependency::{
     Lease, ProvideError, QueueCounts, QueueFailure, Queues, Server, Tenancy, VisitorLog, Visitors,
 };
 use crate::deployment::Logs;
 use crate::ids::{DependencyName, RoleName};
-use crate::protocol::Protocol;
 use crate::protocol::postgres::{PreparedTransactions, Shared, open_before};
-use crate::protocol::redis::Expiry;
 use crate::protocol::table::{TableQueue, Watch};
 use crate::tap::{Tap, TapContext};
 
@@ -175,7 +175,7 @@ impl Lease for Database {
 
     fn open_tap<'a>(
         &'a self,
-        _: &dyn Protocol,
+        _: &dyn ProtocolRuntime,
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
         Box::pin(open_before(context, self.shared()))

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::installation::{MINIMUM, Origin};
+use crate::dependency::ProvideError;
 use crate::deployment::readiness::NotReady;
 use crate::deployment::{ExitOutcome, RegistryError, StartError};
 use crate::private_dir::PrivateDirError;
@@ -117,4 +118,29 @@ fn list(lines: &[String]) -> String {
         .map(|line| format!("  {line}"))
         .collect::<Vec<_>>()
         .join("\n")
+}
+
+/// Why a database did not do what it was asked: its own words without the line of its own
+/// program, or what the connection met.
+pub(crate) fn why_of_database(error: &sqlx::Error) -> String {
+    match error {
+        sqlx::Error::Database(error) => {
+            let hint = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>();
+            match hint.and_then(sqlx::postgres::PgDatabaseError::hint) {
+                Some(hint) => format!("{} ({hint})", error.message()),
+                None => error.message().to_owned(),
+            }
+        }
+        sqlx::Error::Io(error) if error.kind() == std::io::ErrorKind::TimedOut => error.to_string(),
+        sqlx::Error::Io(error) => format!("nobody answers there as a database ({error})"),
+        sqlx::Error::Protocol(_) => "what answers there is no PostgreSQL server".to_owned(),
+        sqlx::Error::PoolTimedOut => "it gave no connection in time".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+impl From<DatabaseError> for ProvideError {
+    fn from(error: DatabaseError) -> Self {
+        Self::Database(Box::new(error))
+    }
 }

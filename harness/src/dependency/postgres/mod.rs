@@ -28,15 +28,13 @@ mod visitors;
 
 pub(crate) use database::Database;
 pub use error::DatabaseError;
+pub(crate) use error::why_of_database;
 pub use home::usual_bases;
 pub use installation::{Installation, Origin, Version};
 pub(crate) use provider::Databases;
-pub(crate) use queries::{as_json, refused_queries};
+pub(crate) use queries::as_json;
 pub use search::Search;
 pub use server::{PostgresServer, ServerOptions};
 pub use template::remove_templates;
 pub use template_database::TemplateDatabase;
 pub use visitors::Visitor;
-
-/// Gets a line for the terminal when something happens that takes long.
-pub type Tell = std::sync::Arc<dyn Fn(&str) + Send + Sync>;

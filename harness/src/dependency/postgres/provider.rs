@@ -9,13 +9,14 @@ use indexmap::IndexMap;
 use nix::unistd::Pid;
 
 use super::database::Database;
+use super::search::Search;
 use super::server::{PostgresServer, ServerOptions};
 use super::template::USER;
 use super::template_database::TemplateDatabase;
 use crate::dependency::server::living;
 use crate::dependency::{
-    ContainerSpec, Lease, Login, ManagedServer, OwnImage, ProvideError, Provider, Server, Site,
-    Tenancy, VisitorLog,
+    ContainerSpec, DatabaseTemplate, Lease, Login, ManagedServer, OwnImage, ProvideError, Provider,
+    Server, Site, Tenancy, VisitorLog,
 };
 use crate::ids::RoleName;
 use crate::manifest::Provide;
@@ -56,7 +57,8 @@ impl Provider for Databases {
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
             (site.tell)("starting Postgres");
-            let options = ServerOptions::new(site.means.search.clone(), site.log("postgres"));
+            let search = Search::from_variables(site.means.registry.ambient());
+            let options = ServerOptions::new(search, site.log("postgres"));
             let tell = Arc::clone(&site.tell);
             let server = PostgresServer::start(options, &site.means.registry, tell).await?;
             Ok(Arc::new(server) as _)
@@ -74,8 +76,8 @@ impl Provider for Databases {
         }
     }
 
-    fn template(&self, site: &Site<'_>, server: &dyn Server) -> Option<TemplateDatabase> {
-        Some(TemplateDatabase::on(site, server))
+    fn template(&self, site: &Site<'_>, server: &dyn Server) -> Option<Box<dyn DatabaseTemplate>> {
+        Some(Box::new(TemplateDatabase::on(site, server)))
     }
 
     fn lease<'a>(

@@ -19,27 +19,24 @@ const NUMBERS: [&str; 6] = ["INT2", "INT4", "INT8", "NUMERIC", "FLOAT4", "FLOAT8
 /// The queries that a database refuses, by their position among the manifest's.
 pub(crate) async fn refused_queries(
     manifest: &Manifest,
-    templates: &[TemplateDatabase],
+    template: &TemplateDatabase,
 ) -> Result<Vec<(usize, Refusal)>, ProvideError> {
     let mut refused = Vec::new();
-    for template in templates {
-        let own = manifest.queries().iter().enumerate();
-        let own: Vec<_> = own
-            .filter(|(_, query)| query.dependency == template.dependency)
-            .collect();
-        if own.is_empty() {
-            continue;
-        }
-        let failed = |cause| template.failed("look at the queries of the manifest", cause);
-        let options = template.options(&template.name);
-        let mut connection = connected(&options).await.map_err(failed)?;
-        for (position, query) in own {
-            let refusal = refusal(&mut connection, query).await.map_err(failed)?;
-            refused.extend(refusal.map(|refusal| (position, refusal)));
-        }
-        connection.close().await.map_err(failed)?;
+    let own = manifest.queries().iter().enumerate();
+    let own: Vec<_> = own
+        .filter(|(_, query)| query.dependency == template.dependency)
+        .collect();
+    if own.is_empty() {
+        return Ok(refused);
     }
-    refused.sort_by_key(|(position, _)| *position);
+    let failed = |cause| template.failed("look at the queries of the manifest", &cause);
+    let options = template.options(&template.name);
+    let mut connection = connected(&options).await.map_err(failed)?;
+    for (position, query) in own {
+        let refusal = refusal(&mut connection, query).await.map_err(failed)?;
+        refused.extend(refusal.map(|refusal| (position, refusal)));
+    }
+    connection.close().await.map_err(failed)?;
     Ok(refused)
 }
 

@@ -11,12 +11,14 @@ use std::time::{Duration, Instant};
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{Connection, Executor};
 
+use super::account;
+use super::copy;
 use super::error::DatabaseError;
 use super::home::{Home, usual_base};
 use super::installation::{Installation, Version};
 use super::search::Search;
 use super::template::{self, PASSWORD_FILE, USER};
-use super::{Tell, account, copy};
+use crate::dependency::Tell;
 use crate::deployment::readiness::{Condition, at_most, ready};
 use crate::deployment::{
     Account, Child, ExitOutcome, Leftover, Logs, Pid, ProcessState, Registry, Signal, Start,

@@ -4,15 +4,17 @@ use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Connection, Executor};
 use uuid::Uuid;
 
+use super::error::why_of_database;
+use super::queries::refused_queries;
 use crate::dependency::server::CONTAINER_START;
-use crate::dependency::supply::placeholders;
-use crate::dependency::{ProvideError, Server, Site};
+use crate::dependency::{DatabaseTemplate, ProvideError, Server, Site};
 use crate::ids::DependencyName;
-use crate::manifest::Provide;
+use crate::manifest::{Manifest, Provide, Refusal};
 use crate::url::encode;
 
 /// Between two tries to connect to it.
@@ -42,7 +44,7 @@ impl TemplateDatabase {
         Self {
             dependency: site.name.clone(),
             address: server.address(),
-            behind: site.means.encryption.behind(server.address()),
+            behind: site.means.relays.behind(server.address()),
             user: login.user.unwrap_or_else(|| "postgres".to_owned()),
             password: login.password.unwrap_or_default(),
             administration: login.path.unwrap_or_else(|| "postgres".to_owned()),
@@ -62,11 +64,6 @@ impl TemplateDatabase {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// The placeholders of whoever prepares it at `at`. They hold the password.
-    pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
-        placeholders(&self.dependency, at, self.values_of(&self.name, at))
-    }
-
     /// How a database on its server is reached at `at`.
     pub(super) fn values_of(&self, database: &str, at: SocketAddr) -> Vec<(String, String)> {
         let (user, password) = (encode(&self.user), encode(&self.password));
@@ -82,22 +79,6 @@ impl TemplateDatabase {
             .into()
     }
 
-    /// Makes it, empty.
-    pub(crate) async fn make(&self) -> Result<(), ProvideError> {
-        if self.in_container {
-            self.accepting().await?;
-        }
-        let statement = format!("CREATE DATABASE {}", quoted(&self.name));
-        self.administer("make the template database", statement)
-            .await
-    }
-
-    pub(crate) async fn remove(&self) -> Result<(), ProvideError> {
-        let statement = format!("DROP DATABASE IF EXISTS {}", quoted(&self.name));
-        self.administer("drop the template database", statement)
-            .await
-    }
-
     pub(super) async fn administer(
         &self,
         what: &str,
@@ -110,15 +91,15 @@ impl TemplateDatabase {
         };
         administering
             .await
-            .map_err(|cause| self.failed(what, cause))
+            .map_err(|cause| self.failed(what, &cause))
     }
 
-    pub(super) fn failed(&self, what: &str, cause: sqlx::Error) -> ProvideError {
+    pub(super) fn failed(&self, what: &str, cause: &sqlx::Error) -> ProvideError {
         ProvideError::Sql {
             dependency: self.dependency.clone(),
             address: self.behind,
             what: what.to_owned(),
-            cause,
+            reason: why_of_database(cause),
         }
     }
 
@@ -140,7 +121,47 @@ impl TemplateDatabase {
         let tried = tokio::time::timeout(CONTAINER_START, trying).await;
         tried
             .unwrap_or(Err(sqlx::Error::PoolTimedOut))
-            .map_err(|cause| self.failed("connect to the server in its container", cause))
+            .map_err(|cause| self.failed("connect to the server in its container", &cause))
+    }
+}
+
+impl DatabaseTemplate for TemplateDatabase {
+    fn dependency(&self) -> &DependencyName {
+        &self.dependency
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+        self.values_of(&self.name, at)
+    }
+
+    fn make(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
+        Box::pin(async {
+            if self.in_container {
+                self.accepting().await?;
+            }
+            let statement = format!("CREATE DATABASE {}", quoted(&self.name));
+            self.administer("make the template database", statement)
+                .await
+        })
+    }
+
+    fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
+        Box::pin(async {
+            let statement = format!("DROP DATABASE IF EXISTS {}", quoted(&self.name));
+            self.administer("drop the template database", statement)
+                .await
+        })
+    }
+
+    fn rejected_queries<'a>(
+        &'a self,
+        manifest: &'a Manifest,
+    ) -> BoxFuture<'a, Result<Vec<(usize, Refusal)>, ProvideError>> {
+        Box::pin(refused_queries(manifest, self))
     }
 }
 

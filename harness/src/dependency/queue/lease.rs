@@ -13,15 +13,15 @@ use aws_sdk_sqs::types::{MessageAttributeValue, QueueAttributeName};
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 
+use super::refused::why;
 use super::{OWN_APPLICATION, admin};
-use crate::dependency::refused::why;
+use crate::dependency::Expiry;
+use crate::dependency::ProtocolRuntime;
 use crate::dependency::{
     Lease, ProvideError, QueueCounts, QueueFailure, Queues, Server, Site, Tenancy, Unlisted,
     Visitors,
 };
 use crate::ids::DependencyName;
-use crate::protocol::Protocol;
-use crate::protocol::redis::Expiry;
 use crate::protocol::sqs::{
     FIFO_NAME, FIFO_QUEUE, Queue, QueueNames, Signer, Undeclared, open_signing,
 };
@@ -63,7 +63,7 @@ impl QueueService {
     ) -> Result<Self, ProvideError> {
         let address = tenancy.server.address();
         let mut service = Self {
-            signer: site.means.encryption.signer(site.name),
+            signer: signer(site),
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
@@ -80,7 +80,7 @@ impl QueueService {
         Err(ProvideError::Queue {
             dependency: site.name.clone(),
             queue,
-            address: site.means.encryption.behind(address),
+            address: site.means.relays.behind(address),
             reason,
         })
     }
@@ -274,7 +274,7 @@ impl Lease for QueueService {
 
     fn open_tap<'a>(
         &'a self,
-        _: &dyn Protocol,
+        _: &dyn ProtocolRuntime,
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
         Box::pin(open_signing(
@@ -376,4 +376,12 @@ fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
         .timeout_config(TimeoutConfig::builder().operation_timeout(ANSWER).build())
         .build();
     aws_sdk_sqs::Client::from_conf(configuration)
+}
+
+/// Returns the signer for a dependency at AWS. Its credentials were checked when the run began.
+fn signer(site: &Site<'_>) -> Option<Arc<Signer>> {
+    let tls = &site.means.manifest.dependencies[site.name].tls;
+    let region = tls.verification.as_ref().and(tls.region.as_deref())?;
+    let signer = Signer::new(region, site.means.registry.ambient());
+    signer.ok().map(Arc::new)
 }

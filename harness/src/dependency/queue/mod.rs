@@ -34,6 +34,7 @@ mod protocol;
 mod provider;
 mod receipt;
 mod refusal;
+mod refused;
 mod server;
 mod settings;
 mod state;

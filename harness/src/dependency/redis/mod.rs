@@ -16,10 +16,11 @@ use super::{
     ContainerSpec, Lease, Login, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure,
     Queues, Server, Site, Tenancy, VisitorLog, Visitors,
 };
+use crate::dependency::Expiry;
+use crate::dependency::ProtocolRuntime;
 use crate::ids::DependencyName;
 use crate::manifest::Provide;
-use crate::protocol::Protocol;
-use crate::protocol::redis::{Expiry, RedisAccess, RedisQueue, RedisService, open_before};
+use crate::protocol::redis::{RedisAccess, RedisQueue, RedisService, open_before};
 use crate::tap::{Tap, TapContext};
 
 pub(crate) struct RedisServices {
@@ -38,7 +39,7 @@ impl Provider for RedisServices {
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
             let means = site.means;
-            let (path, directory) = (means.search.path.as_deref(), means.logs.join(site.label()));
+            let (path, directory) = (means.path(), means.logs.join(site.label()));
             let started = RedisServer::start(path, directory, means.registry.clone()).await;
             Ok(Arc::new(started.map_err(|error| site.failed(error))?) as _)
         })
@@ -78,8 +79,8 @@ impl Provider for RedisServices {
             let claimed = RedisService::claim(address, &access, queues, &tenancy.tag).await;
             let service = claimed.map_err(|source| ProvideError::Claim {
                 dependency: site.name.clone(),
-                address: site.means.encryption.behind(address),
-                source,
+                address: site.means.relays.behind(address),
+                source: source.into(),
             })?;
             Ok(Box::new(service) as _)
         })
@@ -115,7 +116,7 @@ impl Lease for RedisService {
 
     fn open_tap<'a>(
         &'a self,
-        _: &dyn Protocol,
+        _: &dyn ProtocolRuntime,
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
         Box::pin(open_before(

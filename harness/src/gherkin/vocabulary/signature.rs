@@ -8,6 +8,7 @@ use super::arguments::Arguments;
 use super::parameter::{Parameter, Value};
 use super::phrase::Below;
 use crate::gherkin::{DocString, StepError, StepText, Table};
+use crate::whose::Whose;
 
 /// Stands in [`Argument::KINDS`] for every kind of name but `{process}`.
 pub(super) const ANY_NAME: &str = "any name";
@@ -171,3 +172,16 @@ functions!(A1 A2);
 functions!(A1 A2 A3);
 functions!(A1 A2 A3 A4);
 functions!(A1 A2 A3 A4 A5);
+
+impl Argument for Whose {
+    const KINDS: &[&str] = &["whose"];
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        match inputs.value()? {
+            Value::Messages(messages) => Some(Self::These(messages.clone())),
+            Value::Text(text) if text == "any message" => Some(Self::Any),
+            Value::Text(text) if text == "each message" => Some(Self::Each),
+            _ => None,
+        }
+    }
+}

@@ -18,9 +18,7 @@
 
 mod call;
 mod client;
-mod config;
 mod connection;
-mod definition;
 mod downward;
 mod ending;
 mod field;
@@ -28,7 +26,6 @@ mod frame;
 mod management;
 mod message;
 mod method;
-mod refusal;
 mod routing;
 mod service;
 mod session;
@@ -41,24 +38,16 @@ mod view;
 use std::io;
 use std::sync::Arc;
 
+use crate::manifest::protocol::amqp::refusal;
+pub use crate::manifest::protocol::amqp::{AMQP, AmqpConfig, AmqpQueue};
 use crate::tap::{Tap, TapContext};
 
 pub use self::call::{AmqpReply, AmqpRequest, Operation};
 pub(crate) use self::client::AmqpAccess;
 pub use self::client::BrokerError;
-pub use self::config::{AmqpConfig, AmqpQueue};
-pub use self::definition::AMQP;
 pub(crate) use self::management::Management;
 pub(crate) use self::service::Broker;
 pub(crate) use self::view::BrokerView;
-
-/// The usual port of a broker.
-pub(crate) const PORT: u16 = 5672;
-/// The usual port of its management API.
-pub(crate) const MANAGEMENT_PORT: u16 = 15672;
-/// The same two with TLS.
-pub(crate) const TLS_PORT: u16 = 5671;
-pub(crate) const TLS_MANAGEMENT_PORT: u16 = 15671;
 
 /// Opens a tap before a broker of whose queues nothing is known.
 ///

@@ -31,9 +31,7 @@ pub(crate) mod body;
 mod call;
 mod chunked;
 pub(crate) mod client;
-mod config;
 pub(crate) mod connection;
-mod definition;
 pub(crate) mod dialect;
 mod headers;
 pub(crate) mod message;
@@ -48,16 +46,10 @@ mod upstream;
 use std::io;
 
 pub use self::call::{HttpReply, HttpRequest};
-pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
-pub use self::definition::HTTP;
 pub use self::headers::HeaderList;
 pub use self::place::{lookup, lookup_header};
+pub use crate::manifest::protocol::http::{HTTP, HttpConfig, ReplyBody, Route, RouteReply, reads};
 use crate::tap::{Tap, TapContext};
-
-/// Whether a request with this method only reads, by what HTTP says of it (RFC 9110, 9.2.1).
-pub(crate) fn reads(method: &str) -> bool {
-    matches!(method, "GET" | "HEAD" | "OPTIONS")
-}
 
 /// Opens a tap in front of an HTTP service.
 ///

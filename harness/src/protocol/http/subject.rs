@@ -52,7 +52,7 @@ impl Concerns for HttpRequest {
     fn asked(&self, wire: Wire<'_>) -> Asked {
         Asked::Request {
             method: self.method.to_ascii_uppercase(),
-            path: crate::shape::without_ids(wire.manifest, wire.dependency, &self.path),
+            path: wire.manifest.path_shape(wire.dependency, &self.path),
         }
     }
 }

@@ -44,7 +44,9 @@ impl<'m> IdPlaces<'m> {
         let known = manifest.dependencies.get(dependency);
         let config = known.and_then(|known| known.config.get::<PgConfig>());
         let queues = config.into_iter().flat_map(|config| &config.queues);
-        let queues = queues.filter(|(_, it)| it.is_named_in(statement)).collect();
+        let queues = queues
+            .filter(|(_, it)| crate::protocol::table::is_named_in(it, statement))
+            .collect();
         Self { values, queues }
     }
 

@@ -46,11 +46,9 @@
 
 mod call;
 mod columns;
-mod config;
 mod connection;
 mod copied;
 mod copy;
-mod definition;
 mod ending;
 mod frame;
 mod ids;
@@ -78,11 +76,10 @@ mod value;
 use std::io;
 
 pub use self::call::{Bind, Copied, PgError, PgReply, PgRequest, Statement, TransactionStatus};
-pub use self::config::PgConfig;
-pub use self::definition::POSTGRES;
 pub use self::shared::{PreparedTransactions, Shared};
 pub use self::statements::Statements;
 
+pub use crate::manifest::protocol::postgres::{POSTGRES, PgConfig};
 use crate::tap::{Tap, TapContext};
 
 /// Opens a tap before a database server, whichever database its sessions are in.

@@ -37,7 +37,11 @@ impl PgRequest {
         let mut meant = queues
             .iter()
             .filter(|(name, _)| queue.is_none_or(|queue| queue == name.as_str()));
-        meant.any(|(_, meant)| self.statements.iter().any(|one| meant.is_named_in(one)))
+        meant.any(|(_, meant)| {
+            self.statements
+                .iter()
+                .any(|one| crate::protocol::table::is_named_in(meant, one))
+        })
     }
 }
 

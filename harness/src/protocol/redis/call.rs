@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::command::Command;
-use super::key::KeyPattern;
 use super::value::RespValue;
 use super::view::QueueEffect;
 use super::{describe, subject};
 use crate::call::{Answers, Asks};
 use crate::history::Said;
+use crate::manifest::protocol::redis::KeyPattern;
 use crate::protocol::{ORDERED, shortened};
 use crate::tap::{Reply, Request};
 

@@ -2,8 +2,11 @@
 
 use bytes::Bytes;
 
-use super::catalogue::{KeyPositions, NOUGHT_IS_NOTHING, READS, SETTLING, is_receive, keys_of};
 use super::value::{MalformedResp, RespValue, Scanner};
+use super::{KeyKind, RedisQueue};
+use crate::manifest::protocol::redis::commands::{
+    KeyPositions, NOUGHT_IS_NOTHING, READS, SETTLING, is_receive, keys_of,
+};
 use crate::timeless::timeless;
 
 /// How long a command in one line may be, as the server has it.
@@ -91,7 +94,59 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     Ok(words)
 }
 
+/// Scripts that name a queue may take from it.
+const SCRIPTS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
+/// So many may come where no limit is asked for.
+const MANY: u32 = 1_000;
+
 impl Command {
+    /// Returns the maximum number of elements that it requests from a queue, if it requests any.
+    pub fn asks(&self, queue: &RedisQueue) -> Option<u32> {
+        let named = self.reaches(queue.key());
+        let asks = match &queue.kind {
+            KeyKind::List { .. } => self.is_receive() || self.is_script(),
+            KeyKind::Stream { group, .. } => {
+                self.is_receive() && self.group().is_some_and(|asked| asked == group)
+            }
+            KeyKind::Sorted { .. } => {
+                self.is_receive() || self.name.starts_with("ZRANGE") || self.is_script()
+            }
+        };
+        (named && asks).then(|| self.at_most())
+    }
+
+    /// Whether it runs a script that may write.
+    pub(super) fn is_script(&self) -> bool {
+        SCRIPTS.contains(&self.name.as_str())
+    }
+
+    /// Whether it names a key. A script may name only a namespace, and make its keys of that.
+    pub(super) fn reaches(&self, key: &str) -> bool {
+        self.keys().into_iter().any(|named| {
+            key.as_bytes()
+                .strip_prefix(named.as_ref())
+                .is_some_and(|rest| {
+                    let is_below = rest.starts_with(b":") || named.ends_with(b":");
+                    rest.is_empty() || (is_below && self.is_script())
+                })
+        })
+    }
+
+    /// How many elements it asks for at most.
+    fn at_most(&self) -> u32 {
+        let after = |option: &str| self.option(option).map(|at| at + 1);
+        let count = match self.name.as_str() {
+            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => after("COUNT"),
+            "LPOP" | "RPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" => Some(1),
+            _ if self.name.starts_with("ZRANGE") => after("LIMIT").map(|at| at + 1),
+            _ => None,
+        };
+        let count = count.and_then(|at| number(self.arguments.get(at)?));
+        let unbounded = self.name == "XREADGROUP" || self.name.starts_with("ZRANGE");
+        let most = if unbounded { MANY } else { 1 };
+        count.map_or(most, |count| u32::try_from(count).unwrap_or(u32::MAX))
+    }
+
     fn of(words: Vec<Bytes>) -> Option<Self> {
         let mut words = words.into_iter();
         let name = words.next()?;

@@ -25,17 +25,12 @@
 //! is read from the server (`script`).
 
 mod call;
-mod catalogue;
 mod client;
 mod command;
-mod config;
 mod connection;
-mod definition;
 pub(crate) mod describe;
 pub(crate) mod elements;
 mod ending;
-mod key;
-mod queue;
 mod script;
 mod service;
 mod session;
@@ -50,20 +45,15 @@ use std::io;
 use std::sync::Arc;
 
 pub use self::call::{RedisReply, RedisRequest};
-pub(crate) use self::catalogue::{is_receive, known};
 pub use self::client::ClientError;
 pub(crate) use self::client::RedisAccess;
 pub use self::command::Command;
-pub use self::config::RedisConfig;
-pub(crate) use self::config::read_key;
-pub use self::definition::REDIS;
-pub use self::key::KeyPattern;
-pub use self::queue::{KeyKind, RedisQueue};
+pub use self::service::ClaimError;
 pub(crate) use self::service::RedisService;
-pub use self::service::{ClaimError, Expiry};
 pub use self::value::RespValue;
 pub(crate) use self::view::View;
 pub use self::view::{Item, QueueEffect};
+pub use crate::manifest::protocol::redis::{KeyKind, KeyPattern, REDIS, RedisConfig, RedisQueue};
 use crate::tap::{Tap, TapContext};
 
 /// Opens a tap before a server of whose queues nothing is known.

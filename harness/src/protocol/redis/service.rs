@@ -8,10 +8,10 @@ use bytes::Bytes;
 use indexmap::IndexMap;
 
 use super::client::{ClientError, RedisAccess, RedisClient};
-use super::queue::{KeyKind, RedisQueue};
 use super::value::RespValue;
 use super::view::{Orphan, View};
-use crate::ids::CallId;
+use crate::dependency::Expiry;
+use crate::manifest::protocol::redis::{KeyKind, RedisQueue};
 use crate::url::encode;
 
 /// The key by which a rehearsal holds a database of a server that is not its own.
@@ -31,17 +31,6 @@ pub(crate) struct RedisService {
     client: tokio::sync::Mutex<Option<RedisClient>>,
     /// Whether the database was claimed, and is to be emptied.
     claimed: bool,
-}
-
-/// What became of a delivery whose owner is gone.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Expiry {
-    /// It is where the system itself finds it.
-    Stays,
-    /// It is visible again.
-    Visible,
-    /// It is nowhere: this call took it.
-    Lost(CallId),
 }
 
 /// No database of a rehearsal's own can be had.

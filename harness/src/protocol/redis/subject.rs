@@ -8,12 +8,12 @@ use bytes::Bytes;
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::elements::Part;
-use super::key::KeyPattern;
-use super::queue::{KeyKind, RedisQueue};
 use super::value::RespValue;
 use super::view::Item;
 use crate::call::{Concerns, IdCandidate, Subject, Wire};
 use crate::ids::DependencyName;
+use crate::manifest::protocol::redis::KeyPattern;
+use crate::manifest::protocol::redis::{KeyKind, RedisQueue};
 use crate::manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
 use crate::place;
 use crate::protocol::redis::RedisConfig;
@@ -347,7 +347,7 @@ fn asks(
     commands
         .flat_map(|command| {
             let asked = queues.values();
-            asked.filter_map(|queue| Some((queue.name(), queue.is_asked_by(command)?)))
+            asked.filter_map(|queue| Some((queue.name(), command.asks(queue)?)))
         })
         .collect()
 }

@@ -14,8 +14,6 @@
 
 mod bodies;
 mod call;
-mod config;
-mod definition;
 mod effects;
 mod error;
 mod names;
@@ -32,9 +30,6 @@ use serde_json::Value;
 use self::bodies::{Audience, Origin, Rewriting, may_name_queues};
 pub(crate) use self::call::is_the_queues_fault;
 pub use self::call::{Deletion, SqsReply, SqsRequest};
-pub(crate) use self::config::QUEUE_ATTRIBUTES;
-pub use self::config::{DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SqsConfig};
-pub use self::definition::SQS;
 pub use self::names::{QueueNames, Undeclared};
 pub(crate) use self::pretence::TOO_LONG;
 pub(crate) use self::signer::Signer;
@@ -43,6 +38,9 @@ use super::http::dialect::{Dialect, Plain, Refusal};
 use super::http::message::{RequestMessage, ResponseMessage};
 use crate::dependency::queue::admin::DELETIONS;
 use crate::deployment::sockets;
+pub use crate::manifest::protocol::sqs::{
+    DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SQS, SqsConfig,
+};
 use crate::redact::redactor;
 use crate::tap::{Call, Reply, Request, Tap, TapContext};
 

@@ -61,7 +61,10 @@ impl OfQueue {
     }
 
     fn add(&mut self, statements: &[Statement], returned: &Returned) {
-        for statement in statements.iter().filter(|it| self.queue.is_named_in(it)) {
+        for statement in statements
+            .iter()
+            .filter(|it| crate::protocol::table::is_named_in(&self.queue, it))
+        {
             self.works = true;
             self.changes = self.changes || !inserts(statement);
             self.values.extend(statement.values());

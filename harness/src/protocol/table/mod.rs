@@ -19,7 +19,6 @@
 //! the transaction ends.
 
 mod change;
-mod config;
 mod evidence;
 mod fleeting;
 mod mirror;
@@ -30,93 +29,61 @@ mod watch;
 
 use serde_json::Value;
 
-pub(crate) use self::config::read_queues;
 pub(crate) use self::evidence::Returned;
 pub(crate) use self::watch::{Seen, Watch};
 use crate::call::{IdCandidate, Item, is_telling};
+pub(crate) use crate::manifest::protocol::postgres::TableQueue;
 use crate::protocol::postgres::Statement;
 
 /// Into so many parts the ids of a queue's rows fall. A power of two.
 const PARTS: u32 = 512;
 
-/// A table, or some rows of one, that serve as a queue. All but names are SQL.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TableQueue {
-    pub table: String,
-    /// What tells its rows apart.
-    pub id: String,
-    /// Which of its rows belong to the queue.
-    pub only: Option<String>,
-    /// Which of them wait.
-    pub waiting: String,
-    /// Which of them somebody works on; without it those that a transaction has locked.
-    pub in_hand: Option<String>,
-    /// Whether a row that waits can be claimed now.
-    pub due: Option<String>,
-    /// What is another with each claim.
-    pub claim: Option<String>,
-    /// Parts of names of functions that work on its rows.
-    pub calls: Vec<String>,
-    /// How the harness puts something there: `$1` is the body; it returns the id.
-    pub put: Option<String>,
-    /// How the harness makes a row due whose owner is dead: `$1` is its id as text.
-    pub expire: Option<String>,
-    /// The queue of the manifest that takes what was given up.
-    pub dead_letter: Option<String>,
-    /// Whether the manifest says that no process takes messages from it.
-    pub unconsumed: bool,
+/// Whether a statement works on its rows, as far as its words tell.
+pub(crate) fn is_named_in(queue: &TableQueue, statement: &Statement) -> bool {
+    let text = statement.sql.to_lowercase();
+    let table = queue.table.rsplit('.').next().unwrap_or_default();
+    let table = table.trim_matches('"').to_lowercase();
+    let mut names = queue.calls.iter().map(|name| name.to_lowercase());
+    text.contains(&table) || names.any(|name| text.contains(&name))
 }
 
-impl TableQueue {
-    /// The column that holds the id, if it is one.
-    pub(crate) fn id_column(&self) -> &str {
-        let name = self.id.rsplit('.').next().unwrap_or_default();
-        name.trim_matches('"')
-    }
-
-    /// Whether a statement works on its rows, as far as its words tell.
-    pub(crate) fn is_named_in(&self, statement: &Statement) -> bool {
-        let text = statement.sql.to_lowercase();
-        let table = self.table.rsplit('.').next().unwrap_or_default();
-        let table = table.trim_matches('"').to_lowercase();
-        let mut names = self.calls.iter().map(|name| name.to_lowercase());
-        text.contains(&table) || names.any(|name| text.contains(&name))
-    }
-
-    /// Its rows that are not done, and those of its table that belong to none of `all` queues:
-    /// of those parts only that are not as `$1` (parts) and `$2` (their digests) say. Each such
-    /// part is also named by a line without a mark, since it may have no rows any more.
-    ///
-    /// A row's mark is all that is read of it but its text. Conditions may depend on the time and
-    /// on other tables, so they are worked out for every row, whether or not it was written.
-    pub(super) fn rows_sql<'q>(&self, all: impl Iterator<Item = &'q Self>) -> String {
-        let declared: Vec<String> = all
-            .filter(|other| other.table == self.table)
-            .map(|other| format!("({})", other.only.as_deref().unwrap_or("true")))
-            .collect();
-        let declared = declared.join(" or ");
-        let in_hand = self.in_hand.as_deref().unwrap_or("false");
-        let claim = self.claim.as_deref().unwrap_or("null");
-        let (id, table, waiting) = (&self.id, &self.table, &self.waiting);
-        let only = self.only.as_deref().unwrap_or("true");
-        let last = PARTS - 1;
-        let part = format!("coalesce(hashtext(({id})::text collate \"C\"), 0) & {last}");
-        let columns = format!(
-            "{part} as part, ({id})::text as id, ({in_hand}) is true as in_hand, \
+/// Its rows that are not done, and those of its table that belong to none of `all` queues:
+/// of those parts only that are not as `$1` (parts) and `$2` (their digests) say. Each such
+/// part is also named by a line without a mark, since it may have no rows any more.
+///
+/// A row's mark is all that is read of it but its text. Conditions may depend on the time and
+/// on other tables, so they are worked out for every row, whether or not it was written.
+pub(super) fn rows_sql<'q>(
+    queue: &TableQueue,
+    all: impl Iterator<Item = &'q TableQueue>,
+) -> String {
+    let declared: Vec<String> = all
+        .filter(|other| other.table == queue.table)
+        .map(|other| format!("({})", other.only.as_deref().unwrap_or("true")))
+        .collect();
+    let declared = declared.join(" or ");
+    let in_hand = queue.in_hand.as_deref().unwrap_or("false");
+    let claim = queue.claim.as_deref().unwrap_or("null");
+    let (id, table, waiting) = (&queue.id, &queue.table, &queue.waiting);
+    let only = queue.only.as_deref().unwrap_or("true");
+    let last = PARTS - 1;
+    let part = format!("coalesce(hashtext(({id})::text collate \"C\"), 0) & {last}");
+    let columns = format!(
+        "{part} as part, ({id})::text as id, ({in_hand}) is true as in_hand, \
              ({claim})::text as turn, queued.xmin::text as version, \
              case when queued.xmax::text <> '0' then \
              ((select jsonb_object_agg(backend_xid::text, pid) from pg_stat_activity \
              where backend_xid is not null) ->> queued.xmax::text)::int end as holder, \
              ({only}) is true as own"
-        );
-        let rows = format!(
-            "from {table} queued \
+    );
+    let rows = format!(
+        "from {table} queued \
              where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_hand}))"
-        );
-        let mark = "convert_to(row(id, in_hand, turn, version, holder, own)::text, 'UTF8')";
-        // `offset 0` has each column worked out once.
-        format!(
-            "with rehearsal_changed as materialized (select part from \
+    );
+    let mark = "convert_to(row(id, in_hand, turn, version, holder, own)::text, 'UTF8')";
+    // `offset 0` has each column worked out once.
+    format!(
+        "with rehearsal_changed as materialized (select part from \
              (select part, sha256(string_agg(mark, ''::bytea order by mark)) as digest from \
              (select part, {mark} as mark from (select {columns} {rows}) seen) marked \
              group by part) found \
@@ -128,32 +95,31 @@ impl TableQueue {
              and (({part}) in (select part from rehearsal_changed)) is true offset 0) seen \
              union all select part, null, null, null, null, null, null, null, null \
              from rehearsal_changed"
-        )
-    }
+    )
+}
 
-    /// Rows by their ids, whatever state they are in.
-    pub(super) fn left_sql(&self) -> String {
-        format!(
-            "select ({id})::text, to_jsonb(queued)::text from {table} queued \
+/// Rows by their ids, whatever state they are in.
+pub(super) fn left_sql(queue: &TableQueue) -> String {
+    format!(
+        "select ({id})::text, to_jsonb(queued)::text from {table} queued \
              where ({id})::text in (select unnest($1::text[]))",
-            id = self.id,
-            table = self.table,
-        )
-    }
+        id = queue.id,
+        table = queue.table,
+    )
+}
 
-    pub(super) fn counts_sql(&self) -> String {
-        let in_hand = self.in_hand.as_deref().unwrap_or("false");
-        let due = self.due.as_deref().unwrap_or("true");
-        format!(
-            "select count(*) filter (where ({waiting}) and ({due})), \
+pub(super) fn counts_sql(queue: &TableQueue) -> String {
+    let in_hand = queue.in_hand.as_deref().unwrap_or("false");
+    let due = queue.due.as_deref().unwrap_or("true");
+    format!(
+        "select count(*) filter (where ({waiting}) and ({due})), \
              count(*) filter (where ({in_hand})), \
              count(*) filter (where ({waiting}) and ({due}) is not true) \
              from {table} queued where ({only})",
-            waiting = self.waiting,
-            table = self.table,
-            only = self.only.as_deref().unwrap_or("true"),
-        )
-    }
+        waiting = queue.waiting,
+        table = queue.table,
+        only = queue.only.as_deref().unwrap_or("true"),
+    )
 }
 
 /// What a row of a queue is called, whichever wire names it.

@@ -14,9 +14,8 @@ use self::command::{run_command, shown};
 pub use self::error::EnvironmentError;
 use super::dependencies::Dependencies;
 use super::plan::Plan;
-use crate::dependency::Tenant;
-use crate::dependency::postgres::{Search, Tell, TemplateDatabase, refused_queries};
 use crate::dependency::stub::Stub;
+use crate::dependency::{DatabaseTemplate, Tell, Tenant, placeholders};
 use crate::dependency::{Encryption, Means, ProvideError, Supply};
 use crate::deployment::container::Engine;
 use crate::deployment::{
@@ -47,8 +46,6 @@ pub struct EnvironmentOptions {
     pub program: PathBuf,
     /// How that program becomes the run's watchdog.
     pub watchdog: Reexecute,
-    /// Where an embedded Postgres comes from.
-    pub database: Search,
     /// How processes are run, if not as the manifest says.
     pub driver: Option<DriverKind>,
     /// Whether the system was built before.
@@ -85,7 +82,9 @@ impl Environment {
         manifest.register_secrets(redactor());
         // The first log that cannot be written reports the error with its path.
         let _ = create_output_dir(&options.directory);
-        let kind = options.driver.unwrap_or(manifest.driver);
+        let kind = options
+            .driver
+            .unwrap_or_else(|| DriverKind::of_manifest(manifest.driver));
         let mut provisions = manifest.dependencies.values().map(|it| &it.provide);
         let needs_engine =
             kind.needs_engine || provisions.any(|it| matches!(it, Provide::Container { .. }));
@@ -108,15 +107,16 @@ impl Environment {
         if !options.built {
             build(&manifest, &logs, &registry, &tell).await?;
         }
-        let mut supply = Supply::new(Means {
+        let encryption = Encryption::open(&manifest, &registry).await?;
+        let means = Means {
             manifest: Arc::clone(&manifest),
-            encryption: Arc::new(Encryption::open(&manifest, &registry).await?),
+            relays: encryption.relays(),
             registry,
-            search: options.database,
             program: options.program,
             logs,
             engine,
-        });
+        };
+        let mut supply = Supply::new(means, Arc::new(encryption));
         let driver = match start(&mut supply, kind, &tell).await {
             Ok(driver) => driver,
             Err(error) => {
@@ -144,7 +144,7 @@ impl Environment {
     }
 
     async fn get_ready(&self, tell: &Tell) -> Result<(), EnvironmentError> {
-        let encryption = &self.supply.means.encryption;
+        let encryption = &self.supply.encryption;
         let certified = encryption.certify(self.driver.near_side(), self.registry());
         certified.map_err(ProvideError::Encryption)?;
         if !self.manifest.prepare.is_empty() {
@@ -160,7 +160,11 @@ impl Environment {
     /// # Errors
     /// The queries that they refuse.
     pub async fn check_queries(&self, strict: bool) -> Result<(), EnvironmentError> {
-        let mut refused = refused_queries(&self.manifest, self.supply.templates()).await?;
+        let mut refused = Vec::new();
+        for template in self.supply.templates() {
+            refused.extend(template.rejected_queries(&self.manifest).await?);
+        }
+        refused.sort_by_key(|(position, _)| *position);
         let complete = strict && !self.manifest.prepare.is_empty();
         refused.retain(|(_, refusal)| complete || !refusal.absent);
         if refused.is_empty() {
@@ -174,21 +178,21 @@ impl Environment {
     /// place of its dependency's.
     async fn prepare(
         &self,
-        instead: Option<&TemplateDatabase>,
+        instead: Option<&dyn DatabaseTemplate>,
         log: &str,
     ) -> Result<(), EnvironmentError> {
         let mut values = BTreeMap::from([("root".to_owned(), self.manifest.root_for_commands())]);
         let mut relays = Vec::new();
-        let encryption = &self.supply.means.encryption;
+        let encryption = &self.supply.encryption;
         for shared in self.supply.templates() {
-            let name = &shared.dependency;
+            let name = shared.dependency();
             let template = instead
-                .filter(|own| own.dependency == *name)
-                .unwrap_or(shared);
-            let relay = encryption.for_prepare(name, template.address).await;
+                .filter(|own| own.dependency() == name)
+                .unwrap_or(&**shared);
+            let relay = encryption.for_prepare(name, template.address()).await;
             let relay = relay.map_err(ProvideError::Encryption)?;
-            let at = relay.as_ref().map_or(template.address, Tap::address);
-            values.extend(encryption.values(name, template.values(at)));
+            let at = relay.as_ref().map_or(template.address(), Tap::address);
+            values.extend(encryption.values(name, placeholders(name, at, template.values(at))));
             relays.extend(relay);
         }
         for command in &self.manifest.prepare {
@@ -267,7 +271,7 @@ impl Environment {
             stubs: tenant.stubs.values().cloned().collect(),
             settings: tenant.settings.clone(),
             manifest: Arc::clone(&means.manifest),
-            encryption: Arc::clone(&means.encryption),
+            encryption: Arc::clone(&self.supply.encryption),
         };
         if let Err(error) = self.provide_each(&tenant, &mut dependencies).await {
             dependencies.withdraw().await;
@@ -291,7 +295,7 @@ impl Environment {
             {
                 template.make().await?;
                 let log = format!("prepare-{}.log", tenant.number);
-                self.prepare(Some(&template), &log).await?;
+                self.prepare(Some(&*template), &log).await?;
             }
             self.supply.lease(name, tenant, provided).await?;
         }

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use super::super::call::{RedisReply, RedisRequest};
 use super::super::command::Command;
 use super::super::elements::Element;
-use super::super::queue::KeyKind;
 use super::super::value::RespValue;
 use super::copies::Mark;
 use super::copy::{ElementAt, ElementCopy};
 use super::places::at_key;
 use super::{QueueEffect, View, ViewState, moves, removals};
 use crate::ids::{Author, CallId, ConnectionId};
+use crate::manifest::protocol::redis::KeyKind;
 
 /// Commands that change no element of a queue, though they write.
 const HARMLESS: &[&str] = &[

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::super::queue::{KeyKind, RedisQueue};
 use super::super::subject::entry_id;
 use super::copies::Mark;
 use super::removed::Removed;
 use super::{Item, QueueEffect, ViewState};
 use crate::ids::{Author, CallId, ConnectionId};
+use crate::manifest::protocol::redis::{KeyKind, RedisQueue};
 
 /// One element that is not done.
 #[derive(Clone, Debug)]

@@ -38,10 +38,10 @@ use self::removed::Removed;
 use self::scores::Scores;
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
-use super::queue::{KeyKind, RedisQueue};
 use super::subject::entry_id;
 pub use crate::call::{Item, QueueEffect};
 use crate::ids::{Author, CallId, ConnectionId};
+use crate::manifest::protocol::redis::{KeyKind, RedisQueue};
 
 /// The queues of one rehearsal, element by element.
 #[derive(Debug, Default)]

@@ -5,11 +5,11 @@
 use bytes::Bytes;
 
 use super::super::command::Command;
-use super::super::queue::RedisQueue;
 use super::copies::Mark;
 use super::copy::ElementAt;
 use super::{Item, QueueEffect, View, ViewState};
 use crate::ids::CallId;
+use crate::manifest::protocol::redis::RedisQueue;
 
 /// A move of one element that is not answered yet. Which element it is, its answer tells.
 #[derive(Debug)]

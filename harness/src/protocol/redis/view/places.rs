@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::super::queue::RedisQueue;
 use super::apply::By;
 use super::copies::Mark;
 use super::copy::ElementAt;
 use super::{QueueEffect, ViewState};
+use crate::manifest::protocol::redis::RedisQueue;
 
 impl ViewState {
     /// A push was answered.

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::super::call::RedisRequest;
-use super::super::queue::RedisQueue;
 use super::copies::{Copies, Mark};
 use super::removals;
 use super::texts::{Texts, stands_in};
+use crate::manifest::protocol::redis::RedisQueue;
 
 /// It holds while the request's pushes are noted: nothing else changes copies meanwhile.
 #[derive(Default)]

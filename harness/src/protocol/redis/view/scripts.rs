@@ -11,14 +11,14 @@ use tokio::sync::{MutexGuard, OwnedMutexGuard};
 
 use super::super::call::{RedisReply, RedisRequest};
 use super::super::command::Command;
-use super::super::key::KeyPattern;
-use super::super::queue::{KeyKind, RedisQueue};
 use super::super::script::{Member, Readings};
 use super::super::value::RespValue;
 use super::copies::Mark;
 use super::texts::{Texts, stands_in};
 use super::{QueueEffect, View};
 use crate::ids::{Author, CallId, ConnectionId};
+use crate::manifest::protocol::redis::KeyPattern;
+use crate::manifest::protocol::redis::{KeyKind, RedisQueue};
 
 /// Commands with their answers.
 type Steps = Vec<(Command, RespValue)>;

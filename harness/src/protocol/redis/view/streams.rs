@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use super::super::command::Command;
-use super::super::queue::{KeyKind, RedisQueue};
 use super::super::subject::entry_id;
 use super::super::value::RespValue;
 use super::apply::By;
 use super::copies::Mark;
 use super::copy::{ElementAt, ElementCopy};
 use super::{Item, QueueEffect, View, ViewState};
+use crate::manifest::protocol::redis::{KeyKind, RedisQueue};
 
 impl View {
     pub(super) fn of_streams(

@@ -31,7 +31,7 @@ impl Watch {
     ) -> Result<(), String> {
         mirror.settle(queue, rows);
         let (parts, digests) = mirror.digests();
-        let sql = queue.rows_sql(self.queues.values());
+        let sql = crate::protocol::table::rows_sql(queue, self.queues.values());
         let asked = sqlx::query(sqlx::AssertSqlSafe(sql))
             .bind(parts)
             .bind(digests)
@@ -68,10 +68,11 @@ impl Watch {
                 continue;
             }
             let ids: Vec<String> = left.keys().cloned().collect();
-            let asked =
-                sqlx::query_as::<_, (String, String)>(sqlx::AssertSqlSafe(queue.left_sql()))
-                    .bind(ids)
-                    .fetch_all(pool);
+            let asked = sqlx::query_as::<_, (String, String)>(sqlx::AssertSqlSafe(
+                crate::protocol::table::left_sql(queue),
+            ))
+            .bind(ids)
+            .fetch_all(pool);
             // Those that cannot be read hold what they held.
             let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, asked).await else {
                 continue;

@@ -1,7 +1,7 @@
 //! What the harness itself does to the tables: it counts rows, puts them there, and ends claims.
 
 use super::{Watch, by};
-use crate::protocol::redis::Expiry;
+use crate::dependency::Expiry;
 use crate::protocol::table::state::RowAt;
 use crate::protocol::table::{change, copy_id};
 
@@ -16,9 +16,11 @@ impl Watch {
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
             return Ok((0, 0, 0));
         };
-        sqlx::query_as(sqlx::AssertSqlSafe(queue.counts_sql()))
-            .fetch_one(pool)
-            .await
+        sqlx::query_as(sqlx::AssertSqlSafe(crate::protocol::table::counts_sql(
+            queue,
+        )))
+        .fetch_one(pool)
+        .await
     }
 
     /// Looks for what the calls did after which the tables could not be read.

@@ -2,9 +2,9 @@
 
 use indexmap::IndexMap;
 
+use super::table::{TableQueue, read_queues};
 use crate::manifest::Section;
-use crate::protocol::Config;
-use crate::protocol::table::{TableQueue, read_queues};
+use crate::manifest::protocol::Config;
 
 /// See the module.
 #[derive(Clone, Debug)]

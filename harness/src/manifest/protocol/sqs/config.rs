@@ -7,10 +7,10 @@ use indexmap::IndexMap;
 use crate::manifest::context::Context;
 use crate::manifest::node::{Node, Value};
 use crate::manifest::placeholders::Placeholders;
+use crate::manifest::protocol::Config;
 use crate::manifest::table::Table;
 use crate::manifest::value::{named, named_things, template};
 use crate::manifest::{Defect, Noun, Section, Template, keys, nearest};
-use crate::protocol::Config;
 
 /// What a manifest says of a queue service.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ pub struct DeadLetter {
 }
 
 /// The attributes of a queue that a client may set.
-pub(crate) const QUEUE_ATTRIBUTES: &[&str] = &[
+pub const QUEUE_ATTRIBUTES: &[&str] = &[
     "ContentBasedDeduplication",
     "DeduplicationScope",
     "DelaySeconds",

@@ -1,18 +1,24 @@
-//! What the rest of the crate is told of Redis.
+//! How a manifest and a scenario describe Redis.
 
-use std::io;
+pub mod commands;
+mod config;
+mod key;
+mod queue;
+pub mod shape;
+
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-
-use super::{RedisConfig, config, shape};
-use crate::dependency::Provider;
-use crate::dependency::redis::RedisServices;
+pub use self::commands::{is_receive, known};
+pub use self::config::RedisConfig;
+pub(crate) use self::config::read_key;
+pub use self::key::KeyPattern;
+pub use self::queue::{KeyKind, RedisQueue};
+use crate::manifest::protocol::config::STARTED;
+use crate::manifest::protocol::{
+    Config, Grammar, Misdeed, NotAShape, Protocol, Receiving, Wording,
+};
 use crate::manifest::{Holder, Section};
-use crate::protocol::config::STARTED;
-use crate::protocol::{Config, Grammar, Misdeed, NotAShape, Protocol, Receiving, Wording};
 use crate::shape::{Asked, Form};
-use crate::tap::{Tap, TapContext};
 
 pub const REDIS: &dyn Protocol = &Redis;
 
@@ -42,6 +48,7 @@ impl Protocol for Redis {
         Grammar {
             provisions: STARTED,
             port: Some(6379),
+            default_ports: &[("redis", 6379), ("rediss", 6379)],
             patterns: &["command"],
             holder: Some(Holder::Command),
             ..Grammar::new(&["redis", "rediss"], "redis://127.0.0.1:6379")
@@ -50,15 +57,6 @@ impl Protocol for Redis {
 
     fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
         Some(Arc::new(config::read(section)?))
-    }
-
-    fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let RedisConfig { queues } = config.own::<RedisConfig>().clone();
-        Box::new(RedisServices { queues })
-    }
-
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
-        Box::pin(super::open(context))
     }
 
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {

@@ -73,7 +73,7 @@ impl KeyPattern {
     }
 
     /// The pattern for KEYS that matches this text alone.
-    pub(super) fn escaped(text: &str) -> String {
+    pub fn escaped(text: &str) -> String {
         let mut glob = String::new();
         for character in text.chars() {
             if "?*[]^\\".contains(character) {

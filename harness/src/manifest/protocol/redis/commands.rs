@@ -1,7 +1,7 @@
 //! What is known of commands by their names: which keys they name, and what they do.
 
 /// Which arguments are keys.
-pub(super) enum KeyPositions {
+pub enum KeyPositions {
     None,
     First,
     /// The one behind the subcommand.
@@ -20,7 +20,7 @@ pub(super) enum KeyPositions {
     Streams,
 }
 
-pub(super) fn keys_of(name: &str) -> KeyPositions {
+pub fn keys_of(name: &str) -> KeyPositions {
     match name {
         "PING" | "ECHO" | "HELLO" | "AUTH" | "SELECT" | "CLIENT" | "CONFIG" | "INFO" | "MULTI"
         | "EXEC" | "DISCARD" | "UNWATCH" | "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE"
@@ -52,7 +52,7 @@ pub(super) fn keys_of(name: &str) -> KeyPositions {
 }
 
 /// Commands that change nothing, whatever they answer.
-pub(super) const READS: &[&str] = &[
+pub const READS: &[&str] = &[
     "PING",
     "ECHO",
     "HELLO",
@@ -172,13 +172,13 @@ pub(super) const READS: &[&str] = &[
 ];
 
 /// Commands that say what a key is to hold, whatever it held.
-pub(super) const SETTLING: &[&str] = &[
+pub const SETTLING: &[&str] = &[
     "SET", "SETEX", "PSETEX", "MSET", "HSET", "HMSET", "GETSET", "ZADD",
 ];
 
 /// Commands whose nought says that they did nothing. Others answer a count of something
 /// else: HSET and ZADD say nought of a member that they changed.
-pub(super) const NOUGHT_IS_NOTHING: &[&str] = &[
+pub const NOUGHT_IS_NOTHING: &[&str] = &[
     "DEL",
     "UNLINK",
     "SETNX",
@@ -213,7 +213,7 @@ pub(super) const NOUGHT_IS_NOTHING: &[&str] = &[
 
 /// Commands that take elements of a list, a sorted set or a stream group: which they took
 /// stands in their answer.
-pub(super) const RECEIVES: &[&str] = &[
+pub const RECEIVES: &[&str] = &[
     "LPOP",
     "RPOP",
     "BLPOP",
@@ -313,14 +313,14 @@ const NAMES: &[&str] = &[
 ];
 
 /// Whether a word is the name of a command that a person can mean.
-pub(crate) fn is_known(name: &str) -> bool {
+pub fn is_known(name: &str) -> bool {
     [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING]
         .iter()
         .any(|names| names.contains(&name))
 }
 
 /// The names of all commands that are known.
-pub(crate) fn known() -> Vec<&'static str> {
+pub fn known() -> Vec<&'static str> {
     let mut names: Vec<&str> = [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING].concat();
     names.sort_unstable();
     names.dedup();
@@ -328,6 +328,6 @@ pub(crate) fn known() -> Vec<&'static str> {
 }
 
 /// Whether a command takes elements from where they wait.
-pub(crate) fn is_receive(name: &str) -> bool {
+pub fn is_receive(name: &str) -> bool {
     RECEIVES.contains(&name)
 }

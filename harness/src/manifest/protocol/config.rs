@@ -12,6 +12,8 @@ pub struct Grammar {
     pub provisions: &'static [&'static str],
     /// The schemes of `url`.
     pub schemes: &'static [&'static str],
+    /// The default port of each scheme, unless it is HTTP or HTTPS.
+    pub default_ports: &'static [(&'static str, u16)],
     pub example_url: &'static str,
     /// The port in a container, unless the manifest gives one.
     pub port: Option<u16>,
@@ -37,6 +39,7 @@ impl Grammar {
         Self {
             provisions: &["external"],
             schemes,
+            default_ports: &[],
             example_url,
             port: None,
             has_image: false,
@@ -97,7 +100,7 @@ impl dyn Config {
     }
 
     /// What was read, for the protocol that read it.
-    pub(super) fn own<T: Config>(&self) -> &T {
+    pub fn own<T: Config>(&self) -> &T {
         self.get()
             .expect("a dependency has the config of its protocol")
     }

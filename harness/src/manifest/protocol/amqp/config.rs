@@ -4,10 +4,10 @@ use indexmap::IndexMap;
 
 use crate::manifest::context::Context;
 use crate::manifest::node::{Node, Value};
+use crate::manifest::protocol::Config;
 use crate::manifest::table::Table;
 use crate::manifest::value::{named_things, number};
 use crate::manifest::{Defect, Noun, Section, keys};
-use crate::protocol::Config;
 
 pub(super) const MANAGEMENT_PORT: (&str, &str) = ("management_port", "an external AMQP broker");
 

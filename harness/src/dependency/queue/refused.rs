@@ -3,7 +3,6 @@
 use std::error::Error;
 
 use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
-use sqlx::postgres::PgDatabaseError;
 
 /// Its code and message; where it did not answer at all, what the connection met.
 pub(crate) fn why<E, R>(error: &SdkError<E, R>) -> String
@@ -29,25 +28,6 @@ where
             format!("its answer is none of an SQS server ({})", innermost(error))
         }
         _ => format!("nobody answers there ({})", innermost(error)),
-    }
-}
-
-/// Why a database did not do what it was asked: its own words without the line of its own
-/// program, or what the connection met.
-pub(crate) fn why_of_database(error: &sqlx::Error) -> String {
-    match error {
-        sqlx::Error::Database(error) => {
-            let hint = error.try_downcast_ref::<PgDatabaseError>();
-            match hint.and_then(PgDatabaseError::hint) {
-                Some(hint) => format!("{} ({hint})", error.message()),
-                None => error.message().to_owned(),
-            }
-        }
-        sqlx::Error::Io(error) if error.kind() == std::io::ErrorKind::TimedOut => error.to_string(),
-        sqlx::Error::Io(error) => format!("nobody answers there as a database ({error})"),
-        sqlx::Error::Protocol(_) => "what answers there is no PostgreSQL server".to_owned(),
-        sqlx::Error::PoolTimedOut => "it gave no connection in time".to_owned(),
-        other => other.to_string(),
     }
 }
 

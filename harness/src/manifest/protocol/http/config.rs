@@ -5,10 +5,10 @@ use crate::manifest::node::{Node, Value};
 use crate::manifest::pattern::read_request_pattern;
 use crate::manifest::place::{check_header, read_place};
 use crate::manifest::placeholders::Placeholders;
+use crate::manifest::protocol::Config;
 use crate::manifest::table::Table;
 use crate::manifest::value::{choice, list, scalar, text};
 use crate::manifest::{Defect, Holder, Place, Section, Span, Template, keys};
-use crate::protocol::Config;
 
 /// What a manifest says of a service.
 #[derive(Clone, Debug)]

@@ -1,18 +1,13 @@
-//! What the rest of the crate may ask of a protocol.
+//! The description of a protocol.
 
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, io};
-
-use futures::future::BoxFuture;
 
 use super::{Config, Grammar, NotAShape, Wording};
-use crate::dependency::{AddressOnly, Provider};
 use crate::manifest::Section;
 use crate::shape::{Asked, Form};
-use crate::tap::{Tap, TapContext};
 
-/// A protocol that a manifest can name. Its calls implement [`Asks`](crate::call::Asks),
-/// [`Concerns`](crate::call::Concerns) and [`Answers`](crate::call::Answers).
+/// A protocol that a manifest can name. Its `ProtocolRuntime` opens its proxies and starts its servers.
 ///
 /// The defaults are those of a protocol without queues and without keys of its own.
 pub trait Protocol: Sync {
@@ -33,17 +28,6 @@ pub trait Protocol: Sync {
     fn read(&self, _section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
         Some(Arc::new(()))
     }
-
-    /// What starts and leases the servers of a dependency; `config` is what [`read`](Self::read) gave.
-    fn provider(&self, _config: &dyn Config) -> Box<dyn Provider> {
-        Box::new(AddressOnly {
-            scheme: self.grammar().schemes[0],
-        })
-    }
-
-    /// Opens a tap that knows nothing of the dependency but its address. Taps that share more are
-    /// opened by their [`Lease`](crate::dependency::Lease).
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>>;
 
     /// The names that a pattern's `action` may have.
     fn actions(&self) -> Vec<&'static str> {

@@ -1,20 +1,18 @@
-//! What the rest of the crate is told of PostgreSQL.
+//! How a manifest and a scenario describe PostgreSQL.
 
-use std::io;
+mod config;
+mod table;
+
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-
-use super::{PgConfig, config};
-use crate::dependency::Provider;
-use crate::dependency::postgres::Databases;
+pub use self::config::PgConfig;
+pub use self::table::TableQueue;
 use crate::manifest::Section;
-use crate::protocol::config::STARTED;
-use crate::protocol::{
+use crate::manifest::protocol::config::STARTED;
+use crate::manifest::protocol::{
     Ability, Config, Grammar, Misdeed, NotAShape, Objection, Protocol, Receiving, Wording,
 };
 use crate::shape::{Asked, Form};
-use crate::tap::{Tap, TapContext};
 
 pub const POSTGRES: &dyn Protocol = &Postgres;
 
@@ -44,6 +42,7 @@ impl Protocol for Postgres {
         Grammar {
             provisions: STARTED,
             port: Some(5432),
+            default_ports: &[("postgres", 5432), ("postgresql", 5432)],
             has_image: true,
             patterns: &["statement", "transaction", "row"],
             holder: None,
@@ -57,15 +56,6 @@ impl Protocol for Postgres {
 
     fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
         Some(Arc::new(config::read(section)?))
-    }
-
-    fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let PgConfig { queues } = config.own::<PgConfig>().clone();
-        Box::new(Databases { queues })
-    }
-
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
-        Box::pin(super::open(context))
     }
 
     /// Any words may be part of a statement.

@@ -1,13 +1,18 @@
 //! What a feature expects to be durable at one place, and what is there.
 
+mod mask;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::baseline::{rows, values, writes};
-use super::mask::Mask;
+pub use self::mask::Mask;
+use crate::ids::MessageName;
 use crate::manifest::Manifest;
-use crate::rehearsal::Durable;
+use crate::rehearsal::{Durable, Row, Write};
+
+/// What stands in a table where nothing should be.
+pub(crate) const NOTHING: &str = "nothing";
 
 /// All that should be durable at one place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,9 +187,46 @@ fn unknown<'k>(what: &str, name: &str, known: impl Iterator<Item = &'k String>) 
 fn told(mut lines: Vec<String>) -> String {
     lines.sort_unstable();
     if lines.is_empty() {
-        return super::NOTHING.to_owned();
+        return NOTHING.to_owned();
     }
     lines.join("\n")
+}
+
+pub(crate) fn rows<'d>(durable: &'d Durable, table: &str, whole: bool) -> Vec<&'d Row> {
+    let unnamed = if whole { &durable.unnamed[..] } else { &[] };
+    let rows = durable.rows.iter().chain(unnamed);
+    rows.filter(|row| row.table == table).collect()
+}
+
+/// Rows as JSON objects.
+pub(crate) fn values(rows: &[&Row]) -> Vec<Value> {
+    let member = |(name, text): (&String, &String)| {
+        (
+            name.clone(),
+            serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.as_str().into()),
+        )
+    };
+    rows.iter()
+        .map(|row| row.columns.iter().map(member).collect())
+        .collect()
+}
+
+/// The writes of a service as lines.
+pub(crate) fn writes(durable: &Durable, service: &str, excused: &[MessageName]) -> Vec<String> {
+    let writes = durable.writes.iter();
+    let of_service = writes.filter(|write| write.service.as_str() == service);
+    let kept = of_service.filter(|write| {
+        let message = write.message.as_ref();
+        !message.is_some_and(|message| excused.contains(message))
+    });
+    kept.map(written).collect()
+}
+
+pub(crate) fn written(write: &Write) -> String {
+    match &write.message {
+        Some(message) => format!("{} of {message}", write.request),
+        None => write.request.clone(),
+    }
 }
 
 #[cfg(test)]

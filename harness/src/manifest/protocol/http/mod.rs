@@ -1,15 +1,13 @@
-//! What the rest of the crate is told of HTTP.
+//! How a manifest and a scenario describe HTTP.
 
-use std::io;
+mod config;
+
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-
-use super::config;
+pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
+use crate::manifest::protocol::{Ability, Config, Grammar, Misdeed, NotAShape, Protocol, Wording};
 use crate::manifest::{Holder, Section};
-use crate::protocol::{Ability, Config, Grammar, Misdeed, NotAShape, Protocol, Wording};
 use crate::shape::{Asked, Form, path};
-use crate::tap::{Tap, TapContext};
 
 pub const HTTP: &dyn Protocol = &Http;
 
@@ -59,10 +57,6 @@ impl Protocol for Http {
         Some(Arc::new(config::read(section)?))
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
-        Box::pin(super::open(context))
-    }
-
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
         match *written.split_whitespace().collect::<Vec<_>>() {
             [method] if METHODS.contains(&method) => {
@@ -97,7 +91,7 @@ impl Protocol for Http {
 
     fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
         match asked {
-            Asked::Request { method, .. } if !super::reads(method) => &[
+            Asked::Request { method, .. } if !reads(method) => &[
                 Misdeed::Twice,
                 Misdeed::Later,
                 Misdeed::Pretence,
@@ -113,4 +107,9 @@ const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OP
 /// `*` means any method.
 fn is_method(word: &str) -> bool {
     word == "*" || METHODS.contains(&word.to_ascii_uppercase().as_str())
+}
+
+/// Whether a request with this method only reads, by what HTTP says of it (RFC 9110, 9.2.1).
+pub fn reads(method: &str) -> bool {
+    matches!(method, "GET" | "HEAD" | "OPTIONS")
 }

@@ -5,10 +5,10 @@ use indexmap::IndexMap;
 use super::{KeyKind, KeyPattern, RedisQueue};
 use crate::manifest::context::Context;
 use crate::manifest::node::{Node, Value};
+use crate::manifest::protocol::Config;
 use crate::manifest::table::Table;
 use crate::manifest::value::{named_things, text};
 use crate::manifest::{Defect, Noun, Section, keys};
-use crate::protocol::Config;
 
 /// What a manifest says of a Redis, or of what speaks like it.
 #[derive(Clone, Debug)]

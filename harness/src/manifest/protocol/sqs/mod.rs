@@ -1,20 +1,16 @@
-//! What the rest of the crate is told of SQS.
+//! How a manifest and a scenario describe SQS.
 
-use std::io;
+mod config;
+
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-
-use super::{SqsConfig, config};
-use crate::dependency::Provider;
-use crate::dependency::queue::QueueServices;
+pub use self::config::{DeadLetter, FIFO_NAME, FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::manifest::Section;
-use crate::protocol::config::STARTED;
-use crate::protocol::{
+use crate::manifest::protocol::config::STARTED;
+use crate::manifest::protocol::{
     Ability, Config, Grammar, Misdeed, Movement, NotAShape, Protocol, Receiving, Wording,
 };
 use crate::shape::{Asked, Form};
-use crate::tap::{Tap, TapContext};
 
 pub const SQS: &dyn Protocol = &Sqs;
 
@@ -52,15 +48,6 @@ impl Protocol for Sqs {
 
     fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
         Some(Arc::new(config::read(section)?))
-    }
-
-    fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let SqsConfig { queues } = config.own::<SqsConfig>().clone();
-        Box::new(QueueServices { queues })
-    }
-
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
-        Box::pin(super::open(context, Arc::default()))
     }
 
     fn actions(&self) -> Vec<&'static str> {

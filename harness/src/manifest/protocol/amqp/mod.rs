@@ -1,23 +1,29 @@
-//! What the rest of the crate is told of AMQP.
+//! How a manifest and a scenario describe AMQP.
 
-use std::io;
+mod config;
+pub mod method;
+pub mod refusal;
+
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-
-use super::method::{self, ACK, PUBLISH};
-use super::{AmqpConfig, PORT, config, refusal};
-use crate::dependency::Provider;
-use crate::dependency::amqp::Brokers;
-use crate::manifest::{Noun, Section};
-use crate::protocol::config::STARTED;
-use crate::protocol::{
+pub use self::config::{AmqpConfig, AmqpQueue};
+use self::method::{ACK, PUBLISH};
+use crate::manifest::protocol::config::STARTED;
+use crate::manifest::protocol::{
     Ability, Config, Grammar, Misdeed, Movement, NotAShape, Objection, Protocol, Receiving, Wording,
 };
+use crate::manifest::{Noun, Section};
 use crate::shape::{Asked, Form};
-use crate::tap::{Tap, TapContext};
 
 pub const AMQP: &dyn Protocol = &Amqp;
+
+/// The usual port of a broker.
+pub const PORT: u16 = 5672;
+/// The usual port of its management API.
+pub const MANAGEMENT_PORT: u16 = 15672;
+/// The same two with TLS.
+pub const TLS_PORT: u16 = 5671;
+pub const TLS_MANAGEMENT_PORT: u16 = 15671;
 
 struct Amqp;
 
@@ -45,6 +51,7 @@ impl Protocol for Amqp {
         Grammar {
             provisions: STARTED,
             port: Some(PORT),
+            default_ports: &[("amqp", PORT), ("amqps", TLS_PORT)],
             keys: &[config::MANAGEMENT_PORT],
             action: Noun::Method,
             placeholders: &["user", "password", "vhost"],
@@ -54,21 +61,6 @@ impl Protocol for Amqp {
 
     fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
         Some(Arc::new(config::read(section)?))
-    }
-
-    fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let AmqpConfig {
-            queues,
-            management_port,
-        } = config.own::<AmqpConfig>().clone();
-        Box::new(Brokers {
-            queues,
-            management_port,
-        })
-    }
-
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
-        Box::pin(super::open(context))
     }
 
     fn actions(&self) -> Vec<&'static str> {

@@ -9,7 +9,7 @@ use crate::redact::{ANY, Redactor};
 use crate::timeless::timeless;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Mask {
+pub enum Mask {
     Exact,
     /// Only whether it is null.
     Present,
@@ -19,7 +19,7 @@ pub(super) enum Mask {
 
 impl Mask {
     /// What the rows of two runs agree in, among the columns that are `wanted`.
-    pub(super) fn agreed(one: &[Value], other: &[Value], wanted: &dyn Fn(&str) -> bool) -> Self {
+    pub(crate) fn agreed(one: &[Value], other: &[Value], wanted: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
         let members = names.filter(|name| wanted(name)).filter_map(|name| {
             let (one, other) = (members(one, name), members(other, name));
@@ -42,7 +42,7 @@ impl Mask {
     }
 
     /// What the rows of a feature say something about.
-    pub(super) fn written(rows: &[Value]) -> Self {
+    pub(crate) fn written(rows: &[Value]) -> Self {
         let members = names(rows.iter()).into_iter().map(|name| {
             let values = members(rows, name);
             let is_open = |value: &Value| value.is_object() && value.to_string().contains(ANY);
@@ -59,7 +59,7 @@ impl Mask {
     }
 
     /// What is compared of each value, as sorted lines of JSON.
-    pub(super) fn lines(&self, values: &[Value]) -> Vec<String> {
+    pub(crate) fn lines(&self, values: &[Value]) -> Vec<String> {
         let mut lines: Vec<String> = values
             .iter()
             .map(|value| self.apply(value).to_string())

@@ -2,7 +2,7 @@
 
 /// What an error ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AmqpRefusal {
+pub enum AmqpRefusal {
     /// One publish: its confirm is negative.
     Nack,
     /// The channel, with this reply code.
@@ -11,13 +11,13 @@ pub(super) enum AmqpRefusal {
     Connection(u16),
 }
 
-pub(super) const NACK: &str = "NACK";
-pub(super) const NOT_FOUND: u16 = 404;
-pub(super) const RESOURCE_LOCKED: u16 = 405;
-pub(super) const INTERNAL_ERROR: u16 = 541;
+pub const NACK: &str = "NACK";
+pub const NOT_FOUND: u16 = 404;
+pub const RESOURCE_LOCKED: u16 = 405;
+pub const INTERNAL_ERROR: u16 = 541;
 
 impl AmqpRefusal {
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         Some(match name {
             NACK => Self::Nack,
             "CONTENT_TOO_LARGE" => Self::Channel(311),
@@ -35,6 +35,6 @@ impl AmqpRefusal {
 }
 
 /// Whether a scenario can ask for an error of this name.
-pub(crate) fn is_error(name: &str) -> bool {
+pub fn is_error(name: &str) -> bool {
     AmqpRefusal::named(name).is_some()
 }

@@ -1,8 +1,8 @@
-use crate::protocol::{NotAShape, Wanted};
+use crate::manifest::protocol::{NotAShape, Wanted};
 
 use proptest::prelude::*;
 
-use super::*;
+use crate::shape::{Asked, Shape, path, statement};
 
 fn statement(sql: &str) -> Shape {
     Shape {
