@@ -1,0 +1,5 @@
+//! The AMQP 0-9-1 proxy and the embedded `RabbitMQ` server.
+
+pub mod provider;
+pub mod proxy;
+pub mod runtime;

@@ -1,0 +1,287 @@
+//! A `rabbitmq-server` that the harness starts, with a port mapper (`epmd`) of its own. Erlang
+//! would start one as a daemon, which outlives the run.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, io};
+
+use futures::future::BoxFuture;
+use nix::unistd::Pid;
+use rehearsal_process::readiness;
+use rehearsal_process::{Child, Logs, Registry, Start, Variables, free_port, procfs};
+use rehearsal_proxy::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
+
+use crate::proxy::{AmqpAccess, BrokerError};
+
+/// Where distributions keep the real script. What they put into `/usr/sbin` changes the user.
+const PACKAGED: &str = "/usr/lib/rabbitmq/bin";
+const WRAPPERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
+const START: Duration = Duration::from_mins(2);
+/// Two schedulers that do not spin, and no port beyond loopback.
+const ERLANG: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
+    -kernel inet_dist_use_interface {127,0,0,1}";
+/// How long the helpers of a killed node may take to notice.
+const HELPERS: Duration = Duration::from_secs(5);
+
+pub(super) struct RabbitServer {
+    setup: Setup,
+    mapper: Child,
+    node: Mutex<Child>,
+}
+
+struct Setup {
+    program: PathBuf,
+    /// Its configuration, its cookie and its data.
+    home: PathBuf,
+    log: PathBuf,
+    registry: Registry,
+    access: AmqpAccess,
+    port: u16,
+    mapper_port: u16,
+    distribution_port: u16,
+    management_port: Option<u16>,
+}
+
+fn local(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+impl RabbitServer {
+    /// Starts one. Only one that is `shared` by rehearsals has a management API.
+    pub(super) async fn start(
+        path: Option<&OsStr>,
+        log: PathBuf,
+        registry: &Registry,
+        access: AmqpAccess,
+        shared: bool,
+    ) -> Result<Self, BrokerError> {
+        let (program, epmd) = (find(path, "rabbitmq-server")?, find(path, "epmd")?);
+        let port = free_port()?;
+        let setup = Setup {
+            program,
+            home: registry.make_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
+            log,
+            registry: registry.clone(),
+            access,
+            port,
+            mapper_port: free_port()?,
+            distribution_port: free_port()?,
+            management_port: shared.then(free_port).transpose()?,
+        };
+        setup.configure()?;
+        let mapper = setup.launch("epmd", &epmd, setup.mapper_port).await?;
+        match setup.launch_node().await {
+            Ok(node) => Ok(Self {
+                setup,
+                mapper,
+                node: Mutex::new(node),
+            }),
+            Err(error) => {
+                mapper.kill().await;
+                Err(error)
+            }
+        }
+    }
+
+    fn node(&self) -> Child {
+        self.node
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Where its management API is.
+    pub(super) fn management(&self) -> Option<SocketAddr> {
+        self.setup.management_port.map(local)
+    }
+}
+
+impl Server for RabbitServer {
+    fn address(&self) -> SocketAddr {
+        local(self.setup.port)
+    }
+
+    fn login(&self) -> Login {
+        Login::new(&self.setup.access.user, &self.setup.access.password)
+    }
+
+    fn visitor_log(&self) -> VisitorLog {
+        VisitorLog::File(self.setup.log.clone())
+    }
+
+    fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let killed = self.kill().await;
+            self.mapper.kill().await;
+            let _ = fs::remove_dir_all(&self.setup.home);
+            killed.map(drop)
+        })
+    }
+}
+
+impl ManagedServer for RabbitServer {
+    fn title(&self) -> &'static str {
+        "the RabbitMQ server"
+    }
+
+    fn processes(&self) -> Vec<Pid> {
+        living(&self.node()).map_or_else(Vec::new, procfs::tree)
+    }
+
+    fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(async {
+            // Its helpers have sessions of their own, and end when their pipes do.
+            let pids = self.processes().into_iter();
+            let all: Vec<_> = pids
+                .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
+                .collect();
+            let outcome = self.node().kill().await;
+            let ended = async {
+                while all
+                    .iter()
+                    .any(|(pid, started)| procfs::is_running(*pid, *started))
+                {
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+            };
+            // What stays, the sweep at the end of the run kills and reports.
+            let _ = tokio::time::timeout(HELPERS, ended).await;
+            Ok(format!("{} {outcome}", self.title()))
+        })
+    }
+
+    fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let again = self.setup.launch_node().await;
+            let again = again.map_err(|error| error.to_string())?;
+            *self.node.lock().unwrap_or_else(PoisonError::into_inner) = again;
+            Ok(())
+        })
+    }
+}
+
+/// The ports that a server's log says connections to a virtual host came from.
+pub(super) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
+    let granted = format!("granted access to vhost '{vhost}'");
+    let lines = log.lines().filter(|line| line.contains(&granted));
+    lines
+        .filter_map(|line| line.split_once(" -> ")?.0.rsplit_once(':')?.1.parse().ok())
+        .collect()
+}
+
+fn find(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, BrokerError> {
+    let wrappers = WRAPPERS.map(PathBuf::from);
+    let own = path
+        .into_iter()
+        .flat_map(std::env::split_paths)
+        .filter(|it| !wrappers.contains(it));
+    let directories = own.chain([PACKAGED.into()]).chain(wrappers.clone());
+    let mut programs = directories.map(|directory| directory.join(name));
+    programs
+        .find(|program| program.is_file())
+        .ok_or(BrokerError::NoProgram(name))
+}
+
+impl Setup {
+    fn configure(&self) -> io::Result<()> {
+        let AmqpAccess { user, password } = &self.access;
+        let (plugins, management) = match self.management_port {
+            None => ("[].", String::new()),
+            Some(port) => (
+                "[rabbitmq_management].",
+                format!(
+                    r#",{{rabbitmq_management, [{{tcp_config, [{{ip, "127.0.0.1"}}, {{port, {port}}}]}}]}}"#
+                ),
+            ),
+        };
+        // Erlang terms: the newer format takes seconds to translate at each start.
+        // The bundled syslog client opens a UDP socket even if it is not used.
+        let config = format!(
+            r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
+                {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}},
+                {{syslog, [{{protocol, {{rfc3164, udp, [{{ip, {{127,0,0,1}}}}]}}}}]}}{management}]."#,
+            self.port
+        );
+        fs::write(self.home.join("rabbitmq.config"), config)?;
+        // The cookie grants code execution, and the one that Erlang generates can be guessed.
+        let cookie = self.home.join(".erlang.cookie");
+        fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
+        fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
+        fs::write(self.home.join("plugins"), plugins)
+    }
+
+    /// Nothing of the machine's own configuration and data is read.
+    fn environment(&self) -> Variables {
+        let file = |name: &str| self.home.join(name).into_os_string();
+        let variables: [(&str, OsString); 15] = [
+            ("HOME", self.home.clone().into()),
+            ("ERL_EPMD_ADDRESS", "127.0.0.1".into()),
+            ("ERL_EPMD_PORT", self.mapper_port.to_string().into()),
+            (
+                "RABBITMQ_DIST_PORT",
+                self.distribution_port.to_string().into(),
+            ),
+            ("RABBITMQ_NODENAME", "rehearsal@localhost".into()),
+            ("RABBITMQ_CONF_ENV_FILE", file("none")),
+            ("RABBITMQ_CONFIG_FILE", file("rabbitmq.config")),
+            ("RABBITMQ_CONFIG_FILES", file("none")),
+            ("RABBITMQ_ADVANCED_CONFIG_FILE", file("none.config")),
+            ("RABBITMQ_ENABLED_PLUGINS_FILE", file("plugins")),
+            ("RABBITMQ_MNESIA_BASE", file("data")),
+            ("RABBITMQ_LOG_BASE", file("log")),
+            ("RABBITMQ_LOGS", "-".into()),
+            ("RABBITMQ_SERVER_ERL_ARGS", ERLANG.into()),
+            // The script then becomes the node, instead of starting it as a child.
+            ("RUNNING_UNDER_SYSTEMD", "true".into()),
+        ];
+        variables.map(|(name, value)| (name.into(), value)).into()
+    }
+
+    /// The node opens its port for clients last of all.
+    async fn launch_node(&self) -> Result<Child, BrokerError> {
+        self.launch("RabbitMQ", &self.program, self.port).await
+    }
+
+    async fn launch(&self, name: &str, program: &Path, port: u16) -> Result<Child, BrokerError> {
+        let start = Start {
+            name: name.to_owned(),
+            program: program.to_owned(),
+            arguments: Vec::new(),
+            environment: self.environment(),
+            directory: self.home.clone(),
+            logs: Logs::together(self.log.clone()),
+            account: None,
+            memory: None,
+            namespace: false,
+        };
+        let child = Child::start(start, &self.registry).await?;
+        let listens = readiness::listening(local(port));
+        if let Err(error) =
+            readiness::ready(&child, START, readiness::at_most(START), listens).await
+        {
+            child.kill().await;
+            return Err(Box::new(error).into());
+        }
+        Ok(child)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_server_s_log_says_who_came_to_a_virtual_host() {
+        let line = |port, vhost| {
+            format!(
+                "12:00:00 [info] <0.1.0> connection <0.1.0> (127.0.0.1:{port} -> 127.0.0.1:5672): \
+             user 'a' authenticated and granted access to vhost '{vhost}'\n"
+            )
+        };
+        let log = line(7, "run-1") + &line(8, "run-10");
+        assert_eq!(super::admitted(&log, "run-1"), [7].into());
+    }
+}

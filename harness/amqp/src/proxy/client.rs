@@ -1,0 +1,227 @@
+//! The harness's own connection to a broker: it declares, publishes and counts.
+
+use std::io;
+use std::net::SocketAddr;
+
+use bytes::BytesMut;
+use futures::FutureExt;
+use rehearsal_process::readiness::NotReady;
+use rehearsal_process::{RegistryError, StartError};
+use rehearsal_proxy::tap::wire::BufferedSocket;
+use tokio::net::TcpStream;
+
+use super::field::Writer;
+use super::frame::{self, AmqpCommand, AmqpCommands, GREETING};
+use super::message::AmqpMessage;
+use super::method::{self, Id, Method, id};
+use super::refusal::{NOT_FOUND, RESOURCE_LOCKED};
+
+const CHANNEL: u16 = 1;
+
+/// How one logs in.
+#[derive(Clone)]
+pub(crate) struct AmqpAccess {
+    pub(crate) user: String,
+    pub(crate) password: String,
+}
+
+impl AmqpAccess {
+    /// Of a broker that the harness starts.
+    pub(crate) fn own(password: &str) -> Self {
+        Self {
+            user: "rehearsal".to_owned(),
+            password: password.to_owned(),
+        }
+    }
+
+    /// The variables that make `RabbitMQ` create this account, in the default virtual host.
+    pub(crate) fn variables(&self) -> [(String, String); 3] {
+        [
+            ("RABBITMQ_DEFAULT_USER".to_owned(), self.user.clone()),
+            ("RABBITMQ_DEFAULT_PASS".to_owned(), self.password.clone()),
+            ("RABBITMQ_DEFAULT_VHOST".to_owned(), "/".to_owned()),
+        ]
+    }
+}
+
+/// A broker cannot be had, or does not do what the harness asks.
+#[derive(Debug, thiserror::Error)]
+pub enum BrokerError {
+    /// A program is missing.
+    #[error(
+        "no {0} is on this machine: install the Debian package `rabbitmq-server`, or write `provide: container` or `provide: external`"
+    )]
+    NoProgram(&'static str),
+    /// It has no directory.
+    #[error(transparent)]
+    Directory(#[from] RegistryError),
+    /// It cannot be started.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// It did not come up.
+    #[error(transparent)]
+    NotReady(#[from] Box<NotReady>),
+    /// A file or a connection failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The harness cannot log in.
+    #[error(
+        "cannot log in at {0}: {1}; check that a broker runs there and knows the user and the password"
+    )]
+    Login(SocketAddr, String),
+    /// It closed the channel or the connection.
+    #[error("{0} {1}")]
+    Closed(u16, String),
+    /// No queue took a message.
+    #[error(
+        "the queue `{0}` does not exist or is full; if no process has declared it by now, write `declare: true` at it"
+    )]
+    NotTaken(String),
+    /// Its management API failed.
+    #[error(
+        "the management API at {0} {1}. Each rehearsal gets a virtual host from it: enable the plugin `rabbitmq_management`, give the user of `url` the tag `administrator`, and set `management_port` if it is not 15672 (15671 with TLS)"
+    )]
+    Management(SocketAddr, String),
+}
+
+pub(super) struct AmqpClient {
+    side: BufferedSocket,
+    commands: AmqpCommands,
+    /// Whether its channel is open. An error closes it.
+    open: bool,
+}
+
+impl AmqpClient {
+    pub(super) async fn log_in(
+        stream: TcpStream,
+        access: &AmqpAccess,
+        vhost: &str,
+    ) -> Result<Self, BrokerError> {
+        stream.set_nodelay(true)?;
+        let mut client = Self {
+            side: BufferedSocket::new(stream),
+            commands: AmqpCommands::default(),
+            open: false,
+        };
+        client.write(GREETING).await?;
+        client.read(|id| id == id::START).await?;
+        let plain = format!("\0{}\0{}", access.user, access.password);
+        let login = |it: Writer| {
+            it.table(&[])
+                .name("PLAIN")
+                .long(plain.as_bytes())
+                .name("en_US")
+        };
+        let Method::Tune { frame_max, .. } = client.ask(0, id::START_OK, login).await? else {
+            return Err(io::Error::from(io::ErrorKind::InvalidData).into());
+        };
+        let tuned = frame::method(0, id::TUNE_OK, |it| it.u16(CHANNEL).u32(frame_max).u16(0));
+        client.write(&[tuned, frame::open(vhost)].concat()).await?;
+        client
+            .read(|id| method::answers(id::CONNECTION_OPEN, id))
+            .await?;
+        Ok(client)
+    }
+
+    /// Whether the broker has neither ended the connection nor said anything unasked.
+    pub(super) fn is_usable(&self) -> bool {
+        self.side
+            .stream
+            .read(&mut BytesMut::new())
+            .now_or_never()
+            .is_none()
+    }
+
+    async fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        self.side.stream.write(bytes).await
+    }
+
+    async fn read(&mut self, wanted: impl Fn(Id) -> bool) -> Result<AmqpCommand, BrokerError> {
+        loop {
+            match self
+                .commands
+                .next(&mut self.side.buffer)
+                .map_err(io::Error::other)?
+            {
+                Some(AmqpCommand {
+                    method: Method::Close { code, reason },
+                    channel,
+                    id,
+                    ..
+                }) => {
+                    self.open = false;
+                    self.write(&frame::method(channel, (id.0, id.1 + 1), |none| none))
+                        .await?;
+                    return Err(BrokerError::Closed(code, reason));
+                }
+                Some(command) if wanted(command.id) => return Ok(command),
+                None if self.side.fill().await? == 0 => {
+                    return Err(io::Error::other("the broker closed the connection").into());
+                }
+                _ => {}
+            }
+        }
+    }
+
+    async fn ask(
+        &mut self,
+        channel: u16,
+        id: Id,
+        fields: impl FnOnce(Writer) -> Writer,
+    ) -> Result<Method, BrokerError> {
+        self.write(&frame::method(channel, id, fields)).await?;
+        Ok(self.read(|reply| method::answers(id, reply)).await?.method)
+    }
+
+    async fn channel(&mut self) -> Result<u16, BrokerError> {
+        if !self.open {
+            self.ask(CHANNEL, id::CHANNEL_OPEN, |it| it.u8(0)).await?;
+            self.ask(CHANNEL, id::CONFIRM_SELECT, |it| it.u8(0)).await?;
+            self.open = true;
+        }
+        Ok(CHANNEL)
+    }
+
+    pub(super) async fn declare(
+        &mut self,
+        queue: &str,
+        arguments: &[(&str, &str)],
+    ) -> Result<(), BrokerError> {
+        let channel = self.channel().await?;
+        let durable = |it: Writer| it.u16(0).name(queue).u8(0b10).table(arguments);
+        self.ask(channel, id::QUEUE_DECLARE, durable)
+            .await
+            .map(drop)
+    }
+
+    /// How many messages are ready in a queue; none in one that is not there, or exclusive.
+    pub(super) async fn ready(&mut self, queue: &str) -> Result<usize, BrokerError> {
+        let channel = self.channel().await?;
+        let passive = |it: Writer| it.u16(0).name(queue).u8(0b1).table(&[]);
+        match self.ask(channel, id::QUEUE_DECLARE, passive).await {
+            Ok(Method::Declared { ready, .. }) => Ok(ready as usize),
+            Ok(_) => Err(io::Error::from(io::ErrorKind::InvalidData).into()),
+            Err(BrokerError::Closed(NOT_FOUND | RESOURCE_LOCKED, _)) => Ok(0),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Publishes to a queue and waits for the confirm.
+    pub(super) async fn publish(
+        &mut self,
+        queue: &str,
+        message: &AmqpMessage,
+    ) -> Result<(), BrokerError> {
+        let channel = self.channel().await?;
+        let mandatory = frame::method(channel, id::PUBLISH, |it| {
+            it.u16(0).name("").name(queue).u8(1)
+        });
+        self.write(&[mandatory, frame::content(channel, message)].concat())
+            .await?;
+        let outcome = self.read(|id| [id::ACK, id::NACK, id::RETURN].contains(&id));
+        match outcome.await?.id {
+            id::ACK => Ok(()),
+            _ => Err(BrokerError::NotTaken(queue.to_owned())),
+        }
+    }
+}

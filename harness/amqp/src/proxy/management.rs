@@ -1,0 +1,65 @@
+//! The management API of `RabbitMQ`, which makes and removes virtual hosts.
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rehearsal_core::url::encode;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::client::{AmqpAccess, BrokerError};
+
+const PATIENCE: Duration = Duration::from_mins(1);
+
+pub(crate) struct Management {
+    pub(crate) address: SocketAddr,
+    pub(crate) access: AmqpAccess,
+}
+
+impl Management {
+    pub(super) async fn create(&self, vhost: &str) -> Result<(), BrokerError> {
+        let (vhost, user) = (encode(vhost), encode(&self.access.user));
+        self.ask(Method::PUT, format!("vhosts/{vhost}"), json!({}))
+            .await?;
+        let all = json!({ "configure": ".*", "write": ".*", "read": ".*" });
+        self.ask(Method::PUT, format!("permissions/{vhost}/{user}"), all)
+            .await
+    }
+
+    pub(super) async fn remove(&self, vhost: &str) -> Result<(), BrokerError> {
+        self.ask(
+            Method::DELETE,
+            format!("vhosts/{}", encode(vhost)),
+            json!({}),
+        )
+        .await
+    }
+
+    async fn ask(&self, method: Method, path: String, body: Value) -> Result<(), BrokerError> {
+        let asked = async {
+            let client = reqwest::Client::builder()
+                .no_proxy()
+                .timeout(PATIENCE)
+                .build()?;
+            let request = client.request(
+                method.clone(),
+                format!("http://{}/api/{path}", self.address),
+            );
+            request
+                .basic_auth(&self.access.user, Some(&self.access.password))
+                .json(&body)
+                .send()
+                .await
+        };
+        let reason = match asked.await {
+            Ok(answer) if answer.status().is_success() => return Ok(()),
+            Ok(answer) => format!("answers {} to {method} /api/{path}", answer.status()),
+            Err(error) => {
+                let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+                format!("cannot be reached: {}", causes.last().unwrap_or(&error))
+            }
+        };
+        Err(BrokerError::Management(self.address, reason))
+    }
+}

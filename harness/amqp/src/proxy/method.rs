@@ -1,0 +1,254 @@
+//! Methods: their numbers and names, and the arguments that the harness reads.
+
+use super::field::{FieldReader, Table};
+use super::routing::{Binding, BindingTarget, Change};
+pub(super) use rehearsal_manifest::protocol::amqp::method::{
+    CONSUME, DELIVER, GET, Id, PUBLISH, id, is_receive, name, settles,
+};
+
+/// Whether `reply` is the broker's answer to `request`.
+pub(super) fn answers(request: Id, reply: Id) -> bool {
+    match request {
+        id::PUBLISH => [id::ACK, id::NACK].contains(&reply),
+        id::GET => [id::GET_OK, id::GET_EMPTY].contains(&reply),
+        id::EXCHANGE_UNBIND => reply == id::EXCHANGE_UNBIND_OK,
+        id::START_OK => reply == id::TUNE,
+        (class, method) => reply == (class, method + 1),
+    }
+}
+
+/// How a consumer ends a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Done,
+    Requeued,
+    Rejected,
+}
+
+/// Where deliveries come from.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Source {
+    pub(super) queue: String,
+    pub(super) no_ack: bool,
+}
+
+/// What a method says, as far as the harness reads it.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Method {
+    Heartbeat,
+    Tune {
+        frame_max: u32,
+        heartbeat: u16,
+    },
+    Open {
+        vhost: String,
+    },
+    /// Of a connection or a channel.
+    Close {
+        code: u16,
+        reason: String,
+    },
+    Topology {
+        change: Change,
+        no_wait: bool,
+    },
+    Declared {
+        queue: String,
+        ready: u32,
+    },
+    Consume {
+        source: Source,
+        consumer: String,
+        no_wait: bool,
+    },
+    /// `basic.consume-ok` and `basic.cancel-ok`.
+    Consumer(String),
+    Get(Source),
+    Publish {
+        exchange: String,
+        key: String,
+    },
+    /// `basic.deliver`, or without a consumer `basic.get-ok`.
+    Delivery {
+        consumer: Option<String>,
+        tag: u64,
+        redelivered: bool,
+        key: String,
+    },
+    /// From a broker it is a publisher confirm.
+    Settle {
+        tag: u64,
+        multiple: bool,
+        fate: Fate,
+    },
+    Other {
+        no_wait: bool,
+    },
+}
+
+impl Method {
+    /// Arguments that cannot be read are left to the broker, which closes the connection.
+    pub(super) fn read(id: Id, mut fields: FieldReader) -> Self {
+        arguments(id, &mut fields).unwrap_or(Self::Other { no_wait: false })
+    }
+
+    /// The queue that it names.
+    pub(super) fn queue_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Consume { source, .. } | Self::Get(source) => Some(&mut source.queue),
+            Self::Topology { change, .. } => change.queue_mut(),
+            _ => None,
+        }
+    }
+}
+
+fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
+    let given_back = |requeue| {
+        if requeue {
+            Fate::Requeued
+        } else {
+            Fate::Rejected
+        }
+    };
+    Some(match id {
+        id::TUNE | id::TUNE_OK => Method::Tune {
+            frame_max: fields.u16().and(fields.u32())?,
+            heartbeat: fields.u16()?,
+        },
+        id::CONNECTION_OPEN => Method::Open {
+            vhost: fields.name()?,
+        },
+        id::CONNECTION_CLOSE | id::CHANNEL_CLOSE => Method::Close {
+            code: fields.u16()?,
+            reason: fields.name()?,
+        },
+        id::QUEUE_DECLARE_OK => Method::Declared {
+            queue: fields.name()?,
+            ready: fields.u32()?,
+        },
+        id::CONSUME => {
+            let (queue, consumer) = (first_name(fields)?, fields.name()?);
+            let [_, no_ack, _, no_wait, ..] = fields.bits()?;
+            Method::Consume {
+                source: Source { queue, no_ack },
+                consumer,
+                no_wait,
+            }
+        }
+        id::CONSUME_OK | id::CANCEL_OK => Method::Consumer(fields.name()?),
+        id::CANCEL => Method::Other {
+            no_wait: fields.short().and(fields.bits())?[0],
+        },
+        id::CONFIRM_SELECT => Method::Other {
+            no_wait: fields.bits()?[0],
+        },
+        id::GET => Method::Get(Source {
+            queue: first_name(fields)?,
+            no_ack: fields.bits()?[0],
+        }),
+        id::PUBLISH => Method::Publish {
+            exchange: first_name(fields)?,
+            key: fields.name()?,
+        },
+        id::DELIVER | id::GET_OK => Method::Delivery {
+            consumer: (id == id::DELIVER).then(|| fields.name()).flatten(),
+            tag: fields.u64()?,
+            redelivered: fields.bits()?[0],
+            key: fields.short().and(fields.name())?,
+        },
+        id::ACK | id::NACK | id::REJECT => {
+            let (tag, [first, second, ..]) = (fields.u64()?, fields.bits()?);
+            let (multiple, fate) = match id {
+                id::ACK => (first, Fate::Done),
+                id::NACK => (first, given_back(second)),
+                _ => (false, given_back(first)),
+            };
+            Method::Settle {
+                tag,
+                multiple,
+                fate,
+            }
+        }
+        id::RECOVER | id::RECOVER_ASYNC => Method::Settle {
+            tag: 0,
+            multiple: true,
+            fate: Fate::Requeued,
+        },
+        _ => {
+            let (change, no_wait) = change(id, fields)?;
+            Method::Topology { change, no_wait }
+        }
+    })
+}
+
+/// The name behind the reserved number with which many methods begin.
+fn first_name(fields: &mut FieldReader) -> Option<String> {
+    fields.u16().and(fields.name())
+}
+
+/// What a method does to exchanges and queues, and whether it wants no answer.
+fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
+    let name = first_name(fields)?;
+    Some(match id {
+        id::EXCHANGE_DECLARE => {
+            let (kind, [passive, _, _, _, no_wait, ..]) = (fields.name()?, fields.bits()?);
+            let kind = (!passive).then_some(kind);
+            (
+                Change::Exchange {
+                    name,
+                    kind,
+                    arguments: fields.table()?,
+                },
+                no_wait,
+            )
+        }
+        id::EXCHANGE_DELETE => (
+            Change::Delete(BindingTarget::Exchange(name)),
+            fields.bits()?[1],
+        ),
+        id::QUEUE_DECLARE => {
+            let [passive, _, exclusive, auto_delete, no_wait, ..] = fields.bits()?;
+            let arguments = if passive {
+                Table::new()
+            } else {
+                fields.table()?
+            };
+            let temporary = exclusive || auto_delete;
+            (
+                Change::Queue {
+                    name,
+                    passive,
+                    temporary,
+                    arguments,
+                },
+                no_wait,
+            )
+        }
+        id::QUEUE_PURGE => (Change::Purge(name), fields.bits()?[0]),
+        id::QUEUE_DELETE => (
+            Change::Delete(BindingTarget::Queue(name)),
+            fields.bits()?[2],
+        ),
+        id::QUEUE_BIND | id::QUEUE_UNBIND | id::EXCHANGE_BIND | id::EXCHANGE_UNBIND => {
+            let target = match id {
+                id::QUEUE_BIND | id::QUEUE_UNBIND => BindingTarget::Queue(name),
+                _ => BindingTarget::Exchange(name),
+            };
+            let (exchange, key) = (fields.name()?, fields.name()?);
+            let no_wait = id != id::QUEUE_UNBIND && fields.bits()?[0];
+            let mut arguments = fields.table()?;
+            arguments.sort();
+            let binding = Binding {
+                exchange,
+                key,
+                arguments,
+                target,
+            };
+            match id {
+                id::QUEUE_BIND | id::EXCHANGE_BIND => (Change::Bind(binding), no_wait),
+                _ => (Change::Unbind(binding), no_wait),
+            }
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,46 @@
+use std::sync::Arc;
+
+use rehearsal_manifest::protocol::amqp::AmqpQueue;
+use rehearsal_proxy::call::QueueEffect;
+
+use super::super::BrokerView;
+use super::super::message::AmqpMessage;
+use super::super::method::Fate;
+use super::super::routing::{Binding, BindingTarget, Change};
+use super::super::view::Disconnector;
+
+#[test]
+fn each_queue_of_a_fanout_has_a_copy_that_only_its_own_acknowledgement_ends() {
+    let names = ["first", "second"];
+    let listed = names.map(|name| {
+        let queue = AmqpQueue {
+            name: name.to_owned(),
+            dead_letter: None,
+            unconsumed: false,
+            declare: false,
+        };
+        (name.to_owned(), queue)
+    });
+    let view = BrokerView::new("broker", "/", listed.into());
+    let mut queues = view.queues();
+    for name in names {
+        queues.topology.apply(Change::Bind(Binding {
+            exchange: "amq.fanout".to_owned(),
+            key: String::new(),
+            arguments: Vec::new(),
+            target: BindingTarget::Queue(name.to_owned()),
+        }));
+    }
+    let message = Arc::new(AmqpMessage::json("a"));
+    let route = queues.topology.route("amq.fanout", "", &message.fields);
+    let copies = queues.publish(&route, &message);
+    let sent = [0, 1].map(|at| queues.item(copies[at]));
+    assert_ne!(sent[0].copy, sent[1].copy);
+    for at in [1, 0] {
+        let receipt = queues.deliver((names[at], ""), &message, false, &Disconnector::default());
+        let receipt = receipt.unwrap();
+        let settled = queues.settle(&receipt, Fate::Done);
+        assert_eq!(settled, [QueueEffect::Deleted(sent[at].clone(), receipt)]);
+        assert_eq!(queues.ready(), at);
+    }
+}

@@ -1,0 +1,35 @@
+//! Connects the description of AMQP to its proxy and its servers.
+
+use std::io;
+
+use futures::future::BoxFuture;
+use rehearsal_manifest::protocol::amqp::{AMQP, AmqpConfig};
+use rehearsal_manifest::protocol::{Config, Protocol};
+use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
+use rehearsal_proxy::tap::{Tap, TapContext};
+
+use crate::provider::Brokers;
+
+/// The runtime of `protocol: amqp`.
+pub struct Runtime;
+
+impl ProtocolRuntime for Runtime {
+    fn protocol(&self) -> &'static dyn Protocol {
+        AMQP
+    }
+
+    fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
+        let AmqpConfig {
+            queues,
+            management_port,
+        } = config.own::<AmqpConfig>().clone();
+        Box::new(Brokers {
+            queues,
+            management_port,
+        })
+    }
+
+    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+        Box::pin(crate::proxy::open(context))
+    }
+}

@@ -1,0 +1,35 @@
+//! The append-only record of all that the harness saw and did. One global order; an
+//! entry stands in the file before the bytes it tells of are passed on.
+
+mod blob;
+mod contest;
+mod entry;
+mod event;
+mod kinds;
+mod naming;
+mod reader;
+mod shelf;
+mod small_map;
+mod tally;
+mod text;
+mod thin;
+mod times;
+mod values;
+mod writer;
+
+pub use blob::Blob;
+pub use entry::{Entry, SCHEMA};
+pub use event::Event;
+pub use reader::{UnreadableHistory, read, read_as_far};
+pub use rehearsal_core::boundary::Said;
+pub use small_map::SmallMap;
+pub use tally::{Made, Tally};
+pub use text::{List, Shared, Text, Words};
+#[cfg(test)]
+pub(crate) use thin::Thinning;
+pub use times::Times;
+pub use values::{
+    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other,
+    Transaction,
+};
+pub use writer::{History, HistoryError};

@@ -1,0 +1,179 @@
+//! Messages that are passed on: a copy that its receiver sends on, to any tapped queue,
+//! before it deletes the one in its hand, keeps the job somewhere. A relay between two
+//! queues, a retry by a new copy and a redrive by hand all do so, any number of times.
+
+use rehearsal_core::ids::{Author, CallId, MessageName, RoleName};
+use rustc_hash::FxHashMap;
+
+use super::account::{Account, Deletion};
+use super::{Evidence, Ledger, Share};
+use crate::history::{Event, Text};
+
+/// Where copies were sent and received, by whom.
+pub(super) struct Hops<'e> {
+    sends: FxHashMap<&'e MessageName, Vec<Send<'e>>>,
+    received: FxHashMap<&'e str, Vec<Receive<'e>>>,
+}
+
+pub(super) struct Send<'e> {
+    pub(super) call: CallId,
+    pub(super) at: u64,
+    pub(super) copy: &'e str,
+    pub(super) queue: &'e str,
+    /// Who sent it; none: the harness itself, or somebody who was not seen.
+    pub(super) by: Option<&'e Author>,
+}
+
+pub(super) struct Receive<'e> {
+    pub(super) at: u64,
+    queue: &'e str,
+    pub(super) by: &'e Author,
+}
+
+impl<'e> Hops<'e> {
+    pub(super) fn of(evidence: Evidence<'e>, ledger: &'e Ledger) -> Self {
+        let mut whose: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
+        for (message, account) in &ledger.accounts {
+            for copy in account.sent.keys() {
+                whose.entry(copy).or_default().push(message);
+            }
+        }
+        let mut callers: FxHashMap<CallId, &Author> = FxHashMap::default();
+        let mut hops = Self {
+            sends: FxHashMap::default(),
+            received: FxHashMap::default(),
+        };
+        for entry in evidence.entries {
+            match &entry.event {
+                Event::Called { call, author, .. } => {
+                    callers.insert(*call, author);
+                }
+                Event::Sent {
+                    call,
+                    queue,
+                    message_id,
+                    ..
+                } => {
+                    for message in whose.get(message_id.as_str()).into_iter().flatten() {
+                        hops.sends.entry(message).or_default().push(Send {
+                            call: *call,
+                            at: entry.seq,
+                            copy: message_id,
+                            queue,
+                            by: callers.get(call).copied(),
+                        });
+                    }
+                }
+                Event::Delivered {
+                    author,
+                    queue,
+                    message_id,
+                    ..
+                } => {
+                    let received = hops.received.entry(message_id).or_default();
+                    received.push(Receive {
+                        at: entry.seq,
+                        queue,
+                        by: author,
+                    });
+                }
+                _ => {}
+            }
+        }
+        hops
+    }
+
+    pub(super) fn sends(&self, message: &MessageName) -> &[Send<'e>] {
+        self.sends.get(message).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn has_several_queues(&self, message: &MessageName) -> bool {
+        let sends = self.sends(message);
+        sends.iter().any(|send| send.queue != sends[0].queue)
+    }
+
+    pub(super) fn receives(&self, copy: &str) -> &[Receive<'e>] {
+        self.received.get(copy).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a queue had taken a copy of this account that carries the job on when this
+    /// deletion began, or took it in the same transaction.
+    pub(super) fn carried_on(
+        &self,
+        message: &MessageName,
+        by: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        self.onward(message, by, deletion)
+            .any(|send| send.at < deletion.began || send.call == deletion.call)
+    }
+
+    /// Whether such a copy was taken, and only after the deletion: between the two a death
+    /// would have lost the job.
+    pub(super) fn carried_on_late(
+        &self,
+        message: &MessageName,
+        by: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        self.onward(message, by, deletion)
+            .any(|send| send.at > deletion.began)
+    }
+
+    /// Whether who deleted a copy gave a subscriber its first only afterwards, and had no other
+    /// copy of the `whole` job by then.
+    pub(super) fn served_late(
+        &self,
+        subscriber: Share<'_>,
+        whole: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        let mut sends = self.sends(subscriber.message).iter();
+        let first = sends.find(|send| subscriber.account.sent.get(send.copy).is_some());
+        let (Some(first), Some(by)) = (first, &deletion.by) else {
+            return false;
+        };
+        let is_held = |copy: &Text| {
+            let mut receives = self.receives(copy).iter();
+            Some(copy) != deletion.copy.as_ref()
+                && whole
+                    .deleted
+                    .get(copy)
+                    .is_none_or(|at| *at > deletion.began)
+                && receives.any(|it| it.at < first.at && role(Some(it.by)) == Some(&by.role))
+        };
+        first.at > deletion.began
+            && first.call != deletion.call
+            && role(first.by) == Some(&by.role)
+            && !whole.sent.keys().any(is_held)
+    }
+
+    /// Copies that were sent on since the deleted one was first received. A copy of the
+    /// same queue counts only if it comes from a role that received the deleted one: what
+    /// a publisher sends twice was passed on by nobody.
+    fn onward(
+        &self,
+        message: &MessageName,
+        by: &Account,
+        deletion: &Deletion,
+    ) -> impl Iterator<Item = &Send<'e>> {
+        let copy = deletion.copy.as_deref().unwrap_or_default();
+        let received = self.receives(copy);
+        let first = received.first().map_or(u64::MAX, |receive| receive.at);
+        self.sends(message).iter().filter(move |send| {
+            let other_queue = received.iter().all(|receive| receive.queue != send.queue);
+            let by_receiver = || {
+                let sender = role(send.by);
+                sender.is_none() || received.iter().any(|one| role(Some(one.by)) == sender)
+            };
+            send.copy != copy
+                && send.at > first
+                && (other_queue || by_receiver())
+                && by.sent.get(send.copy).is_some()
+        })
+    }
+}
+
+fn role(author: Option<&Author>) -> Option<&RoleName> {
+    Some(&author?.incarnation()?.role)
+}

@@ -1,0 +1,48 @@
+//! Stages that the manifest puts in an order are passed in that order, for each
+//! message.
+
+use rehearsal_core::ids::{MessageName, StageName};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::history::Event;
+use crate::judge::{Evidence, Ledger, Rule, Violation};
+
+pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+    let mut passed: FxHashSet<(&StageName, &MessageName)> = FxHashSet::default();
+    let mut counts: FxHashMap<&StageName, usize> = FxHashMap::default();
+    let mut violations = Vec::new();
+    for entry in evidence.entries {
+        let Event::Stage { stage, message, .. } = &entry.event else {
+            continue;
+        };
+        *counts.entry(stage).or_default() += 1;
+        for order in evidence
+            .manifest
+            .order
+            .iter()
+            .filter(|order| order.stage == *stage)
+        {
+            let count = |stage| counts.get(stage).copied().unwrap_or_default();
+            // A passage of nobody known needs an earlier one that no other has used up.
+            let kept = match message {
+                Some(message) => passed.contains(&(&order.after, message)),
+                None => count(stage) <= count(&order.after),
+            };
+            if !kept {
+                let who = message
+                    .as_ref()
+                    .map_or("something unknown", MessageName::as_str);
+                violations.push(Violation {
+                    rule: Rule::StageOutOfOrder,
+                    text: format!("{who} passed {stage} without {}", order.after),
+                    evidence: vec![entry.seq],
+                });
+            }
+        }
+        let is_asked_for = evidence.manifest.order.iter().any(|it| it.after == *stage);
+        if let Some(message) = message.as_ref().filter(|_| is_asked_for) {
+            passed.insert((stage, message));
+        }
+    }
+    violations
+}

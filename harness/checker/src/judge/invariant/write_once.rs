@@ -1,0 +1,150 @@
+//! The outside write of a job is performed at most once per series, and exactly once
+//! where the job's end requires it. Writes at different routes are different writes.
+
+use std::collections::BTreeMap;
+
+use rehearsal_core::ids::MessageName;
+use rustc_hash::FxHashMap;
+
+use crate::history::Event;
+use crate::judge::{Account, Evidence, Ledger, Rule, Violation};
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let routes = routes(evidence);
+    for (message, account) in &ledger.accounts {
+        let all = 0..account.series.len().max(1);
+        for series in all.filter(|_| account.writes.len() > 1) {
+            let mut by_route: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+            for seq in &account.writes {
+                if account.series_at(*seq) == series {
+                    let route = routes.get(seq).copied().unwrap_or_default();
+                    by_route.entry(route).or_default().push(*seq);
+                }
+            }
+            for (route, writes) in by_route.into_iter().filter(|(_, writes)| writes.len() > 1) {
+                let at = if route.is_empty() {
+                    String::new()
+                } else {
+                    format!(" at {route}")
+                };
+                violations.push(Violation {
+                    rule: Rule::DuplicateWrite,
+                    text: format!(
+                        "the outside write of {message}{at} was performed {} times",
+                        writes.len()
+                    ),
+                    evidence: writes,
+                });
+            }
+        }
+        violations.extend(never(evidence, (message, account), &routes));
+    }
+    for (at, job) in &ledger.strange_writes {
+        // Where the job cannot be told at all it is the harness that does not see.
+        let Some(job) = job else { continue };
+        violations.push(Violation {
+            rule: Rule::DuplicateWrite,
+            text: format!("an outside write was performed for {job:?}, which is no message's"),
+            evidence: vec![*at],
+        });
+    }
+    violations.extend(groups(evidence));
+    violations
+}
+
+/// Ends without a write that they require. A later series may rest on the write of an earlier one.
+fn never(
+    evidence: Evidence<'_>,
+    (message, account): (&MessageName, &Account),
+    routes: &FxHashMap<u64, &str>,
+) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    for (ended, end) in &account.ends {
+        let Some(terminal) = evidence.manifest.terminal.get(end) else {
+            continue;
+        };
+        let before = || account.writes.iter().filter(move |write| *write < ended);
+        let lacks = |route: &&String| !before().any(|at| routes.get(at) == Some(&route.as_str()));
+        let lacking = terminal.writes.iter().filter(lacks);
+        let mut places: Vec<String> = lacking.map(|route| format!(" at {route}")).collect();
+        if places.is_empty() && terminal.requires_write && before().next().is_none() {
+            places.push(String::new());
+        }
+        violations.extend(places.into_iter().map(|at| Violation {
+            rule: Rule::MissingWrite,
+            text: format!("{message} ended as {end} and its outside write{at} was not performed"),
+            evidence: vec![*ended],
+        }));
+    }
+    violations
+}
+
+/// Writes for a group of jobs: one for each.
+fn groups(evidence: Evidence<'_>) -> Vec<Violation> {
+    let mut writes: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
+    for entry in evidence.entries {
+        if let Event::Performed {
+            write: true,
+            route,
+            group: Some(group),
+            ..
+        } = &entry.event
+        {
+            let of = (route.as_deref().unwrap_or_default(), group.as_str());
+            writes.entry(of).or_default().push(entry.seq);
+        }
+    }
+    let twice = writes.into_iter().filter(|(_, writes)| writes.len() > 1);
+    twice
+        .map(|((route, group), writes)| Violation {
+            rule: Rule::DuplicateWrite,
+            text: format!(
+                "the outside write for the group {group:?} at {route} was performed {} times",
+                writes.len()
+            ),
+            evidence: writes,
+        })
+        .collect()
+}
+
+/// Where each write was performed.
+fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
+    evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Performed { route, .. } => Some((entry.seq, route.as_deref()?)),
+            _ => None,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::story::{MANIFEST, Story};
+
+    #[test]
+    fn a_write_at_one_route_does_not_stand_for_another() {
+        let mut entries = Story::new().shipped("M1").quiet().entries();
+        for entry in &mut entries {
+            if let Event::Performed { route, .. } = &mut entry.event {
+                *route = Some("POST /parcels".into());
+            }
+        }
+        let mut manifest = MANIFEST.clone();
+        let end = manifest.terminal.get_mut("shipped").unwrap();
+        end.writes = vec!["POST /parcels".to_owned(), "POST /charges".to_owned()];
+        let evidence = Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        };
+        let found = check(evidence, &Ledger::of(evidence));
+        let told: Vec<&str> = found.iter().map(|one| one.text.as_str()).collect();
+        assert_eq!(
+            told,
+            ["M1 ended as shipped and its outside write at POST /charges was not performed"]
+        );
+    }
+}

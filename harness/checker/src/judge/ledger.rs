@@ -1,0 +1,487 @@
+//! The ledger: the accounts of all messages, fed entry by entry, so that a history that
+//! grows is never read again from its beginning.
+
+mod dividing;
+mod queues;
+mod subscribers;
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+use rehearsal_core::ids::{CallId, MessageName, StageName};
+use rehearsal_manifest::Manifest;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
+
+use self::queues::QueueCalls;
+use self::subscribers::Subscribers;
+use super::account::{Happened, Write};
+use super::names::{ById, IdMeanings};
+use super::{Account, Deletion, Evidence, Share, work};
+use crate::history::{Entry, Event, Text};
+
+/// The accounts of all declared messages.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    /// In the order of their names.
+    pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
+    /// Writes that an outside service performed for no message: where, and the job's id
+    /// as it stood in the request. What is for a group, or for nobody by a stage of the fleet,
+    /// is none of them.
+    pub strange_writes: BTreeSet<(u64, Option<Text>)>,
+    /// The last entry that was read.
+    read: u64,
+    names: IdMeanings,
+    /// All copies that a queue took or handed over, foreign ones too.
+    copies: ById<Copy>,
+    /// Copies by the ids in them that no client knows yet.
+    awaited: FxHashMap<Text, Vec<Text>>,
+    /// Writes and repetitions by the job that no client knows yet.
+    unclaimed: FxHashMap<Text, Vec<(u64, Write)>>,
+    /// Receipts that are no longer in force: outdated, expired or given back.
+    over: FxHashSet<Text>,
+    redelivered: bool,
+    calls: QueueCalls,
+    subscribers: Subscribers,
+}
+
+/// A copy of a message.
+#[derive(Clone, Debug, Default)]
+struct Copy {
+    /// Whether it was deleted.
+    deleted: bool,
+    /// Where its latest delivery stands, and by which receipt.
+    latest: Option<(u64, Text)>,
+    /// Whether it may be another way: its deletion was asked for by a receipt that was no
+    /// longer in force. A queue answers that with success, whatever it does.
+    undecided: bool,
+    /// What happened to it before anybody knew whose it was. Of one with several ids, all.
+    unnamed: Vec<Happened>,
+    /// Of one with several ids: the messages that it is known to carry.
+    carries: Option<BTreeSet<MessageName>>,
+}
+
+impl Ledger {
+    /// Reads a history.
+    pub fn of(evidence: Evidence<'_>) -> Self {
+        let mut ledger = Self::default();
+        ledger.catch_up(evidence);
+        ledger
+    }
+
+    /// Reads what was appended to a history since it was read last.
+    pub fn catch_up(&mut self, evidence: Evidence<'_>) {
+        if self.read >= evidence.last() {
+            return;
+        }
+        // Entries that were read without their message are read again.
+        let new = evidence.since(self.read);
+        if self.read > 0
+            && new
+                .iter()
+                .any(|entry| matches!(entry.event, Event::Named { .. }))
+        {
+            *self = Self::default();
+        }
+        if !self.names.are_settled() {
+            self.feed_from(evidence);
+        }
+        // Whom an id means that was said to mean two is settled by the whole history: what
+        // was entered so far may stand in the wrong account.
+        if self.names.are_settled() || self.names.are_contradicted() {
+            *self = Self {
+                names: IdMeanings::settled(evidence),
+                ..Self::default()
+            };
+            self.feed_from(evidence);
+        }
+    }
+
+    fn feed_from(&mut self, evidence: Evidence<'_>) {
+        let known = self.accounts.len();
+        self.subscribers.begin(evidence.manifest);
+        for entry in evidence.since(self.read) {
+            self.feed(evidence.manifest, entry);
+            if !evidence.manifest.subscribers.is_empty() {
+                self.subscribers.feed(&self.calls, evidence, entry);
+            }
+        }
+        self.subscribers.divide_changed(evidence, &self.accounts);
+        if self.accounts.len() > known {
+            // An account is large: so each is moved once.
+            self.accounts
+                .sort_by_cached_key(|message, _| message.clone());
+        }
+        self.read = evidence.last();
+    }
+
+    fn feed(&mut self, manifest: &Manifest, entry: &Entry) {
+        work::note();
+        let seq = entry.seq;
+        match &entry.event {
+            Event::Declared { message, .. } => {
+                self.of_mut(message);
+            }
+            // A client that tries again means the same series.
+            Event::Submitting { message, .. } => {
+                let series = &mut self.of_mut(message).series;
+                if series.is_empty() {
+                    series.push(seq);
+                }
+            }
+            Event::Accepted { message, job } => {
+                let account = self.of_mut(message);
+                account.accepted.get_or_insert(seq);
+                account.job = Some(job.clone());
+                self.know_job(job, message);
+            }
+            Event::Performed {
+                dependency,
+                request,
+                write,
+                repeated,
+                message,
+                job,
+                others,
+                group,
+                ..
+            } if *write || *repeated => {
+                let what = match write {
+                    true => Write::Performed,
+                    false => Write::Repeated,
+                };
+                let of_nobody = job.is_none()
+                    && message.is_none()
+                    && (group.is_some() || manifest.is_the_fleets(dependency, request));
+                if !of_nobody {
+                    self.wrote(seq, what, message.as_ref(), job.as_ref());
+                }
+                for other in others {
+                    self.wrote(seq, what, other.message.as_ref(), Some(&other.job));
+                }
+            }
+            Event::Made { message, job, .. } => {
+                let account = self.of_mut(message);
+                account.series.push(seq);
+                account.accepted.get_or_insert(seq);
+                account.job = Some(job.clone());
+                self.know_job(job, message);
+            }
+            Event::Stage {
+                stage,
+                call,
+                message: Some(message),
+                repeats,
+                ..
+            } => self.passed(manifest, (seq, *call), (stage, *repeats), message),
+            _ => self.feed_queues(manifest, entry),
+        }
+    }
+
+    /// Enters what happened to copies.
+    fn feed_queues(&mut self, manifest: &Manifest, entry: &Entry) {
+        let seq = entry.seq;
+        match &entry.event {
+            Event::Called {
+                call, dependency, ..
+            } => self.calls.enter(manifest, dependency, *call, seq),
+            Event::Sent {
+                call,
+                message_id,
+                message,
+                ids,
+                ..
+            } => {
+                if ids.len() > 1 && self.calls.is_placed(*call) {
+                    self.name_each(message_id, message.as_ref(), ids);
+                } else {
+                    self.name_one(message_id, message.as_ref(), ids);
+                }
+                self.happened(message_id, Happened::Sent(seq));
+            }
+            Event::Delivered {
+                message_id,
+                message,
+                receipt,
+                ..
+            } => {
+                if let Some(named) = message {
+                    self.name(message_id, named);
+                }
+                self.received(message_id, seq, receipt);
+                self.happened(message_id, Happened::Delivered(seq));
+            }
+            Event::Alias { id, message } => self.name(id, message),
+            Event::Deleted {
+                call,
+                author,
+                receipt,
+                message_id,
+                message,
+                kept,
+            } if *kept != Some(true) => {
+                let deletion = Deletion {
+                    at: seq,
+                    began: self.calls.began(*call).unwrap_or(seq),
+                    call: *call,
+                    copy: message_id.clone(),
+                    by: author.incarnation().cloned(),
+                };
+                if *kept == Some(false) || !self.is_outdated(&deletion, receipt) {
+                    self.deleted(message.as_ref(), deletion);
+                }
+            }
+            Event::Expired { receipt, .. }
+            | Event::VisibilityChanged {
+                receipt,
+                seconds: 0,
+                ..
+            } => {
+                self.over.insert(receipt.clone());
+            }
+            _ => {}
+        }
+    }
+
+    fn passed(
+        &mut self,
+        manifest: &Manifest,
+        (seq, call): (u64, CallId),
+        (stage, repeats): (&StageName, bool),
+        message: &MessageName,
+    ) {
+        let mut terminal = manifest.terminal.iter().rev();
+        let end = terminal.find(|(_, by)| by.stage == *stage);
+        let account = self.of_mut(message);
+        if manifest.replay.as_ref() == Some(stage) {
+            account.series.push(seq);
+        }
+        if manifest.resting.contains(stage) && !account.is_resting() {
+            account.rests = Some(seq);
+        }
+        if let Some((end, _)) = end {
+            account.enter_end((seq, call), end, repeats);
+        }
+    }
+
+    /// Finds out whose a copy is that was sent, now or once a client knows one of its ids.
+    fn name_one(&mut self, copy: &Text, message: Option<&MessageName>, ids: &[String]) {
+        if let Some(named) = message.or_else(|| self.names.of_jobs(ids)).cloned() {
+            self.name(copy, &named);
+            return;
+        }
+        for id in ids {
+            let copies = self.awaited.entry(id.as_str().into()).or_default();
+            copies.push(copy.clone());
+        }
+    }
+
+    /// A copy with the ids of several jobs is a copy of each of them.
+    fn name_each(&mut self, id: &Text, message: Option<&MessageName>, ids: &[String]) {
+        let copy = self.copies.entry(id.clone()).or_default();
+        let carried = copy.carries.get_or_insert_default();
+        // A receiver may have had it before its sender had the answer.
+        if let Some(first) = self.names.of_copy(id)
+            && let Some((at, _)) = copy.latest
+            && carried.insert(first.clone())
+        {
+            let account = self.accounts.get(first).into_iter();
+            let deletions = account.flat_map(|account| &account.deletions);
+            let of_copy = deletions.filter(|one| one.copy.as_ref() == Some(id));
+            copy.unnamed.push(Happened::Delivered(at));
+            copy.unnamed.extend(of_copy.cloned().map(Happened::Deleted));
+        }
+        self.name_one(id, message, &[]);
+        for job in ids {
+            self.name_one(id, None, std::slice::from_ref(job));
+        }
+    }
+
+    /// A copy that is handed over again is in its queue again, whatever was answered to a
+    /// deletion before.
+    fn received(&mut self, id: &Text, seq: u64, receipt: &Text) {
+        let copy = self.copies.entry(id.clone()).or_default();
+        copy.deleted = false;
+        copy.undecided = false;
+        if let Some((_, earlier)) = copy.latest.replace((seq, receipt.clone())) {
+            self.over.insert(earlier);
+            self.redelivered = true;
+        }
+    }
+
+    /// Whether a deletion came by a receipt that a later delivery had outdated when it
+    /// began: nothing was deleted.
+    fn is_outdated(&mut self, deletion: &Deletion, receipt: &str) -> bool {
+        if !self.over.contains(receipt) {
+            return false;
+        }
+        let copy = deletion.copy.as_ref();
+        let Some(copy) = copy.and_then(|copy| self.copies.get_mut(copy)) else {
+            return false;
+        };
+        copy.undecided = true;
+        let latest = copy.latest.as_ref();
+        latest.is_some_and(|(at, latest)| latest != receipt && *at < deletion.began)
+    }
+
+    fn deleted(&mut self, message: Option<&MessageName>, deletion: Deletion) {
+        let mut message = message;
+        if let Some(copy) = &deletion.copy {
+            let copy = self.copies.entry(copy.clone()).or_default();
+            copy.deleted = true;
+            message = message.filter(|_| copy.carries.is_none());
+        }
+        match (message, deletion.copy.clone()) {
+            (Some(message), _) => self
+                .of_mut(message)
+                .enter(None, Happened::Deleted(deletion)),
+            (None, Some(copy)) => self.happened(&copy, Happened::Deleted(deletion)),
+            (None, None) => {}
+        }
+    }
+
+    fn wrote(&mut self, seq: u64, what: Write, message: Option<&MessageName>, job: Option<&Text>) {
+        let message = message.or_else(|| self.names.of_job(job?));
+        if let Some(message) = message.cloned() {
+            self.of_mut(&message).enter_write(seq, what);
+            return;
+        }
+        if what == Write::Performed {
+            self.strange_writes.insert((seq, job.cloned()));
+        }
+        if let Some(job) = job {
+            let waiting = self.unclaimed.entry(job.clone()).or_default();
+            waiting.push((seq, what));
+        }
+    }
+
+    /// A client knows its job: what was done for it before is its message's.
+    fn know_job(&mut self, job: &Text, message: &MessageName) {
+        self.names.learn_job(job, message);
+        for copy in self.awaited.remove(job).unwrap_or_default() {
+            self.name(&copy, message);
+        }
+        for (seq, what) in self.unclaimed.remove(job).unwrap_or_default() {
+            self.strange_writes.remove(&(seq, Some(job.clone())));
+            self.of_mut(message).enter_write(seq, what);
+        }
+    }
+
+    fn name(&mut self, id: &Text, message: &MessageName) {
+        let untold = match self.copies.get_mut(id) {
+            Some(Copy {
+                carries: Some(carried),
+                unnamed,
+                ..
+            }) => {
+                let is_new = carried.insert(message.clone());
+                if is_new { unnamed.clone() } else { Vec::new() }
+            }
+            copy => {
+                self.names.learn_copy(id, message);
+                copy.map_or_else(Vec::new, |copy| std::mem::take(&mut copy.unnamed))
+            }
+        };
+        for happened in untold {
+            self.of_mut(message).enter(Some(id), happened);
+        }
+    }
+
+    fn happened(&mut self, id: &Text, happened: Happened) {
+        let copy = self.copies.entry(id.clone()).or_default();
+        if let Some(carried) = &copy.carries {
+            for message in carried {
+                self.subscribers.note_change(message);
+                let account = self.accounts.entry(message.clone()).or_default();
+                account.enter(Some(id), happened.clone());
+            }
+            copy.unnamed.push(happened);
+            return;
+        }
+        match self.names.of_copy(id).cloned() {
+            Some(message) => self.of_mut(&message).enter(Some(id), happened),
+            None => copy.unnamed.push(happened),
+        }
+    }
+
+    fn of_mut(&mut self, message: &MessageName) -> &mut Account {
+        self.subscribers.note_change(message);
+        match self.accounts.get_index_of(message) {
+            Some(place) => &mut self.accounts[place],
+            None => self.accounts.entry(message.clone()).or_default(),
+        }
+    }
+
+    /// How many copies queues must still hold: at least, and at most.
+    pub fn copies_left(&self) -> (i64, i64) {
+        let count = |holds: fn(&Copy) -> bool| {
+            let copies = self.copies.values().filter(|copy| holds(copy));
+            i64::try_from(copies.count()).unwrap_or(i64::MAX)
+        };
+        (
+            count(|copy| !copy.deleted && !copy.undecided),
+            count(|copy| !copy.deleted || copy.undecided),
+        )
+    }
+
+    /// Whether any copy was handed over more than once.
+    pub(in crate::judge) fn has_redelivered(&self) -> bool {
+        self.redelivered
+    }
+
+    /// The messages of each delivery, by its entry.
+    pub(in crate::judge) fn deliveries(&self) -> FxHashMap<u64, Vec<&MessageName>> {
+        let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
+        for (message, account) in &self.accounts {
+            for at in &account.delivered {
+                deliveries.entry(*at).or_default().push(message);
+            }
+        }
+        deliveries
+    }
+
+    /// Messages with this end in their last series, for the job or for a subscriber.
+    pub fn ended(&self, end: &str) -> BTreeSet<&MessageName> {
+        self.shares()
+            .filter(|Share { account, .. }| {
+                account.ends.last().is_some_and(|(seq, last)| {
+                    last == end && account.series_at(*seq) == account.latest()
+                })
+            })
+            .map(|share| share.message)
+            .collect()
+    }
+
+    /// Messages that lack an end: that of this subscriber, or else any.
+    pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
+        let is_meant = |share: &Share<'_>| {
+            subscriber.is_none() || share.subscriber.is_none() || share.subscriber == subscriber
+        };
+        let shares = self.shares().filter(|it| it.is_unsettled() && is_meant(it));
+        let mut messages: Vec<_> = shares.map(|share| share.message).collect();
+        messages.dedup();
+        messages
+    }
+
+    /// All that needs an end, job by job.
+    pub fn shares(&self) -> impl Iterator<Item = Share<'_>> {
+        let accounts = self.accounts.iter();
+        accounts.flat_map(|(message, account)| self.subscribers.shares_in(message, account))
+    }
+
+    /// The shares of one job: first what is no subscriber's.
+    pub fn shares_of<'l>(
+        &'l self,
+        message: &MessageName,
+    ) -> impl Iterator<Item = Share<'l>> + use<'l> {
+        let account = self.accounts.get_key_value(message).into_iter();
+        account.flat_map(|(message, account)| self.subscribers.shares_in(message, account))
+    }
+
+    /// The first entry of a job that may be of more than one of its shares.
+    pub(super) fn unclear(&self, message: &MessageName) -> Option<u64> {
+        self.subscribers.unclear(message)
+    }
+}
+
+#[cfg(test)]
+mod tests;

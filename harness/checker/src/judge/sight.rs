@@ -1,0 +1,45 @@
+//! Doubts about the harness's own sight: what was seen and cannot be named, and what the
+//! manifest says and was never seen although something shows that it happened.
+
+mod ends;
+mod ids;
+mod spelling;
+mod subscribers;
+
+pub(super) use subscribers::Fork;
+
+use rehearsal_core::ids::MessageName;
+
+use super::{Evidence, Finding, Ledger};
+
+/// Doubts that a history shows as a whole, beside those that were noted as it was made.
+pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let mut doubts = ends::doubts(evidence, ledger);
+    doubts.extend(ids::doubts(evidence, ledger));
+    doubts.extend(spelling::doubts(evidence));
+    doubts.extend(subscribers::doubts(evidence, ledger));
+    doubts
+}
+
+fn named(messages: &[&MessageName]) -> String {
+    const MOST: usize = 5;
+    let first: Vec<&str> = messages.iter().take(MOST).map(|one| one.as_str()).collect();
+    let more = messages.len().saturating_sub(MOST);
+    match more {
+        0 => first.join(", "),
+        _ => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+fn listed(places: &[u64]) -> String {
+    const MOST: usize = 5;
+    let first: Vec<String> = places.iter().take(MOST).map(u64::to_string).collect();
+    if places.len() > MOST {
+        format!("{}, …", first.join(", "))
+    } else {
+        first.join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests;

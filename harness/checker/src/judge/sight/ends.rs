@@ -1,0 +1,289 @@
+//! Doubts about stages: ends and totals that the manifest describes, and that were not seen
+//! although something shows that they happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{Author, CallId, DependencyName, MessageName, StageName};
+use rehearsal_core::shape::Shape;
+use rehearsal_manifest::protocol::instead;
+use rehearsal_manifest::protocol::redis::KeyPattern;
+use rehearsal_manifest::{Binding, Pattern, Terminal};
+use rustc_hash::FxHashSet;
+
+use super::{listed, named};
+use crate::history::{CountSource, Entry, Event};
+use crate::judge::totals::last_counted;
+use crate::judge::{Evidence, Finding, FindingKind, Ledger};
+
+pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let stages = Stages::of(evidence);
+    let mut doubts = ends_of_nobody(evidence, ledger, &stages);
+    doubts.extend(unseen_totals(evidence, &stages));
+    doubts.extend(ends_made_otherwise(evidence, ledger));
+    doubts.extend(nameless_ends(evidence, ledger, &stages));
+    doubts
+}
+
+/// How often stages were passed.
+struct Stages<'e> {
+    passed: BTreeSet<&'e StageName>,
+    of_nobody: BTreeMap<&'e StageName, Vec<u64>>,
+}
+
+impl<'e> Stages<'e> {
+    fn of(evidence: Evidence<'e>) -> Self {
+        let mut stages = Self {
+            passed: BTreeSet::new(),
+            of_nobody: BTreeMap::new(),
+        };
+        for entry in evidence.entries {
+            if let Event::Stage { stage, message, .. } = &entry.event {
+                stages.passed.insert(stage);
+                if message.is_none() {
+                    stages.of_nobody.entry(stage).or_default().push(entry.seq);
+                }
+            }
+        }
+        stages
+    }
+}
+
+/// Ends that were passed by nobody known, while messages have none.
+fn ends_of_nobody(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -> Vec<Finding> {
+    let unsettled = ledger.unsettled(None);
+    if unsettled.is_empty() {
+        return Vec::new();
+    }
+    let terminal = evidence.manifest.terminal.values();
+    let ends: BTreeSet<&StageName> = terminal.map(|end| &end.stage).collect();
+    ends.into_iter()
+        .filter_map(|stage| {
+            let places = stages.of_nobody.get(stage)?;
+            let text = format!(
+                "`{stage}` ends a message and was passed {} times by nobody known (history: {}), while {} have no end: {}",
+                places.len(),
+                listed(places),
+                named(&unsettled),
+                evidence.manifest.how_to_recognise_at(stage),
+            );
+            Some(Finding::new(FindingKind::TerminalStageWithoutMessage, text, places.clone()))
+        })
+        .collect()
+}
+
+/// Totals that the system says it reached, and whose stages were never seen at all.
+fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
+    let figures = last_counted(evidence);
+    evidence
+        .manifest
+        .totals
+        .iter()
+        .filter_map(|(name, total)| {
+            let witness = total.witness.as_ref()?;
+            let sum = |source: CountSource| -> Option<i64> {
+                let figures = figures.get(name.as_str())?.get(&source)?;
+                Some(figures.values().map(|(value, _)| value).sum())
+            };
+            let claimed = sum(CountSource::Claim)?;
+            let claims = |name: &str| -> Vec<u64> {
+                let claims = figures.get(name).and_then(|sources| sources.get(&CountSource::Claim));
+                claims.into_iter().flatten().map(|(_, (_, seq))| *seq).collect()
+            };
+            let seen = witness.add.iter().any(|stage| stages.passed.contains(stage));
+            if claimed <= 0 || sum(CountSource::Witness).is_some_and(|seen| seen > 0) || seen || witness.add.is_empty() {
+                return None;
+            }
+            let bound: Vec<String> = witness.add.iter().map(|stage| bound(evidence, stage)).collect();
+            let text = format!(
+                "the system says `{name}` is {claimed}, and nothing that counts for it was ever seen: {}; is that call written right?",
+                bound.join(", ")
+            );
+            Some(Finding::new(FindingKind::TotalNotObserved, text, claims(name)))
+        })
+        .collect()
+}
+
+/// Totals of an end of which the system has exactly as many more than were seen as messages
+/// have no end: some call that no stage names ends messages too.
+fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let unsettled = ledger.unsettled(None);
+    let figures = last_counted(evidence);
+    let totals = evidence.manifest.totals.iter();
+    let doubts = totals.filter_map(|(name, total)| {
+        let added = &total.witness.as_ref()?.add;
+        let end = added.iter().find(|stage| evidence.manifest.is_end(stage))?;
+        let sources = figures.get(name.as_str())?;
+        let (seen, claims) = (sources.get(&CountSource::Witness)?, sources.get(&CountSource::Claim)?);
+        let seen: i64 = seen.values().map(|(value, _)| value).sum();
+        let claimed: i64 = claims.values().map(|(value, _)| value).sum();
+        let is_explained = usize::try_from(claimed - seen) == Ok(unsettled.len());
+        (seen > 0 && claimed > seen && is_explained).then(|| {
+            let text = format!(
+                "the system says `{name}` is {claimed}, {seen} were seen, and {} have no end: does another call than {} end messages? Give it a stage, and name that under `terminal`",
+                named(&unsettled),
+                bound(evidence, end)
+            );
+            Finding::new(FindingKind::UndeclaredTerminalCall, text, claims.values().map(|(_, seq)| *seq).collect())
+        })
+    });
+    doubts.collect()
+}
+
+/// A stage with the call that it is bound to, and the calls that were seen there instead.
+fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
+    let Some(stage) = evidence.manifest.stages.get(name) else {
+        return format!("`{name}`");
+    };
+    let made = evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Called { author, shape, .. } => {
+                let by = author.incarnation()?;
+                let shape: &Shape = shape.as_ref()?;
+                stage.roles.contains(&by.role).then_some(shape)
+            }
+            _ => None,
+        });
+    let Binding::Boundary { pattern, .. } = &stage.binding else {
+        return format!("`{name}`");
+    };
+    let mut described = pattern.describe();
+    if !stage.when.is_empty() {
+        described.push_str(", only where its `when` holds");
+    }
+    match instead(stage, made) {
+        Some(seen) => format!("`{name}` ({described}; {seen})"),
+        None => format!("`{name}` ({described})"),
+    }
+}
+
+/// Ends that were never passed by anybody, while somebody who could have passed them
+/// wrote for a message without an end, in a call of the same kind that no stage names.
+fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -> Vec<Finding> {
+    let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
+    let terminal = &evidence.manifest.terminal;
+    // That one subscriber's ends are seen says nothing of another's.
+    let is_unseen = |end: &&Terminal| {
+        let all = terminal.values();
+        let mut alike =
+            all.filter(|it| end.subscriber.is_none() || it.subscriber == end.subscriber);
+        !alike.any(|it| stages.passed.contains(&it.stage))
+    };
+    let unseen = terminal.values().filter(is_unseen);
+    let unseen: Vec<&StageName> = unseen.map(|end| &end.stage).collect();
+    if unsettled.is_empty() || unseen.is_empty() {
+        return Vec::new();
+    }
+    let passes = |entry: &Entry| match entry.event {
+        Event::Stage { call, .. } => Some(call),
+        _ => None,
+    };
+    let passing: FxHashSet<CallId> = evidence.entries.iter().filter_map(passes).collect();
+    let mut asked: BTreeMap<CallId, (u64, &MessageName)> = BTreeMap::new();
+    let mut found: BTreeMap<&StageName, Vec<u64>> = BTreeMap::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Called { call, messages, .. } => {
+                let of = messages.iter().find(|message| unsettled.contains(message));
+                if let Some(message) = of {
+                    asked.insert(*call, (entry.seq, message));
+                }
+            }
+            Event::Replied {
+                call, wrote: true, ..
+            } if asked.contains_key(call) && !passing.contains(call) => {
+                let (seq, _) = asked[call];
+                let index = evidence.entries.partition_point(|one| one.seq < seq);
+                let Event::Called {
+                    author,
+                    dependency,
+                    actions,
+                    ..
+                } = &evidence.entries[index].event
+                else {
+                    continue;
+                };
+                for stage in could_have_passed(evidence, &unseen, author, dependency, actions) {
+                    found.entry(stage).or_default().push(seq);
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+        .into_iter()
+        .map(|(stage, places)| {
+            let text = format!(
+                "no message ever passed {}, which ends one, and something was written for messages without an end that no stage names (history: {}): is that call written right?",
+                bound(evidence, stage),
+                listed(&places)
+            );
+            Finding::new(FindingKind::TerminalStageNotMatched, text, places)
+        })
+        .collect()
+}
+
+/// Those of these ends that a call of this author would be, were its text another.
+fn could_have_passed<'e>(
+    evidence: Evidence<'_>,
+    ends: &[&'e StageName],
+    author: &Author,
+    dependency: &DependencyName,
+    actions: &[String],
+) -> Vec<&'e StageName> {
+    let Some(by) = author.incarnation() else {
+        return Vec::new();
+    };
+    ends.iter()
+        .copied()
+        .filter(|name| {
+            evidence.manifest.stages.get(*name).is_some_and(|stage| {
+                stage.roles.contains(&by.role)
+                    && match &stage.binding {
+                        Binding::Boundary {
+                            dependency: of,
+                            pattern,
+                            ..
+                        } => of == dependency && is_alike(pattern, actions),
+                        Binding::Checkpoint(_) => false,
+                    }
+            })
+        })
+        .collect()
+}
+
+/// Words that are so much alike may be one word, misspelt.
+const MISSPELT: f64 = 0.85;
+
+/// Whether calls that do this are what a pattern may have meant: the same method or action,
+/// or a statement that begins with the same words, but for their spelling.
+fn is_alike(pattern: &Pattern, actions: &[String]) -> bool {
+    let wanted = match pattern {
+        Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
+        Pattern::Action { action, .. } => return actions.contains(action),
+        Pattern::Request { method, .. } => return actions.contains(method),
+        // Nobody has to spell it.
+        Pattern::Row { .. } => return false,
+        Pattern::Command { command, key } => {
+            return actions.iter().any(|action| {
+                let (name, done) = action.split_once(' ').unwrap_or((action, ""));
+                // The key itself was seen, and nothing was done to it.
+                let near = |key: &KeyPattern| {
+                    key.matches(done).is_none()
+                        && strsim::jaro_winkler(&key.to_string(), done) >= MISSPELT
+                };
+                name == command && key.as_ref().is_some_and(near)
+            });
+        }
+    };
+    let is_meant = |action: &String| {
+        // Spelt as in the manifest, it was seen, and wrote nothing that lasts.
+        if action.starts_with(&wanted) {
+            return false;
+        }
+        let mut words = wanted.split_whitespace().zip(action.split_whitespace());
+        words.all(|(wanted, done)| strsim::jaro_winkler(wanted, done) >= MISSPELT)
+    };
+    actions.iter().any(is_meant)
+}

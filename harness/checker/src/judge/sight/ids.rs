@@ -1,0 +1,197 @@
+//! Doubts about ids: what was sent, written or passed for nobody, or for the wrong message.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+use rehearsal_manifest::{Binding, Pattern};
+use rustc_hash::FxHashSet;
+
+use super::{listed, named};
+use crate::history::{Attribution, Event, Text};
+use crate::judge::{Evidence, Finding, FindingKind, Ledger};
+
+pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let mut doubts = strange_jobs(evidence, ledger);
+    doubts.extend(nameless_writes(ledger));
+    doubts.extend(strange_passages(evidence, ledger));
+    doubts
+}
+
+/// Job ids that clients were told and that no call of the system ever named, while it sent,
+/// received or ended what belongs to nobody: they are not the ids that it works with.
+fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let is_nobodys = |event: &Event| {
+        matches!(
+            event,
+            Event::Sent { message: None, .. } | Event::Delivered { message: None, .. }
+        )
+    };
+    let entries = evidence.entries.iter();
+    let of_nobody = entries.filter(|entry| is_nobodys(&entry.event));
+    let mut of_nobody: Vec<u64> = of_nobody.map(|entry| entry.seq).collect();
+    if of_nobody.is_empty() {
+        return Vec::new();
+    }
+    let mut strange: BTreeMap<&MessageName, &Text> = ledger
+        .accounts
+        .iter()
+        .filter_map(|(message, account)| Some((message, account.job.as_ref()?)))
+        .collect();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Called {
+                author,
+                messages,
+                attribution: Attribution::Id,
+                ..
+            } if author.incarnation().is_some() => {
+                for message in messages {
+                    strange.remove(message);
+                }
+            }
+            Event::Stage {
+                message: Some(message),
+                ..
+            }
+            | Event::Alias { message, .. } => {
+                strange.remove(message);
+            }
+            _ => {}
+        }
+    }
+    // Copies that became known later are somebody's.
+    let known: FxHashSet<u64> = ledger
+        .accounts
+        .values()
+        .flat_map(|account| account.sent.values().chain(&account.delivered))
+        .copied()
+        .collect();
+    of_nobody.retain(|seq| !known.contains(seq));
+    let told = ledger
+        .accounts
+        .values()
+        .filter(|account| account.job.is_some());
+    if strange.is_empty() || strange.len() < told.count() || of_nobody.is_empty() {
+        return Vec::new();
+    }
+    let told: Vec<String> = strange
+        .iter()
+        .take(3)
+        .map(|(message, job)| format!("{message} is {job:?}"))
+        .collect();
+    let text = format!(
+        "clients were told job ids that the system never used again ({}), and it sent or received what belongs to nobody (history: {}): is `messages.submit.job` the id's place?",
+        told.join(", "),
+        listed(&of_nobody)
+    );
+    vec![Finding::new(FindingKind::JobIdNotObserved, text, of_nobody)]
+}
+
+/// Outside writes for nobody: where no job can be told nobody can be held to *once*.
+fn nameless_writes(ledger: &Ledger) -> Option<Finding> {
+    let writes = ledger.strange_writes.iter();
+    let places: Vec<u64> = writes
+        .filter(|(_, job)| job.is_none())
+        .map(|(at, _)| *at)
+        .collect();
+    (!places.is_empty()).then(|| {
+        let text = format!(
+            "{} outside writes were performed and nobody can tell for which job (history: {}): say `job` or `group` at their route, count them by a stage with `fleet: true`, or say `write: false`",
+            places.len(),
+            listed(&places)
+        );
+        Finding::new(FindingKind::WriteWithoutJob, text, places)
+    })
+}
+
+/// Passages with messages that were never received.
+struct Strange<'e> {
+    dependency: &'e DependencyName,
+    places: Vec<u64>,
+    messages: BTreeSet<&'e MessageName>,
+}
+
+impl<'e> Strange<'e> {
+    fn at(dependency: &'e DependencyName) -> Self {
+        Self {
+            dependency,
+            places: Vec::new(),
+            messages: BTreeSet::new(),
+        }
+    }
+}
+
+/// Passages with messages that the role never received, while it received others, at a
+/// database of which nothing says where ids stand: a value that is a known id may be something
+/// else there.
+fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let manifest = evidence.manifest;
+    let inferred = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.binding) {
+        Some(Binding::Boundary {
+            dependency,
+            pattern: Pattern::Statement(_) | Pattern::Transaction(_),
+            ..
+        }) => (!manifest.messages.recognise.contains_key(dependency)).then_some(dependency),
+        _ => None,
+    };
+    if manifest
+        .stages
+        .keys()
+        .all(|stage| inferred(stage).is_none())
+    {
+        return Vec::new();
+    }
+    let delivered = ledger.deliveries();
+    let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
+    let mut made: BTreeSet<&MessageName> = BTreeSet::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Delivered { author, .. } => {
+                if let (Some(by), Some(messages)) =
+                    (author.incarnation(), delivered.get(&entry.seq))
+                {
+                    received.entry(&by.role).or_default().extend(messages);
+                }
+            }
+            Event::Made { message, .. } => {
+                made.insert(message);
+            }
+            _ => {}
+        }
+    }
+    let mut found: BTreeMap<(&StageName, &RoleName), Strange> = BTreeMap::new();
+    for entry in evidence.entries {
+        let Event::Stage {
+            stage,
+            incarnation,
+            message: Some(message),
+            ..
+        } = &entry.event
+        else {
+            continue;
+        };
+        let of_role = received.get(&incarnation.role);
+        let strange = of_role.is_some_and(|of| !of.contains(message)) && !made.contains(message);
+        if let (true, Some(dependency)) = (strange, inferred(stage)) {
+            let strange = found.entry((stage, &incarnation.role));
+            let strange = strange.or_insert_with(|| Strange::at(dependency));
+            strange.places.push(entry.seq);
+            strange.messages.insert(message);
+        }
+    }
+    let told = found.into_iter().map(|((stage, role), strange)| {
+        let Strange {
+            dependency,
+            places,
+            messages,
+        } = strange;
+        let messages: Vec<&MessageName> = messages.into_iter().collect();
+        let text = format!(
+            "the {role} passed `{stage}` with {}, which it never received, and received others (history: {}): nothing says where ids stand in `{dependency}`, and every known one counted; say it under `recognise`",
+            named(&messages),
+            listed(&places)
+        );
+        Finding::new(FindingKind::StageWithoutDelivery, text, places)
+    });
+    told.collect()
+}

@@ -1,0 +1,432 @@
+//! What a report draws of a rehearsal: lanes, what lasts on them, and what happens at a
+//! moment. Small enough to be kept of every scenario.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io::{self, Read as _, Write as _};
+use std::path::Path;
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use serde::{Deserialize, Serialize};
+
+use super::ended::{self, Whereabouts};
+use super::line::{Line, LineKind, Weight, teller};
+use super::spans::{self, Span};
+use crate::history::{CountSource, Event};
+use crate::judge::{Evidence, Ledger};
+pub use rehearsal_core::excerpt::RECORD;
+use rehearsal_core::ids::MessageName;
+use rehearsal_core::redact::{printable, redactor};
+
+/// Of how many messages the way is drawn: each takes 5 kB of memory, with its calls up to 30.
+const FOLLOWED: usize = 500;
+
+/// What is drawn of one rehearsal.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Record {
+    /// The version of this format.
+    pub version: u32,
+    /// Microseconds from its begin to its end.
+    pub took_us: u64,
+    /// How many entries its history has.
+    pub entries: u64,
+    /// All messages, in the order of their first entry; where not all are followed, those that
+    /// findings cite come first.
+    pub messages: Vec<MessageName>,
+    /// Of how many of them, the first, the way is drawn; none: of all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed: Option<usize>,
+    /// The lanes, from top to bottom.
+    pub lanes: Vec<Lane>,
+    /// What lasts.
+    pub spans: Vec<Span>,
+    /// What happens at a moment.
+    pub marks: Vec<Moment>,
+    /// Where every message was at the end.
+    pub places: Vec<Whereabouts>,
+    /// The figures that were counted last.
+    pub figures: Vec<CountedTotal>,
+    /// What processes wrote last that nobody had told to end.
+    pub logs: Vec<Log>,
+}
+
+/// A lane.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lane {
+    /// What runs along it.
+    pub of: LaneOf,
+    pub name: String,
+}
+
+/// What runs along a lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LaneOf {
+    /// The scenario and the harness.
+    Harness,
+    /// The client and operators.
+    Client,
+    /// One incarnation of a process.
+    Process,
+    Queue,
+    /// Another dependency.
+    Dependency,
+}
+
+/// An entry on its lane: number, microseconds, lane, kind, whether it disturbs, what, and
+/// the positions of its messages. An array in JSON, because there are many.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Moment(
+    pub u64,
+    pub u64,
+    pub usize,
+    pub LineKind,
+    pub bool,
+    pub String,
+    pub Vec<usize>,
+);
+
+/// A figure as the harness counted it and as the system says it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountedTotal {
+    /// The total, with its label in parentheses.
+    pub name: String,
+    /// What the harness counted.
+    pub witness: Option<i64>,
+    /// What the system says.
+    pub claim: Option<i64>,
+}
+
+/// What a process wrote last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Log {
+    /// The entry at which it was read.
+    pub seq: u64,
+    pub process: String,
+    /// The file that holds all of it.
+    pub path: String,
+    /// The last lines.
+    pub lines: Vec<String>,
+}
+
+/// The lanes while they are found.
+pub(super) struct Lanes {
+    lanes: BTreeMap<(LaneOf, String), usize>,
+    order: Vec<Lane>,
+}
+
+impl Lanes {
+    fn new() -> Self {
+        Self {
+            lanes: BTreeMap::new(),
+            order: Vec::new(),
+        }
+    }
+
+    /// The lane of this name, which is made where there is none.
+    pub(super) fn at(&mut self, of: LaneOf, name: &str) -> usize {
+        let key = (of, name.to_owned());
+        *self.lanes.entry(key).or_insert_with(|| {
+            self.order.push(Lane {
+                of,
+                name: name.to_owned(),
+            });
+            self.order.len() - 1
+        })
+    }
+}
+
+impl Record {
+    /// Draws a history.
+    pub fn of(evidence: Evidence<'_>) -> Self {
+        Self::with_calls(evidence, &Ledger::of(evidence), &[])
+    }
+
+    /// Like [`Record::of`], by a ledger that has read all of it, and with the entries that
+    /// findings cite.
+    pub fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
+        Self::drawn(evidence, ledger, cited, |_| true)
+    }
+
+    /// Draws it without the calls that disturb nobody: of a scenario that passed, where
+    /// messages went is enough.
+    pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
+        Self::drawn(evidence, ledger, &[], |line| line.kind != LineKind::Call)
+    }
+
+    /// What disturbs is always marked.
+    fn drawn(
+        evidence: Evidence<'_>,
+        ledger: &Ledger,
+        cited: &[u64],
+        is_marked: fn(&Line) -> bool,
+    ) -> Self {
+        let places = ended::ended(evidence, ledger);
+        let mut messages: Vec<MessageName> = Vec::new();
+        let mut positions: HashMap<MessageName, usize> = HashMap::new();
+        let mut lanes = Lanes::new();
+        lanes.at(LaneOf::Harness, "harness");
+        lanes.at(LaneOf::Client, "client");
+        let mut marks = Vec::new();
+        let tell = teller(evidence.entries);
+        let mut place = |line: &Line, positions: &mut HashMap<MessageName, usize>| {
+            for message in &line.messages {
+                positions.entry(message.clone()).or_insert_with(|| {
+                    messages.push(message.clone());
+                    messages.len() - 1
+                });
+            }
+        };
+        if ledger.accounts.len() > FOLLOWED {
+            for seq in cited {
+                if let Ok(at) = evidence
+                    .entries
+                    .binary_search_by_key(seq, |entry| entry.seq)
+                {
+                    place(&tell(&evidence.entries[at]), &mut positions);
+                }
+            }
+        }
+        for entry in evidence.entries {
+            let line = tell(entry);
+            place(&line, &mut positions);
+            if line.weight > Weight::Noise {
+                let mark = moment(&line, &entry.event, evidence, &mut lanes, &positions);
+                let is_wanted = is_marked(&line) && is_followed(&mark.6);
+                marks.extend((is_wanted || line.weight == Weight::Grave).then_some(mark));
+            }
+        }
+        let spans = spans::of(evidence, &mut lanes, &positions);
+        let mut record = Self {
+            version: 1,
+            took_us: evidence.entries.last().map_or(0, |entry| entry.at_us),
+            entries: evidence.entries.len() as u64,
+            followed: (FOLLOWED < messages.len()).then_some(FOLLOWED),
+            messages,
+            lanes: lanes.order,
+            spans,
+            marks,
+            places,
+            figures: figures(evidence),
+            logs: logs(evidence),
+        };
+        record.sort_lanes();
+        record
+    }
+
+    /// Harness, client, processes by name, queues, other dependencies.
+    fn sort_lanes(&mut self) {
+        let mut order: Vec<usize> = (0..self.lanes.len()).collect();
+        let key = |lane: &Lane| {
+            let (process, start) = lane.name.split_once('#').unwrap_or((&lane.name, "0"));
+            (
+                lane.of,
+                process.to_owned(),
+                start.parse::<u32>().unwrap_or(0),
+            )
+        };
+        order.sort_by_key(|index| key(&self.lanes[*index]));
+        let mut new = vec![0; order.len()];
+        for (position, index) in order.iter().enumerate() {
+            new[*index] = position;
+        }
+        self.lanes = order
+            .iter()
+            .map(|index| self.lanes[*index].clone())
+            .collect();
+        for mark in &mut self.marks {
+            mark.2 = new[mark.2];
+        }
+        for span in &mut self.spans {
+            span.0 = new[span.0];
+        }
+    }
+
+    /// With what each incarnation wrote last, from the files of its output.
+    #[must_use]
+    pub fn with_output(mut self, processes: &Path) -> Self {
+        const LINES: usize = 15;
+        let logged: HashSet<String> = self.logs.iter().map(|log| log.process.clone()).collect();
+        let mut ended: HashMap<&str, u64> = HashMap::new();
+        for mark in self.marks.iter().filter(|mark| mark.3 == LineKind::Exited) {
+            ended.entry(&self.lanes[mark.2].name).or_insert(mark.0);
+        }
+        for lane in self.lanes.iter().filter(|lane| lane.of == LaneOf::Process) {
+            let path = processes.join(format!("{}.log", lane.name));
+            let Ok(output) = std::fs::read(&path) else {
+                continue;
+            };
+            if logged.contains(&lane.name) || output.is_empty() {
+                continue;
+            }
+            let output = String::from_utf8_lossy(&output);
+            let mut lines: Vec<String> = output.lines().rev().take(LINES).map(printable).collect();
+            lines.reverse();
+            self.logs.push(Log {
+                seq: ended.get(lane.name.as_str()).copied().unwrap_or(0),
+                process: lane.name.clone(),
+                path: path.display().to_string(),
+                lines,
+            });
+        }
+        self
+    }
+
+    /// Its file's content.
+    ///
+    /// # Errors
+    /// When it cannot be written down.
+    pub fn compressed(&self) -> io::Result<Vec<u8>> {
+        let json = serde_json::to_string(self)?;
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(redactor().json(&json).as_bytes())?;
+        encoder.finish()
+    }
+
+    /// Reads it back from its file.
+    ///
+    /// # Errors
+    /// When there is none, or it is none.
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let mut json = String::new();
+        GzDecoder::new(std::fs::File::open(path)?).read_to_string(&mut json)?;
+        serde_json::from_str(&json).map_err(io::Error::other)
+    }
+}
+
+/// Whether what concerns the messages at these positions is drawn.
+pub(super) fn is_followed(positions: &[usize]) -> bool {
+    positions.is_empty() || positions.iter().any(|position| *position < FOLLOWED)
+}
+
+fn moment(
+    told: &Line,
+    event: &Event,
+    evidence: Evidence<'_>,
+    lanes: &mut Lanes,
+    positions: &HashMap<MessageName, usize>,
+) -> Moment {
+    let lane = match event {
+        Event::Armed {
+            outage: Some(dependency),
+            ..
+        } => spans::lane_of_dependency(evidence, lanes, dependency),
+        Event::Performed { dependency, .. } => {
+            spans::lane_of_dependency(evidence, lanes, dependency)
+        }
+        _ => match &told.process {
+            Some(process) => lanes.at(LaneOf::Process, &process.to_string()),
+            None if told.who == "client" || told.who == "operator" => {
+                lanes.at(LaneOf::Client, "client")
+            }
+            None => lanes.at(LaneOf::Harness, "harness"),
+        },
+    };
+    let messages = told.messages.iter().map(|message| positions[message]);
+    let is_grave = told.weight == Weight::Grave;
+    Moment(
+        told.seq,
+        told.at_us,
+        lane,
+        told.kind,
+        is_grave,
+        told.what.clone(),
+        messages.collect(),
+    )
+}
+
+fn figures(evidence: Evidence<'_>) -> Vec<CountedTotal> {
+    let mut figures: Vec<CountedTotal> = Vec::new();
+    for entry in evidence.entries {
+        let Event::Counted {
+            total,
+            label,
+            source,
+            value,
+        } = &entry.event
+        else {
+            if matches!(entry.event, Event::Quiet) {
+                figures.clear();
+            }
+            continue;
+        };
+        let name = match label {
+            Some(label) => format!("{total} ({label})"),
+            None => total.clone(),
+        };
+        let position = figures.iter().position(|figure| figure.name == name);
+        let position = position.unwrap_or_else(|| {
+            figures.push(CountedTotal {
+                name,
+                ..CountedTotal::default()
+            });
+            figures.len() - 1
+        });
+        let side = match source {
+            CountSource::Claim => &mut figures[position].claim,
+            CountSource::Witness => &mut figures[position].witness,
+        };
+        *side = Some(*value);
+    }
+    figures
+}
+
+fn logs(evidence: Evidence<'_>) -> Vec<Log> {
+    let entries = evidence.entries.iter();
+    entries
+        .filter_map(|entry| match &entry.event {
+            Event::LastWords {
+                incarnation,
+                lines,
+                log,
+            } => Some(Log {
+                seq: entry.seq,
+                process: incarnation.to_string(),
+                path: log.clone(),
+                lines: lines.clone(),
+            }),
+            _ => None,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::story::{MANIFEST, Story};
+
+    #[test]
+    fn of_many_messages_the_cited_and_the_first_are_followed_and_all_have_their_place() {
+        let names = (0..=FOLLOWED).map(|number| format!("M{number}"));
+        let story = names.fold(Story::new(), |story, name| {
+            story
+                .accepted(&name)
+                .sent(&name, &format!("copy-of-{name}"))
+        });
+        let entries = story.entries();
+        let evidence = Evidence {
+            manifest: &MANIFEST,
+            entries: &entries,
+        };
+        let draws = |record: &Record, position: usize| {
+            let is_marked = record.marks.iter().any(|mark| mark.6 == [position]);
+            (
+                is_marked,
+                record.spans.iter().any(|span| span.5 == [position]),
+            )
+        };
+        let ledger = Ledger::of(evidence);
+        let passed = Record::without_calls(evidence, &ledger);
+        let failed = Record::with_calls(evidence, &ledger, &[entries.len() as u64]);
+        for record in [&passed, &failed] {
+            assert_eq!(record.followed, Some(FOLLOWED));
+            assert_eq!(draws(record, 0), (true, true));
+            assert_eq!(draws(record, FOLLOWED - 1), (true, true));
+            assert_eq!(draws(record, FOLLOWED), (false, false));
+        }
+        assert_eq!(passed.messages[0].as_str(), "M0");
+        assert_eq!(failed.messages[0], passed.messages[FOLLOWED]);
+        assert_eq!(passed.places, failed.places);
+    }
+}

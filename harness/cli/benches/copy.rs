@@ -1,0 +1,110 @@
+//! `COPY` both ways by each route, and what it leaves in memory: `cargo bench --bench copy`.
+//! `COPY_MIB` says how much one `COPY` carries; 256 otherwise.
+
+#![allow(unreachable_pub)]
+#![expect(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a benchmark prints or fails"
+)]
+
+#[expect(dead_code, reason = "other benches need more")]
+mod database;
+#[path = "../tests/it/needs.rs"]
+#[expect(dead_code, reason = "tests need more")]
+mod needs;
+#[expect(dead_code, reason = "other benches need more")]
+mod round_trip;
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use futures::TryStreamExt as _;
+use sqlx::PgConnection;
+
+use round_trip::Routes;
+
+fn main() {
+    let Some(server) = database::server() else {
+        return;
+    };
+    let wanted = std::env::var("COPY_MIB");
+    let mib: u32 = wanted.map_or(256, |mib| mib.parse().expect("COPY_MIB is a number"));
+    let routes = Routes::to(server.address, rehearsal_postgres::proxy::open);
+    println!("COPY of {mib} MiB");
+    println!("route      in MiB/s  out MiB/s  the process grew by");
+    let all = routes.all();
+    let mut figures = vec![Figures::default(); all.len()];
+    // Each route begins one turn: the server is the slowest where its files are new.
+    for first in 0..all.len() {
+        for at in (first..all.len()).chain(0..first) {
+            figures[at].add_turn(all[at].1, mib);
+        }
+    }
+    for ((route, _), mut figures) in all.into_iter().zip(figures) {
+        let [into, out] = [&mut figures.into, &mut figures.out].map(|times| {
+            times.sort_unstable();
+            f64::from(mib) / times[times.len() / 2].as_secs_f64()
+        });
+        let grew = figures.grew / 1024;
+        println!("{route:<9}{into:>10.0}{out:>11.0}{grew:>17} MiB");
+    }
+}
+
+#[derive(Clone, Default)]
+struct Figures {
+    into: Vec<Duration>,
+    out: Vec<Duration>,
+    /// In KiB.
+    grew: usize,
+}
+
+impl Figures {
+    fn add_turn(&mut self, address: SocketAddr, mib: u32) {
+        let (runtime, mut connection) = database::connect(&database::url(address));
+        runtime.block_on(async {
+            run(&mut connection, "CREATE UNLOGGED TABLE loaded (line text)").await;
+            let before = resident();
+            let begun = Instant::now();
+            copy_in(&mut connection, mib).await;
+            let half = Instant::now();
+            copy_out(&mut connection, mib).await;
+            self.into.push(half - begun);
+            self.out.push(half.elapsed());
+            self.grew += resident().saturating_sub(before);
+            run(&mut connection, "DROP TABLE loaded").await;
+        });
+    }
+}
+
+async fn run(connection: &mut PgConnection, statement: &'static str) {
+    sqlx::raw_sql(statement).execute(connection).await.unwrap();
+}
+
+async fn copy_in(connection: &mut PgConnection, mib: u32) {
+    let line = std::iter::repeat_n(b'x', 1023).chain([b'\n']);
+    let piece: Vec<u8> = (0..64).flat_map(|_| line.clone()).collect();
+    let copying = connection.copy_in_raw("COPY loaded FROM STDIN");
+    let mut copying = copying.await.unwrap();
+    for _ in 0..mib * 16 {
+        copying.send(piece.as_slice()).await.unwrap();
+    }
+    assert_eq!(copying.finish().await.unwrap(), u64::from(mib) * 1024);
+}
+
+async fn copy_out(connection: &mut PgConnection, mib: u32) {
+    let copying = connection.copy_out_raw("COPY loaded TO STDOUT");
+    let (mut rows, mut bytes) = (copying.await.unwrap(), 0);
+    while let Some(piece) = rows.try_next().await.unwrap() {
+        bytes += piece.len() as u64;
+    }
+    assert_eq!(bytes, u64::from(mib) * 1024 * 1024);
+}
+
+/// The largest resident set of this process so far, in KiB.
+fn resident() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let words = line.and_then(|line| line.split_whitespace().next());
+    words.and_then(|count| count.parse().ok()).unwrap_or(0)
+}

@@ -1,0 +1,138 @@
+//! The document service without the harness: on the same servers, with nothing or with Toxiproxy
+//! on every wire. It announces no checkpoints, which spares it two calls a message.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use rehearsal_sqs_server::{QueueOptions, QueueServer};
+use serde_json::json;
+use sqlx::{Connection as _, PgConnection};
+
+use crate::proxies::Toxiproxy;
+use crate::{Load, http};
+
+const DOCUMENT: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\nconnection: close\r\n\
+    content-length: 40\r\n\r\nNothing in this document harms a parser.";
+const ACCEPTED: &[u8] = b"HTTP/1.1 202 Accepted\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+/// As the harness submits long ranges.
+const AT_A_TIME: usize = 16;
+
+/// How long the messages take. Nothing if they are to pass Toxiproxy, and there is none.
+pub(crate) async fn took(program: &Path, load: Load, proxied: bool) -> Option<Duration> {
+    let Load { count, in_hand } = load;
+    let mut running = Vec::new();
+    let mut route = |server: SocketAddr| {
+        if !proxied {
+            return Some(server);
+        }
+        running.push(Toxiproxy::start(server)?);
+        running.last().map(|proxy| proxy.address)
+    };
+    let (store, outside) = (route(http::serve(DOCUMENT))?, route(http::serve(ACCEPTED))?);
+    let (_database, url, address) = database();
+    let routed = url.replace(&address.to_string(), &route(address)?.to_string());
+    let server = QueueServer::start(QueueOptions::default()).await.unwrap();
+    let queue = route(server.address())?;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let create = client.post(server.endpoint());
+    let create = create.header("x-amz-target", "AmazonSQS.CreateQueue");
+    let create = create.header("content-type", "application/x-amz-json-1.0");
+    let created = create.body(r#"{"QueueName":"jobs"}"#).send().await;
+    created.unwrap().error_for_status().unwrap();
+
+    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+    let api = free.unwrap();
+    let environment = [
+        ("DATABASE_URL", routed),
+        ("LISTEN", api.to_string()),
+        ("QUEUE_ENDPOINT", format!("http://{queue}")),
+        ("QUEUE_URL", format!("http://{queue}/000000000000/jobs")),
+        ("DOCUMENT_STORE_URL", format!("http://{store}")),
+        ("OUTSIDE_URL", format!("http://{outside}")),
+        ("POLL_INTERVAL", "50ms".to_owned()),
+        ("CONCURRENCY", in_hand.to_string()),
+        ("WAIT_TIME", "1s".to_owned()),
+    ];
+    let start = |role| {
+        let mut command = Command::new(program);
+        let command = command.arg(role).envs(environment.clone());
+        Running(
+            command
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+        )
+    };
+    assert!(start("migrate").0.wait().unwrap().success());
+
+    let begun = Instant::now();
+    let roles = ["api", "publisher", "worker"].map(start);
+    until(begun, async || TcpStream::connect(api).is_ok()).await;
+    submit(&client, route(api)?, count).await;
+    let mut connection = PgConnection::connect(&url).await.unwrap();
+    until(begun, async || {
+        let done = sqlx::query_scalar::<_, bool>("select count(*) = $1 from results");
+        let done = done.bind(i64::try_from(count).unwrap());
+        done.fetch_one(&mut connection).await.unwrap()
+    })
+    .await;
+    let took = begun.elapsed();
+    drop(roles);
+    server.stop().await;
+    Some(took)
+}
+
+async fn submit(client: &reqwest::Client, api: SocketAddr, count: usize) {
+    let one = async |number| {
+        let post = client.post(format!("http://{api}/jobs"));
+        let post = post.header("idempotency-key", format!("key-{number}"));
+        let answer = post
+            .json(&json!({ "document": format!("M{number}") }))
+            .send()
+            .await;
+        answer.unwrap().error_for_status().unwrap();
+    };
+    let all = futures::stream::iter(0..count);
+    all.for_each_concurrent(AT_A_TIME, one).await;
+}
+
+async fn until(begun: Instant, mut holds: impl AsyncFnMut() -> bool) {
+    while !holds().await {
+        assert!(
+            begun.elapsed() < Duration::from_hours(1),
+            "it takes too long"
+        );
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// The embedded database server, with its URL and its address.
+fn database() -> (Running, String, SocketAddr) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
+    let command = command.args(["serve", "database", "--port", "0"]);
+    let mut server = Running(command.stdout(Stdio::piped()).spawn().unwrap());
+    let lines = BufReader::new(server.0.stdout.as_mut().unwrap()).lines();
+    let mut lines = lines.map(Result::unwrap);
+    let url = lines.find(|line| line.starts_with("postgres://")).unwrap();
+    let address = url.split(['@', '/']).nth(3).unwrap().parse().unwrap();
+    (server, url, address)
+}
+
+/// A process that is asked to end when this is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            let _ = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM);
+            let _ = self.0.wait();
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! The accepted-results file, which a release gate compares new results with.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_core::redact::redactor;
+use rehearsal_gherkin::Exit;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The kind of thing that a command tests, such as a kind of crash point or mutant.
+pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
+    /// The result of testing one.
+    type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
+
+    /// The default file, relative to the manifest's directory.
+    const DEFAULT_FILE: &'static str;
+
+    /// Returns the exit that `mark` causes at the gate, or `None` if it passes.
+    fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
+}
+
+/// The contents of an accepted-results file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound = "", deny_unknown_fields)]
+pub struct Accepted<S: Subject> {
+    /// A digest of the manifest that the fingerprints are valid for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<String>,
+    /// The results by name.
+    pub results: BTreeMap<String, Entry<S>>,
+    /// How long the runs took that tested all subjects of some kinds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timings: Vec<Timing<S>>,
+}
+
+/// One accepted result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Entry<S: Subject> {
+    pub kind: S,
+    pub mark: S::Mark,
+    /// The rule or scenario that decided the mark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// A digest of the scenario that produced the mark.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
+}
+
+/// How long it took to test all subjects of these kinds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing<S> {
+    pub kinds: Vec<S>,
+    pub seconds: u64,
+}
+
+/// A result that is worse than the accepted one.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Regression {
+    pub exit: Exit,
+    pub name: String,
+    now: String,
+    accepted: Option<String>,
+}
+
+impl<S: Subject> Accepted<S> {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// If it cannot be read or holds something else, such as the results of another command.
+    pub fn read(path: &Path) -> Result<Self, FileError> {
+        read_json(path)
+    }
+
+    /// Writes a file.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn write(&self, path: &Path) -> Result<(), FileError> {
+        write_json(path, self)
+    }
+
+    /// Lists the results in `found` that are worse than the accepted ones, and the accepted ones
+    /// that are absent from `found` although `is_required` returns true for them.
+    pub fn regressions(
+        &self,
+        found: &Self,
+        is_required: impl Fn(&str, &S) -> bool,
+    ) -> Vec<Regression> {
+        let worse = found.results.iter().filter_map(|(name, entry)| {
+            let accepted = self.results.get(name).map(|accepted| accepted.mark);
+            let exit = S::regression(entry.mark, accepted)?;
+            Some(self.regression(exit, name, entry.mark))
+        });
+        let gone = self.results.iter().filter(|(name, entry)| {
+            !found.results.contains_key(*name) && is_required(name, &entry.kind)
+        });
+        let gone = gone.map(|(name, _)| self.regression(Exit::Failed, name, "is gone"));
+        worse.chain(gone).collect()
+    }
+
+    /// Describes a regression of `name` to the state `now`.
+    pub fn regression(&self, exit: Exit, name: &str, now: impl fmt::Display) -> Regression {
+        Regression {
+            exit,
+            name: name.to_owned(),
+            now: now.to_string(),
+            accepted: self.results.get(name).map(|entry| entry.mark.to_string()),
+        }
+    }
+}
+
+impl<S: Subject> Default for Accepted<S> {
+    fn default() -> Self {
+        Self::from_iter([])
+    }
+}
+
+impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
+    fn from_iter<I: IntoIterator<Item = (String, Entry<S>)>>(results: I) -> Self {
+        Self {
+            manifest: None,
+            results: results.into_iter().collect(),
+            timings: Vec::new(),
+        }
+    }
+}
+
+impl<S: Subject> Entry<S> {
+    /// A result that does not depend on a scenario.
+    pub fn new(kind: S, mark: S::Mark) -> Self {
+        Self {
+            kind,
+            mark,
+            by: None,
+            fingerprint: None,
+        }
+    }
+}
+
+impl fmt::Display for Regression {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}, ", self.name, self.now)?;
+        match &self.accepted {
+            Some(accepted) => write!(f, "accepted as {accepted}"),
+            None => f.write_str("which is new"),
+        }
+    }
+}
+
+/// A results file cannot be read or written.
+#[derive(Debug, thiserror::Error, miette::Diagnostic)]
+#[error("cannot {action} {}: {cause}", .path.display())]
+pub struct FileError {
+    action: &'static str,
+    path: PathBuf,
+    cause: io::Error,
+}
+
+impl FileError {
+    pub(crate) fn new(action: &'static str, path: &Path, cause: impl Into<io::Error>) -> Self {
+        Self {
+            action,
+            path: path.to_owned(),
+            cause: cause.into(),
+        }
+    }
+}
+
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
+    let text = fs::read(path).map_err(|error| FileError::new("read", path, error))?;
+    serde_json::from_slice(&text).map_err(|error| FileError::new("read", path, error))
+}
+
+pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+    let text = serde_json::to_string_pretty(value);
+    let text = text.map_err(|error| FileError::new("write", path, error))?;
+    write_file(path, &(text + "\n"))
+}
+
+/// Like [`write_json`], for values that may contain secrets of the system under test.
+pub(crate) fn write_redacted_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+    let text = serde_json::to_string_pretty(value);
+    let text = text.map_err(|error| FileError::new("write", path, error))?;
+    write_file(path, &redactor().json(&(text + "\n")))
+}
+
+/// Writes a file, and creates its directory if necessary.
+pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), FileError> {
+    let created = path.parent().map_or(Ok(()), create_output_dir);
+    let written = created.and_then(|()| fs::write(path, text));
+    written.map_err(|error| FileError::new("write", path, error))
+}

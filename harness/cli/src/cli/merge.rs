@@ -1,0 +1,125 @@
+//! `rehearse merge`: combines the shards of `run`, `explore` or `prove`.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_gherkin::report;
+use rehearsal_gherkin::report::{Recorded, Repeat};
+use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
+
+use super::options::{GateArguments, SystemArguments};
+use super::{Halt, Surroundings, explore, prove};
+use crate::accepted::FileError;
+use crate::shards::{Command, Shards};
+
+#[derive(Clone, Debug, Args)]
+#[command(mut_arg("driver", |driver| driver.hide(true)))]
+pub(super) struct MergeArguments {
+    /// The directories of the shards, or their names
+    #[arg(value_name = "RUN", required = true)]
+    runs: Vec<PathBuf>,
+    #[command(flatten)]
+    system: SystemArguments,
+    #[command(flatten)]
+    gate: GateArguments,
+    /// With --accept, for shards of `prove`: update the figures in this Markdown page
+    #[arg(long, value_name = "FILE", requires = "accept")]
+    figures: Option<PathBuf>,
+}
+
+pub(super) fn merge(
+    arguments: &MergeArguments,
+    surroundings: &mut Surroundings,
+) -> Result<Exit, Halt> {
+    let MergeArguments { system, gate, .. } = arguments;
+    let runs = arguments.runs.iter().map(|run| system.run_directory(run));
+    let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(Halt::invalid)?;
+    match (shards.check_complete(), shards.command()) {
+        (Ok(()), _) => {}
+        // An exploration knows its untried points, and cannot pass while it has any.
+        (Err(missing), Command::Explore) => surroundings.say(&format!("{missing}\n")),
+        (Err(missing), _) => return Err(Halt::invalid(missing)),
+    }
+    let (runs, figures) = (shards.directories(), arguments.figures.as_deref());
+    let unsupported = |options: &str| {
+        let error = miette::miette!("{options} cannot be used with the shards of this command");
+        Err(Halt::invalid(error))
+    };
+    match shards.command() {
+        Command::Run if gate.check.is_some() || gate.accept.is_some() => {
+            unsupported("`--check` and `--accept`")
+        }
+        Command::Explore if figures.is_some() => unsupported("`--figures`"),
+        Command::Run => merge_runs(&runs, system, surroundings),
+        Command::Explore => explore::merge(&runs, &gate.open(&system.manifest)?, surroundings),
+        Command::Prove => prove::merge(&runs, system, gate, figures, surroundings),
+    }
+}
+
+/// Writes the reports of all shards of `run` into the directory of a new run.
+fn merge_runs(
+    runs: &[&Path],
+    system: &SystemArguments,
+    surroundings: &mut Surroundings,
+) -> Result<Exit, Halt> {
+    let shards: Result<Vec<_>, _> = runs.iter().map(|run| Recorded::read(run)).collect();
+    let shards = shards.map_err(Halt::invalid)?;
+    let run = system.new_run(&shards[0].run.system, shards[0].run.seed);
+    let unwritable = |error| Halt::broken(FileError::new("write to", &run.directory, error));
+    create_output_dir(&run.directory).map_err(unwritable)?;
+    let results = || shards.iter().map(|shard| &shard.result);
+    let mut result = RunResult {
+        exit: results().map(|it| it.exit).fold(Exit::Passed, Exit::max),
+        evidence: results().flat_map(|it| it.evidence.clone()).collect(),
+        scenarios: Vec::new(),
+        took: results().map(|it| it.took).max().unwrap_or_default(),
+        remarks: results().flat_map(|it| it.remarks.clone()).collect(),
+        directory: run.directory.clone(),
+    };
+    result.remarks.sort();
+    result.remarks.dedup();
+    let mut text = String::new();
+    for shard in &shards {
+        for (info, outcome) in &shard.result.scenarios {
+            let mut info = Arc::clone(info);
+            Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
+            // The reports look for a scenario's timeline in the directory of their own run.
+            if let Some(folder) = shard.folder_of(outcome)
+                && let (Some(name), Ok(target)) = (folder.file_name(), folder.canonicalize())
+                && !run.directory.join(name).exists()
+            {
+                std::os::unix::fs::symlink(target, run.directory.join(name)).map_err(unwritable)?;
+            }
+            if outcome.ran && outcome.verdict != Exit::Passed {
+                let (verdict, place) = (outcome.verdict, info.selector());
+                let _ = writeln!(text, "{verdict}  {place}");
+            }
+            result.scenarios.push((info, Arc::clone(outcome)));
+        }
+    }
+    let _ = writeln!(
+        text,
+        "{} of {} scenarios passed\nreports: {}",
+        result.count(Exit::Passed),
+        result.scenarios.len(),
+        run.directory.display()
+    );
+    let merged = Recorded {
+        run: Arc::new(run),
+        result: Arc::new(result),
+        repeat: shards.into_iter().flat_map(|shard| shard.repeat).collect(),
+    };
+    let repeat = Repeat::Recorded(Arc::new(merged.repeat.clone()));
+    let mut reports = report::files(&merged.run.directory, &repeat, true);
+    merged.tell(&mut reports);
+    surroundings.say(&text);
+    let mut exit = merged.result.exit;
+    for error in reports.errors() {
+        surroundings.report(&miette::miette!("{error}"));
+        exit = exit.max(Exit::Broken);
+    }
+    Ok(exit)
+}

@@ -1,0 +1,115 @@
+//! Options that several commands share.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
+use rehearsal_process::DriverKind;
+
+use super::{Halt, ManifestArgument, REPORTS, Surroundings};
+use crate::accepted::{Accepted, Regression, Subject};
+
+/// The value of an option that takes an accepted-results file when no file is named.
+pub(super) const DEFAULT_FILE: &str = "<default>";
+
+/// Which system runs, how it runs, and where results go.
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct SystemArguments {
+    #[command(flatten)]
+    pub(super) manifest: ManifestArgument,
+    /// Where each run gets a directory for its reports [default: reports beside the manifest]
+    #[arg(long, value_name = "DIR")]
+    pub(super) reports: Option<PathBuf>,
+    /// How processes are run: processes or containers [default: as the manifest says]
+    #[arg(long, value_name = "DRIVER")]
+    pub(super) driver: Option<DriverKind>,
+}
+
+impl SystemArguments {
+    pub(super) fn reports(&self) -> PathBuf {
+        let default = || self.manifest.beside(REPORTS);
+        self.reports.clone().unwrap_or_else(default)
+    }
+
+    /// The directory of an earlier run, given by its path or its name.
+    pub(super) fn run_directory(&self, run: &Path) -> PathBuf {
+        let reports = self.reports();
+        if run.exists() || run.starts_with(&reports) {
+            run.to_owned()
+        } else {
+            reports.join(run)
+        }
+    }
+
+    /// Describes a new run with its own directory.
+    pub(super) fn new_run(&self, system: &str, seed: u64) -> RunInfo {
+        let id = new_run_id();
+        RunInfo {
+            directory: self.reports().join(id.as_str()),
+            id,
+            system: system.to_owned(),
+            seed,
+            whole: false,
+            real_time: false,
+            driver: self.driver.as_ref().map(ToString::to_string),
+        }
+    }
+
+    /// The arguments with which another command starts the same system in the same way.
+    pub(super) fn words(&self) -> Vec<String> {
+        let mut words = self.manifest.words();
+        if let Some(driver) = self.driver {
+            words.extend(["--driver".to_owned(), driver.to_string()]);
+        }
+        words
+    }
+}
+
+/// The release gate: compares results with an accepted-results file, or updates that file.
+#[derive(Clone, Debug, Args)]
+pub(super) struct GateArguments {
+    /// Fail only if a result is worse than in this accepted-results file [default, beside the
+    /// manifest: rehearsal-explored.json for explore, features/rehearsal-proved.json for prove]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
+    pub(super) check: Option<PathBuf>,
+    /// Write the results to this accepted-results file [default: as for --check]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "list")]
+    pub(super) accept: Option<PathBuf>,
+}
+
+impl GateArguments {
+    /// Resolves the files, and reads the one that `--check` names.
+    pub(super) fn open<S: Subject>(&self, manifest: &ManifestArgument) -> Result<Gate<S>, Halt> {
+        let file = |file: &PathBuf| accepted_file::<S>(file, manifest);
+        let accepted = self.check.as_ref().map(|it| Accepted::read(&file(it)));
+        Ok(Gate {
+            accepted: accepted.transpose().map_err(Halt::invalid)?,
+            output: self.accept.as_ref().map(file),
+        })
+    }
+}
+
+/// What `--check` and `--accept` ask for.
+pub(super) struct Gate<S: Subject> {
+    /// The results to compare with.
+    pub(super) accepted: Option<Accepted<S>>,
+    /// Where to write the new accepted results.
+    pub(super) output: Option<PathBuf>,
+}
+
+pub(super) fn accepted_file<S: Subject>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
+    if file == Path::new(DEFAULT_FILE) {
+        manifest.beside(S::DEFAULT_FILE)
+    } else {
+        file.to_owned()
+    }
+}
+
+/// Prints the regressions and returns the exit of the gate.
+pub(super) fn report_regressions(all: &[Regression], surroundings: &mut Surroundings) -> Exit {
+    for regression in all {
+        surroundings.say(&format!("worse than accepted: {regression}\n"));
+    }
+    let exits = all.iter().map(|regression| regression.exit);
+    exits.max().unwrap_or(Exit::Passed)
+}

@@ -1,0 +1,172 @@
+//! Suites for the command line and for test targets: manifests are loaded, leftovers
+//! are swept.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::{env, io};
+
+use miette::Report;
+use rehearsal::internal::suite::{Machine, Suite};
+use rehearsal_engine::rehearsal::EnvironmentError;
+use rehearsal_gherkin::{Exit, Interrupt, StepError, new_run_id};
+use rehearsal_manifest::{Manifest, Provide};
+use rehearsal_postgres::provider as postgres;
+use rehearsal_postgres::provider::Search;
+use rehearsal_process as deployment;
+use rehearsal_process::{RunError, RunGuard, RunOptions};
+
+use super::{Application, Examination, Surroundings};
+
+/// A manifest with as little as one can hold: phrases are the same with any.
+const NAMELESS: &str = "\
+version: 1
+name: any
+dependencies:
+  queue: { protocol: sqs, provide: embedded, queues: { jobs: {} } }
+processes:
+  worker: { command: worker, environment: { QUEUE: \"${queue.jobs.url}\" } }
+messages:
+  submit: { queue: queue/jobs, body: { id: \"${message.key}\" } }
+";
+
+/// Rehearses whichever manifest it is given.
+pub struct Rehearsals {
+    machine: Machine,
+}
+
+impl Rehearsals {
+    /// With the environment of this process. `rehearse` is its own program.
+    ///
+    /// # Errors
+    /// When the program's own file cannot be told.
+    pub fn of_process() -> io::Result<Self> {
+        Ok(Self::with_program(env::current_exe()?))
+    }
+
+    /// [`main`](super::main) of these. Called by that name, the whole command line is compiled
+    /// again in the caller's crate, which takes half a minute.
+    pub fn main(&self, arguments: Vec<OsString>, surroundings: &mut Surroundings) -> Exit {
+        super::main(self, arguments, surroundings)
+    }
+
+    /// With the environment of this process and the `rehearse` at this place.
+    pub fn with_program(program: PathBuf) -> Self {
+        Self {
+            machine: Machine::with_program(program),
+        }
+    }
+}
+
+impl Application for Rehearsals {
+    type Project = Suite;
+
+    fn load(&self, manifest: &Path) -> Result<Suite, Report> {
+        let manifest = Manifest::load(manifest)?;
+        Ok(Suite::new(manifest, self.machine.clone()))
+    }
+
+    fn general(&self) -> Result<Suite, Report> {
+        let manifest = Manifest::parse(Path::new("rehearsal.yaml"), NAMELESS)?;
+        Ok(Suite::new(manifest, self.machine.clone()))
+    }
+
+    fn suite(&self, manifest: &Path) -> Result<Suite, Report> {
+        self.load(manifest)
+    }
+
+    fn suite_of(&self, manifest: Manifest) -> Result<Suite, Report> {
+        Ok(Suite::new(manifest, self.machine.clone()))
+    }
+
+    fn examine(&self, suite: &Suite, interrupt: &Interrupt) -> Result<Examination, Report> {
+        let manifest = suite.manifest();
+        let queries = manifest.queries();
+        if queries.is_empty() {
+            return Ok(Examination::NothingToAsk);
+        }
+        let elsewhere = manifest.dependencies.iter().find(|(_, dependency)| {
+            dependency.protocol.is_database() && !matches!(dependency.provide, Provide::Embedded)
+                || matches!(dependency.provide, Provide::Container { .. })
+        });
+        if let Some((name, _)) = elsewhere {
+            return Ok(Examination::NotAsked(format!("`{name}` is not embedded")));
+        }
+        let refused = |error: &dyn std::fmt::Display| Ok(Examination::NotAsked(error.to_string()));
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build();
+        let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        let directory = tempfile::Builder::new().permissions(private).tempdir();
+        let (runtime, directory) = match (runtime, directory) {
+            (Ok(runtime), Ok(directory)) => (runtime, directory),
+            (Err(error), _) | (_, Err(error)) => return refused(&error),
+        };
+        let examined = runtime.block_on(async {
+            tokio::select! {
+                examined = suite.examine(directory.path().to_owned()) => Some(examined),
+                () = interrupt.raised() => None,
+            }
+        });
+        match examined {
+            None => Ok(Examination::Interrupted),
+            Some(Ok(())) => Ok(Examination::Asked(queries.len())),
+            Some(Err(EnvironmentError::Queries(error))) => Err((*error).into()),
+            Some(Err(error)) => refused(&error),
+        }
+    }
+
+    fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
+        let Machine {
+            ambient,
+            state_root,
+            ..
+        } = self.machine.clone();
+        let search = Search::from_variables(&ambient);
+        let watchdog = self.machine.watchdog();
+        let run = new_run_id();
+        let guard = RunGuard::begin(RunOptions {
+            run,
+            state_root,
+            ambient,
+            watchdog,
+        })?;
+        Ok((guard, search))
+    }
+
+    fn clean(&self, say: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+        let state_root = &self.machine.state_root;
+        let report = deployment::sweep(state_root).map_err(StepError::broken)?;
+        let mut problems = Vec::new();
+        for swept in report.swept {
+            say(&format!("run {}", swept.run));
+            for process in swept.killed {
+                say(&format!("  killed {process}"));
+            }
+            for path in swept.removed {
+                say(&format!("  removed {}", path.display()));
+            }
+            problems.extend(swept.problems);
+        }
+        for left in deployment::unrecorded(state_root, &self.machine.ambient) {
+            say(&left);
+        }
+        // A live run would only have to make them again.
+        if report.alive.is_empty() {
+            for base in postgres::usual_bases() {
+                match postgres::remove_templates(&base) {
+                    Ok(removed) => removed.iter().for_each(|path| {
+                        say(&format!("removed {}, a cached database", path.display()));
+                    }),
+                    Err(error) => problems.push(error.to_string()),
+                }
+            }
+        }
+        if problems.is_empty() {
+            return Ok(());
+        }
+        Err(StepError::broken(format!(
+            "not all could be removed: {}",
+            problems.join("; ")
+        )))
+    }
+}

@@ -1,0 +1,164 @@
+//! Compares an exploration with its accepted results.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_gherkin::{Exit, Shard};
+use serde::{Deserialize, Serialize};
+
+use super::effect::Strike;
+use super::mark::Mark;
+use super::point::{Plan, Point};
+use super::results::Outcome;
+use crate::accepted::{Accepted, Entry, Regression, Subject};
+
+/// How the accepted-results file classifies a point.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PointKind {
+    effect: Strike,
+    process: RoleName,
+    /// Whether a second fault follows. Pairs are sampled, so a run need not repeat one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pair: bool,
+}
+
+impl PointKind {
+    fn of(point: &Point) -> Self {
+        Self {
+            effect: point.strike,
+            process: point.class.boundary.process.clone(),
+            pair: point.then.is_some(),
+        }
+    }
+
+    /// Whether it has one of these effects and processes. An empty `processes` selects all.
+    pub fn is_selected(&self, effects: &[Strike], processes: &[RoleName]) -> bool {
+        effects.contains(&self.effect)
+            && (processes.is_empty() || processes.contains(&self.process))
+    }
+}
+
+impl Subject for PointKind {
+    type Mark = Mark;
+
+    const DEFAULT_FILE: &'static str = "rehearsal-explored.json";
+
+    fn regression(mark: Mark, accepted: Option<Mark>) -> Option<Exit> {
+        match mark {
+            Mark::Survived | Mark::Unreached => None,
+            // A harness error cannot be accepted, and is not a failure of the system.
+            Mark::Error => Some(Exit::Broken),
+            _ => (accepted != Some(mark)).then_some(Exit::Failed),
+        }
+    }
+}
+
+/// Converts outcomes to accepted results. Pairs are included only if they failed.
+pub fn found(outcomes: &[Outcome]) -> Accepted<PointKind> {
+    let listed = outcomes
+        .iter()
+        .filter(|outcome| outcome.point.then.is_none() || outcome.mark.is_failure());
+    let entry = |it: &Outcome| Entry::new(PointKind::of(&it.point), it.mark);
+    listed.map(|it| (it.point.key(), entry(it))).collect()
+}
+
+/// Lists worse results, points that no longer exist, and untried points of this shard.
+pub fn regressions(
+    accepted: &Accepted<PointKind>,
+    found: &Accepted<PointKind>,
+    plan: &Plan,
+    shard: Option<Shard>,
+) -> Vec<Regression> {
+    let planned: BTreeSet<String> = plan.points.iter().map(Point::key).collect();
+    let mut all = accepted.regressions(found, |name, kind| !kind.pair && !planned.contains(name));
+    for (_, point) in plan.share(shard) {
+        if point.then.is_none() && !found.results.contains_key(&point.key()) {
+            all.push(accepted.regression(Exit::Failed, &point.key(), "not tried"));
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::explore::{Boundary, Class};
+    use rehearsal_core::boundary::Side;
+
+    fn point(call: &str) -> Point {
+        let boundary = Boundary {
+            process: "worker".into(),
+            side: Side::Before,
+            call: call.to_owned(),
+            nth: 1,
+            message: Some("M1".into()),
+        };
+        Point {
+            class: Class {
+                boundary,
+                merged: Vec::new(),
+                is_idle: false,
+            },
+            strike: Strike::Kill,
+            every: false,
+            then: None,
+        }
+    }
+
+    fn list(points: &[(&Point, Mark)]) -> Accepted<PointKind> {
+        let entry = |&(it, mark): &(&Point, Mark)| (it.key(), Entry::new(PointKind::of(it), mark));
+        points.iter().map(entry).collect()
+    }
+
+    fn exits(accepted: &[(&Point, Mark)], found: &[(&Point, Mark)]) -> Vec<Exit> {
+        let all = regressions(&list(accepted), &list(found), &Plan::default(), None);
+        all.iter().map(|regression| regression.exit).collect()
+    }
+
+    #[test]
+    fn only_worse_results_are_regressions() {
+        let a = &point("a");
+        for (accepted, found, expected) in [
+            (Mark::Lost, Mark::Lost, &[][..]),
+            (Mark::Lost, Mark::Survived, &[]),
+            (Mark::Survived, Mark::Twice, &[Exit::Failed]),
+            (Mark::Error, Mark::Error, &[Exit::Broken]),
+        ] {
+            assert_eq!(exits(&[(a, accepted)], &[(a, found)]), expected);
+        }
+        assert_eq!(exits(&[], &[(a, Mark::Unproven)]), [Exit::Failed]);
+    }
+
+    #[test]
+    fn a_missing_point_is_a_regression_unless_it_is_a_pair() {
+        let single = point("SELECT ', and '");
+        assert_eq!(exits(&[(&single, Mark::Survived)], &[]), [Exit::Failed]);
+        let pair = Point {
+            then: Some(Box::new(point("b"))),
+            ..point("a")
+        };
+        assert_eq!(exits(&[(&pair, Mark::Lost)], &[]), []);
+    }
+
+    #[test]
+    fn points_are_selected_by_effect_and_process() {
+        let kind = PointKind::of(&point("a"));
+        assert!(kind.is_selected(&Strike::ALL, &[]));
+        assert!(kind.is_selected(&[Strike::Kill], &["worker".into()]));
+        assert!(!kind.is_selected(&[Strike::LostReply], &[]));
+        assert!(!kind.is_selected(&[Strike::Kill], &["worker-2".into()]));
+    }
+
+    #[test]
+    fn an_untried_point_is_a_regression_only_in_its_own_shard() {
+        let plan = Plan {
+            points: vec![point("a")],
+            ..Plan::default()
+        };
+        let (accepted, nothing) = (list(&[(&plan.points[0], Mark::Survived)]), list(&[]));
+        let shard = |number| Some(Shard { number, of: 2 });
+        assert_eq!(regressions(&accepted, &nothing, &plan, shard(2)), []);
+        assert_eq!(regressions(&accepted, &nothing, &plan, shard(1)).len(), 1);
+        assert_eq!(regressions(&nothing, &nothing, &plan, None).len(), 1);
+    }
+}

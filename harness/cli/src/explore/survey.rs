@@ -1,0 +1,161 @@
+//! What the rehearsals without faults tell about the habits of a system.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal::internal::durability::Mask;
+use rehearsal::internal::durability::{rows, values};
+use rehearsal_checker::history::Event;
+use rehearsal_core::ids::{CallId, Incarnation};
+use rehearsal_core::shape::Shape;
+use rehearsal_engine::rehearsal::Site;
+
+use super::trial::Trial;
+
+/// Calls by what they did to a queue, whatever its protocol.
+#[derive(Default)]
+pub(super) struct QueueCalls {
+    pub(super) receives: BTreeSet<CallId>,
+    pub(super) deletes: BTreeSet<CallId>,
+    releases: BTreeSet<CallId>,
+}
+
+impl QueueCalls {
+    pub(super) fn of(trial: &Trial) -> Self {
+        let mut calls = Self::default();
+        for entry in &trial.entries {
+            match entry.event {
+                Event::Delivered { call, .. } => _ = calls.receives.insert(call),
+                Event::Deleted { call, .. } => _ = calls.deletes.insert(call),
+                Event::VisibilityChanged {
+                    call, seconds: 0, ..
+                } => _ = calls.releases.insert(call),
+                _ => {}
+            }
+        }
+        calls
+    }
+
+    /// Whether a call ended a delivery.
+    pub(super) fn settles(&self, call: CallId) -> bool {
+        self.deletes.contains(&call) || self.releases.contains(&call)
+    }
+}
+
+/// How often each call for a message took effect, and how often for good.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Written {
+    made: BTreeMap<Shape, usize>,
+    durable: Vec<Shape>,
+    /// Durable calls, also those for no message.
+    by_anybody: BTreeSet<Shape>,
+}
+
+impl Written {
+    pub(super) fn of<'s>(sites: impl Iterator<Item = &'s Site>) -> Self {
+        let mut written = Self::default();
+        for site in sites.filter(|site| site.after.is_some()) {
+            if site.durable {
+                written.by_anybody.insert(site.shape.clone());
+            }
+            // What a start seeds is written again by every restart.
+            if !site.messages().is_empty() {
+                *written.made.entry(site.shape.clone()).or_default() += 1;
+                written
+                    .durable
+                    .extend(site.durable.then(|| site.shape.clone()));
+            }
+        }
+        written
+    }
+
+    fn commits(&self, table: &str) -> usize {
+        self.durable
+            .iter()
+            .filter(|shape| shape.writes_to(table))
+            .count()
+    }
+
+    pub(super) fn reaches(&self, table: &str) -> bool {
+        self.by_anybody.iter().any(|shape| shape.writes_to(table))
+    }
+
+    /// Whether one of the `usual` writes to a table was made again, and not just rolled back or
+    /// compensated by another statement.
+    pub(super) fn repeats(&self, usual: &Self, table: &str) -> bool {
+        let again = |(shape, times): (&Shape, _)| {
+            shape.writes_to(table) && self.made.get(shape) > Some(times)
+        };
+        self.commits(table) > usual.commits(table) && usual.made.iter().any(again)
+    }
+}
+
+/// When a process writes.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Starting,
+    Working,
+    Idle,
+}
+
+fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
+    let mut at_work: BTreeSet<&Incarnation> = BTreeSet::new();
+    let mut phases = BTreeSet::new();
+    for (index, site) in trial.survey.iter().enumerate() {
+        if site.named {
+            at_work.insert(&site.incarnation);
+        }
+        if site.durable && site.shape.writes_to(table) {
+            phases.insert(if index >= trial.first_quiet.calls && !site.named {
+                Phase::Idle
+            } else if at_work.contains(&site.incarnation) {
+                Phase::Working
+            } else {
+                Phase::Starting
+            });
+        }
+    }
+    phases
+}
+
+/// Tables that are written for messages although no row of them names one (a balance, a counter,
+/// the lines of an order): those that can be compared, and those that are bookkeeping too, which
+/// every restart changes. A start that leaves the very same rows each time only seeds them.
+pub(super) fn tables_of_work(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
+    let tables = trials[0].durable.tables.iter().filter(|table| {
+        trials.iter().all(|trial| {
+            phases(table, trial).contains(&Phase::Working)
+                && rows(&trial.durable, table, false).is_empty()
+        })
+    });
+    tables.cloned().partition(|table| {
+        let when: BTreeSet<Phase> = trials
+            .iter()
+            .flat_map(|trial| phases(table, trial))
+            .collect();
+        let [one, other] =
+            trials.map(|trial| Mask::Exact.lines(&values(&rows(&trial.durable, table, true))));
+        !when.contains(&Phase::Idle) && (!when.contains(&Phase::Starting) || one == other)
+    })
+}
+
+/// Whether nobody wrote anything between deleting a message and getting the next, timers
+/// aside: then nobody works on in silence under a fault either.
+pub(super) fn deletes_last(trial: &Trial) -> bool {
+    let QueueCalls {
+        receives, deletes, ..
+    } = QueueCalls::of(trial);
+    let idle = trial.survey.iter().skip(trial.first_quiet.calls);
+    let timers: BTreeSet<&Shape> = idle.map(|site| &site.shape).collect();
+    let mut done: BTreeSet<&Incarnation> = BTreeSet::new();
+    for site in &trial.survey {
+        let is_timer = !site.named && timers.contains(&site.shape);
+        if deletes.contains(&site.call) {
+            done.insert(&site.incarnation);
+        } else if receives.contains(&site.call) {
+            done.remove(&site.incarnation);
+        } else if site.durable && !is_timer && done.contains(&site.incarnation) {
+            return false;
+        }
+    }
+    !deletes.is_empty()
+}

@@ -1,0 +1,67 @@
+//! Tells whether a scenario and a manifest are still those that a result was found with.
+
+use std::collections::BTreeMap;
+
+use rehearsal_core::text::hex;
+use rehearsal_gherkin::Scenario;
+use sha2::{Digest as _, Sha256};
+
+/// A short digest of a scenario's name and steps; its place, comments and layout do not count.
+pub fn fingerprint(scenario: &Scenario) -> String {
+    let mut digest = Sha256::new();
+    let mut add = |text: &str| {
+        digest.update(text);
+        digest.update([0]);
+    };
+    add(&scenario.name);
+    for step in &scenario.steps {
+        add(&step.text);
+        let rows = step.table.iter().flat_map(|table| &table.rows);
+        rows.flatten().for_each(|cell| add(cell));
+        add(step.doc_string.as_ref().map_or("", |it| &it.content));
+    }
+    hex(&digest.finalize()[..4])
+}
+
+/// A short digest of what the text of a manifest says; comments, layout and the sections that no
+/// proof goes by do not count.
+pub fn of_manifest(text: &str) -> String {
+    let said = serde_yaml::from_str::<BTreeMap<String, serde_json::Value>>(text).map(|mut all| {
+        all.retain(|key, _| !["limits", "profiles", "explore"].contains(&key.as_str()));
+        format!("{:#}", serde_json::Value::from_iter(all))
+    });
+    hex(&Sha256::digest(said.as_deref().unwrap_or(text))[..4])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rehearsal_gherkin::{FeatureText, read};
+
+    fn of(steps: &str) -> String {
+        let text = format!("Feature: f\n  Scenario: s\n{steps}");
+        fingerprint(
+            &read(&FeatureText::new("a.feature", &text))
+                .unwrap()
+                .scenarios[0],
+        )
+    }
+
+    #[test]
+    fn what_a_manifest_says_counts_and_its_comments_and_limits_do_not() {
+        let known = of_manifest("name: shop\nterminal: { done: { stage: a } }\n");
+        let same = "# why\nterminal:\n  done: { stage: a }\nname: shop\nlimits: { step: 1s }\n";
+        assert_eq!(known, of_manifest(same));
+        assert_ne!(
+            known,
+            of_manifest("name: shop\nterminal: { done: { stage: b } }\n")
+        );
+    }
+
+    #[test]
+    fn a_figure_counts_and_the_layout_does_not() {
+        let known = of("    Then they are\n      | done | 1 |\n");
+        assert_eq!(known, of("\n  # why\n  Then they are\n  | done   | 1 |\n"));
+        assert_ne!(known, of("    Then they are\n      | done | 2 |\n"));
+    }
+}

@@ -1,0 +1,123 @@
+//! What a manifest names, and neither a scenario uses nor the manifest itself.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rehearsal_core::ids::StageName;
+use rehearsal_gherkin::{Compiled, Scenario};
+use rehearsal_manifest::{Manifest, Observation};
+
+/// Kinds of names that scenarios use.
+const KINDS: [(&str, &str); 7] = [
+    ("stage", "these stages"),
+    ("observation", "these observations"),
+    ("setting", "these settings"),
+    ("kind", "these kinds of content"),
+    ("total", "these totals"),
+    ("end", "these ends"),
+    ("command", "these commands"),
+];
+
+/// What a manifest names and no scenario uses, by kind.
+pub fn unused<W>(
+    manifest: &Manifest,
+    scenarios: &[Arc<Scenario>],
+    vocabulary: &Compiled<W>,
+) -> Vec<(String, Vec<String>)> {
+    let mut used: BTreeSet<(&str, &str)> = BTreeSet::new();
+    let mut cells: BTreeSet<&str> = BTreeSet::new();
+    for step in scenarios.iter().flat_map(|scenario| &scenario.steps) {
+        used.extend(vocabulary.names_in(step));
+        let rows = step.table.iter().flat_map(|table| &table.rows);
+        cells.extend(rows.flatten().map(String::as_str));
+    }
+    let in_manifest = of_manifest(manifest, &used);
+    let mut unused = Vec::new();
+    for (kind, words) in KINDS {
+        let all = vocabulary.names().find(|(name, _)| *name == kind);
+        let names = all.into_iter().flat_map(|(_, names)| names);
+        let names: Vec<String> = names
+            .filter(|name| {
+                let by_manifest = in_manifest.contains(&(kind, name.as_str()));
+                // What messages carry where nothing else is said.
+                let usual = manifest.messages.kinds.keys().next() == Some(*name);
+                let somewhere = used.contains(&(kind, name.as_str()))
+                    || cells.iter().any(|cell| cell.contains(name.as_str()));
+                !(somewhere || by_manifest || kind == "kind" && usual)
+            })
+            .cloned()
+            .collect();
+        if !names.is_empty() {
+            unused.push((words.to_owned(), names));
+        }
+    }
+    let labels: Vec<String> = manifest
+        .totals
+        .iter()
+        .flat_map(|(total, described)| {
+            let labels = described.labels.iter();
+            labels.map(move |label| format!("{total} ({label})"))
+        })
+        .filter(|label| !cells.iter().any(|cell| cell.contains(label.as_str())))
+        .collect();
+    if !labels.is_empty() {
+        unused.push(("these labels".to_owned(), labels));
+    }
+    unused
+}
+
+/// What the manifest itself needs: stages, observations and totals that are judged without
+/// being asked, and commands that observations in use run.
+fn of_manifest<'m>(
+    manifest: &'m Manifest,
+    used: &BTreeSet<(&'m str, &'m str)>,
+) -> BTreeSet<(&'static str, &'m str)> {
+    let stages = stages_of(manifest).map(|stage| ("stage", stage));
+    let exhausted = manifest.attempts.iter();
+    let exhausted = exhausted.filter_map(|attempts| attempts.exhausted.as_ref());
+    let observations: BTreeSet<&str> = exhausted
+        .flat_map(|one| [&one.counted, &one.content, &one.last_stage])
+        .flatten()
+        .map(String::as_str)
+        .collect();
+    let totals = manifest.totals.iter();
+    let always = totals.filter(|(_, total)| total.always.is_some());
+    let commands = manifest.observations.iter().filter(|(name, _)| {
+        observations.contains(name.as_str()) || used.contains(&("observation", name.as_str()))
+    });
+    let commands = commands.filter_map(|(_, observation)| match observation {
+        Observation::Operator { command, .. } => Some(("command", command.as_str())),
+        _ => None,
+    });
+    stages
+        .chain(commands)
+        .chain(observations.iter().map(|name| ("observation", *name)))
+        .chain(always.map(|(name, _)| ("total", name.as_str())))
+        .collect()
+}
+
+/// Stages that the manifest itself needs.
+fn stages_of(manifest: &Manifest) -> impl Iterator<Item = &str> {
+    let ends = manifest.terminal.values().map(|end| &end.stage);
+    let totals = manifest
+        .totals
+        .values()
+        .filter_map(|total| total.witness.as_ref());
+    let counted = totals.flat_map(|witness| witness.add.iter().chain(&witness.subtract));
+    let ordered = manifest
+        .order
+        .iter()
+        .flat_map(|order| [&order.stage, &order.after]);
+    let consumption = manifest.consumption.iter().flat_map(|consumption| {
+        let turns = consumption.paused.iter().chain(&consumption.stopped);
+        turns.chain(&consumption.resumed)
+    });
+    let stages = ends
+        .chain(counted)
+        .chain(consumption)
+        .chain(ordered)
+        .chain(&manifest.replay)
+        .chain(&manifest.resting)
+        .chain(manifest.messages.submit.durable());
+    stages.map(StageName::as_str)
+}

@@ -1,0 +1,272 @@
+//! Calls that misbehave as if the system were broken: chosen from what it was seen to do in
+//! a rehearsal without faults, one for each call site and kind. No program is built anew.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
+use std::sync::Arc;
+
+use rehearsal_checker::history::{Entry, Event};
+use rehearsal_core::ids::{CallId, RoleName, StageName};
+use rehearsal_core::shape::Shape;
+use rehearsal_gherkin::{FeatureText, Scenario, StepText, read};
+use rehearsal_manifest::protocol::Misdeed;
+use rehearsal_manifest::{Manifest, OPERATOR};
+
+use super::variant::{Variant, VariantKind};
+
+/// The feature that shows what a system does when nothing goes wrong.
+pub(super) const PLAIN: &str = "\
+Feature: wire
+
+  Scenario: nothing goes wrong
+    Given the messages M1 to M3
+    When all messages are submitted
+    Then everything is quiet
+";
+
+/// The scenario of [`PLAIN`].
+pub(super) fn plain() -> Arc<Scenario> {
+    let feature = read(&FeatureText::new("wire.feature", PLAIN));
+    let scenario = feature.ok().and_then(|it| it.scenarios.into_iter().next());
+    scenario.expect("the plain feature has a scenario")
+}
+
+/// All scenarios by their places, those first that are likeliest to see a misdeed: whose steps
+/// have one of these words, and among them the shortest.
+fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
+    let has_one = |step: &StepText| step.text.split(' ').any(|word| words.contains(&word));
+    let mut places: Vec<usize> = (0..scenarios.len()).collect();
+    places.sort_by_cached_key(|place| {
+        let steps = &scenarios[*place].steps;
+        (!steps.iter().any(has_one), steps.len())
+    });
+    places
+}
+
+/// How a call misbehaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Phrase {
+    /// What a step says of it, up to the call.
+    phrase: &'static str,
+    /// What it means, before the call.
+    what: &'static str,
+}
+
+const AT_ONCE: Phrase = Phrase {
+    phrase: "is heard twice at",
+    what: "repeats at once",
+};
+const LATER: Phrase = Phrase {
+    phrase: "is heard again 2s after",
+    what: "repeats two seconds later",
+};
+const PRETENCE: Phrase = Phrase {
+    phrase: "is told falsely that all is done at",
+    what: "goes on as if done, and never makes,",
+};
+const ALTERED: Phrase = Phrase {
+    phrase: "gets one letter wrong at",
+    what: "alters a byte of",
+};
+const HIDDEN: Phrase = Phrase {
+    phrase: "hides too long at",
+    what: "hides for twelve hours with",
+};
+const EARLY: Phrase = Phrase {
+    phrase: "is answered 1s before",
+    what: "goes on a second before it is durable, at",
+};
+const ASKS_ON: Phrase = Phrase {
+    phrase: "goes on to ask at",
+    what: "asks in a pause and after SIGTERM with",
+};
+
+/// Where calls are made, and what is known of them.
+type Sites = BTreeMap<(RoleName, Shape), Site>;
+
+#[derive(Clone, Debug, Default)]
+struct Site {
+    /// Some call of it was about a message.
+    carries: bool,
+    /// The stages that are passed at it.
+    stages: BTreeSet<StageName>,
+    /// Its transaction makes an end, or an accepted job, durable.
+    promises: bool,
+}
+
+/// One variant for each call site and misdeed. The plain scenario stands behind all others.
+pub(super) fn wire(
+    manifest: &Manifest,
+    entries: &[Entry],
+    scenarios: &[Arc<Scenario>],
+) -> Vec<Variant> {
+    let mut variants = Vec::new();
+    for ((role, shape), site) in sites(manifest, entries) {
+        for misdeed in misdeeds(manifest, &shape, &site) {
+            let Phrase { phrase, what } = misdeed;
+            let given = format!(
+                "the {role} {phrase} \"{shape}\" of any message every time, if it gets there"
+            );
+            // Without faults nobody is told to end, and nothing pauses.
+            let is_plain = misdeed != ASKS_ON;
+            let words = match misdeed {
+                ASKS_ON => vec!["stop", "pause"],
+                // What is hidden shows once its owner is gone.
+                HIDDEN => vec!["killed", "died"],
+                _ => site.stages.iter().map(StageName::as_str).collect(),
+            };
+            variants.push(Variant {
+                kind: VariantKind::Wire,
+                name: format!("the {role} {what} {shape}"),
+                what: given.clone(),
+                given: vec![given],
+                changes: vec![format!("{role} {shape}")],
+                left_out: Vec::new(),
+                meant: is_plain.then_some(scenarios.len()).into_iter().collect(),
+                others: likeliest_first(scenarios, &words),
+                needs_text: misdeed == ALTERED,
+                made: None,
+            });
+        }
+    }
+    variants
+}
+
+fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
+    let mut sites = Sites::new();
+    let mut calls: HashMap<CallId, (RoleName, Shape)> = HashMap::new();
+    let accepted = manifest.messages.submit.durable();
+    let ends: BTreeSet<&StageName> = manifest.terminal.values().map(|one| &one.stage).collect();
+    for entry in entries {
+        match &entry.event {
+            Event::Called {
+                call,
+                author,
+                shape: Some(shape),
+                messages,
+                ..
+            } => {
+                let by = author.incarnation();
+                if let Some(by) = by.filter(|by| by.role.as_str() != OPERATOR) {
+                    let site = (by.role.clone(), (**shape).clone());
+                    sites.entry(site.clone()).or_default().carries |= !messages.is_empty();
+                    calls.insert(*call, site);
+                }
+            }
+            Event::Stage { stage, call, .. } => {
+                let site = calls.get(call).and_then(|of| sites.get_mut(of));
+                if let Some(site) = site {
+                    site.promises |= ends.contains(stage) || Some(stage) == accepted;
+                    site.stages.insert(stage.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+    sites
+}
+
+/// What can be done to such a call that breaks a right system.
+fn misdeeds(manifest: &Manifest, shape: &Shape, site: &Site) -> Vec<Phrase> {
+    let dependency = manifest.dependencies.get(&shape.dependency);
+    let possible = dependency.map_or(&[][..], |one| one.protocol.misdeeds(&shape.asked));
+    let told = possible.iter().filter_map(|misdeed| {
+        Some(match misdeed {
+            Misdeed::Twice => AT_ONCE,
+            Misdeed::Later => LATER,
+            Misdeed::Pretence => PRETENCE,
+            Misdeed::Altered if site.carries => ALTERED,
+            Misdeed::Hidden => HIDDEN,
+            Misdeed::AsksOn => ASKS_ON,
+            Misdeed::Early if site.promises => EARLY,
+            Misdeed::Early | Misdeed::Altered => return None,
+        })
+    });
+    told.collect()
+}
+
+/// Whether each fault of a try took place, in the order in which they were set up: the
+/// misdeeds come before all faults of the scenario.
+pub(super) fn landed(history: Option<&Path>) -> Vec<bool> {
+    let entries = history.and_then(entries).unwrap_or_default();
+    let events = || entries.iter().map(|entry| &entry.event);
+    let armed = events().filter_map(|event| match event {
+        Event::Armed { fault, .. } => Some(fault),
+        _ => None,
+    });
+    let landed =
+        |armed| events().any(|it| matches!(it, Event::Landed { fault, .. } if fault == armed));
+    armed.map(landed).collect()
+}
+
+/// The entries of a history.
+pub(super) fn entries(history: &Path) -> Option<Vec<Entry>> {
+    rehearsal_checker::history::read(history).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rehearsal_checker::judge::story::{MANIFEST, Story, packer};
+    use rehearsal_core::shape::Asked;
+
+    fn asked(asked: Asked) -> Shape {
+        Shape {
+            dependency: "database".into(),
+            asked,
+        }
+    }
+
+    fn phrases(shape: &Shape, promises: bool) -> Vec<&'static str> {
+        let site = Site {
+            promises,
+            carries: true,
+            ..Site::default()
+        };
+        let misdeeds = misdeeds(&MANIFEST, shape, &site);
+        misdeeds.into_iter().map(|one| one.phrase).collect()
+    }
+
+    #[test]
+    fn what_makes_a_promise_durable_is_also_answered_too_early() {
+        let commit = asked(Asked::Commit("insert into parcels".to_owned()));
+        assert_eq!(
+            phrases(&commit, true),
+            [PRETENCE.phrase, EARLY.phrase],
+            "an end is told before it is durable"
+        );
+        assert_eq!(phrases(&commit, false), [PRETENCE.phrase]);
+        assert!(phrases(&asked(Asked::Commit(String::new())), true).is_empty());
+        let insert = asked(Asked::Statements("insert into parcels".to_owned()));
+        assert_eq!(phrases(&insert, true), [PRETENCE.phrase, ALTERED.phrase]);
+        let select = asked(Asked::Statements("select from parcels".to_owned()));
+        assert!(phrases(&select, true).is_empty());
+    }
+
+    #[test]
+    fn scenarios_that_speak_of_a_call_come_first_and_of_those_the_shortest() {
+        let text = "Feature: f\n  Scenario: a\n    When M1 is tried\n  \
+                    Scenario: b\n    When M1 is shipped\n    And so on\n    And on\n  \
+                    Scenario: c\n    When M1 is shipped\n    And so on\n";
+        let scenarios = read(&FeatureText::new("a.feature", text))
+            .unwrap()
+            .scenarios;
+        assert_eq!(likeliest_first(&scenarios, &["shipped"]), [2, 1, 0]);
+    }
+
+    #[test]
+    fn each_call_site_has_its_misdeeds_once() {
+        let story = Story::new()
+            .called(&packer(1), "DeleteMessage orders")
+            .called(&packer(1), "DeleteMessage orders")
+            .called(&packer(1), "GetQueueUrl orders");
+        let variants = wire(&MANIFEST, &story.entries(), &[plain(), plain()]);
+        let names: Vec<&str> = variants.iter().map(|one| one.name.as_str()).collect();
+        assert_eq!(
+            names,
+            ["the packer goes on as if done, and never makes, DeleteMessage orders"]
+        );
+        assert_eq!(variants[0].meant, [2]);
+        assert!(variants[0].given[0].ends_with("of any message every time, if it gets there"));
+    }
+}

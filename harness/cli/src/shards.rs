@@ -1,0 +1,188 @@
+//! `shard.json` identifies a shard, so that `rehearse merge` can check that shards belong together.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use rehearsal_core::text::hex;
+use rehearsal_gherkin::Shard;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::accepted::{FileError, read_json, write_json};
+
+const FILE: &str = "shard.json";
+
+/// A command that can be sharded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Command {
+    Run,
+    Explore,
+    Prove,
+}
+
+/// The contents of `shard.json`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShardFile {
+    command: Command,
+    system: String,
+    /// A digest of the work that is divided among all shards.
+    work: String,
+    shard: Shard,
+}
+
+/// Shards cannot be merged.
+#[derive(Debug, thiserror::Error, miette::Diagnostic)]
+pub enum MergeError {
+    #[error(transparent)]
+    #[diagnostic(help("name the directories of sharded runs, or their names under `--reports`"))]
+    Unreadable(#[from] FileError),
+    #[error("{} and {} are not shards of the same run: they differ in {difference}", .first.display(), .second.display())]
+    #[diagnostic(help("run all shards on the same commit with the same options"))]
+    Foreign {
+        first: PathBuf,
+        second: PathBuf,
+        difference: &'static str,
+    },
+    #[error("{} and {} are both shard {number}", .first.display(), .second.display())]
+    #[diagnostic(help("name each shard once; of a resumed shard, name only the last run"))]
+    Duplicate {
+        first: PathBuf,
+        second: PathBuf,
+        number: usize,
+    },
+    #[error("shard {number}/{of} is missing")]
+    Missing { number: usize, of: usize },
+}
+
+impl ShardFile {
+    /// Describes a shard of `work`, which lists the items of all shards. A run without `--shard`
+    /// is shard 1/1.
+    pub fn new(
+        command: Command,
+        system: &str,
+        shard: Option<Shard>,
+        work: impl IntoIterator<Item = String>,
+    ) -> Self {
+        let work: Vec<String> = work.into_iter().collect();
+        Self {
+            command,
+            system: system.to_owned(),
+            work: hex(&Sha256::digest(work.join("\0"))[..8]),
+            shard: shard.unwrap_or(Shard { number: 1, of: 1 }),
+        }
+    }
+
+    /// Writes the file into a run's directory.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn write(&self, directory: &Path) -> Result<(), FileError> {
+        write_json(&directory.join(FILE), self)
+    }
+
+    fn difference(&self, other: &Self) -> Option<&'static str> {
+        let same = [
+            (self.command == other.command, "the command"),
+            (self.system == other.system, "the system"),
+            (self.shard.of == other.shard.of, "the number of shards"),
+            (
+                self.work == other.work,
+                "their scenarios, points or variants",
+            ),
+        ];
+        same.into_iter().find(|(same, _)| !same).map(|(_, it)| it)
+    }
+}
+
+/// Distinct shards of one run.
+#[derive(Debug)]
+pub struct Shards {
+    first: ShardFile,
+    directories: BTreeMap<usize, PathBuf>,
+}
+
+impl Shards {
+    /// Reads the shards in these run directories.
+    ///
+    /// # Errors
+    /// If one is unreadable, belongs to another run, or is a duplicate.
+    pub fn read(runs: &[PathBuf]) -> Result<Self, MergeError> {
+        let none = MergeError::Missing { number: 1, of: 1 };
+        let first: ShardFile = read_json(&runs.first().ok_or(none)?.join(FILE))?;
+        let mut directories = BTreeMap::new();
+        for run in runs {
+            let file: ShardFile = read_json(&run.join(FILE))?;
+            if let Some(difference) = first.difference(&file) {
+                return Err(MergeError::Foreign {
+                    first: runs[0].clone(),
+                    second: run.clone(),
+                    difference,
+                });
+            }
+            if let Some(first) = directories.insert(file.shard.number, run.clone()) {
+                return Err(MergeError::Duplicate {
+                    first,
+                    second: run.clone(),
+                    number: file.shard.number,
+                });
+            }
+        }
+        Ok(Self { first, directories })
+    }
+
+    /// The command that produced the shards.
+    pub fn command(&self) -> Command {
+        self.first.command
+    }
+
+    /// The run directories in shard order. There is at least one.
+    pub fn directories(&self) -> Vec<&Path> {
+        self.directories.values().map(PathBuf::as_path).collect()
+    }
+
+    /// Checks that all shards are present.
+    ///
+    /// # Errors
+    /// Names the first missing shard.
+    pub fn check_complete(&self) -> Result<(), MergeError> {
+        let of = self.first.shard.of;
+        let missing = (1..=of).find(|number| !self.directories.contains_key(number));
+        missing.map_or(Ok(()), |number| Err(MergeError::Missing { number, of }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shard(command: Command, system: &str, shard: &str, work: &str) -> ShardFile {
+        ShardFile::new(command, system, shard.parse().ok(), [work.to_owned()])
+    }
+
+    fn with_first_of_two(other: &ShardFile) -> Result<(), MergeError> {
+        let root = tempfile::tempdir().unwrap();
+        let runs = ["a", "b"].map(|name| root.path().join(name));
+        shard(Command::Run, "shop", "1/2", "w").write(&runs[0])?;
+        other.write(&runs[1])?;
+        let half = Shards::read(&runs[..1])?.check_complete();
+        assert!(matches!(half, Err(MergeError::Missing { number: 2, .. })));
+        Shards::read(&runs)?.check_complete()
+    }
+
+    #[test]
+    fn missing_duplicate_and_foreign_shards_are_rejected() {
+        with_first_of_two(&shard(Command::Run, "shop", "2/2", "w")).unwrap();
+        let twice = with_first_of_two(&shard(Command::Run, "shop", "1/2", "w"));
+        assert!(matches!(twice, Err(MergeError::Duplicate { .. })));
+        for foreign in [
+            shard(Command::Prove, "shop", "2/2", "w"),
+            shard(Command::Run, "desk", "2/2", "w"),
+            shard(Command::Run, "shop", "2/3", "w"),
+            shard(Command::Run, "shop", "2/2", "other"),
+        ] {
+            let result = with_first_of_two(&foreign);
+            assert!(matches!(result, Err(MergeError::Foreign { .. })));
+        }
+    }
+}

@@ -1,0 +1,44 @@
+# yaml-language-server: $schema=../../../../../docs/manifest.schema.json
+version: 1
+name: uuid-ids
+
+dependencies:
+  database: { protocol: postgres, provide: embedded }
+  queue: { protocol: sqs, provide: embedded, queues: { jobs: {} } }
+
+prepare:
+  - command: [python3, app.py, migrate]
+    environment: { DATABASE_URL: "${database.url}" }
+
+settings:
+  variant: { default: mended, doc: broken or mended. }
+
+processes:
+  worker:
+    command: [python3, app.py, worker]
+    consumes: queue/jobs
+    environment:
+      DATABASE_URL: ${database.url}
+      QUEUE_ENDPOINT: ${queue.url}
+      QUEUE_URL: ${queue.jobs.url}
+      VARIANT: ${setting.variant}
+    ready_within: 60s
+
+messages:
+  submit: { queue: queue/jobs, body: { id: "${message.uuid}" } }
+  recognise:
+    queue: [{ body: $.id }]
+    database: any-bind
+
+stages:
+  inserted: { process: worker, after: { dependency: database, transaction: insert into parcels } }
+
+totals:
+  packed:
+    witness: { add: [inserted] }
+    claim: { dependency: database, query: select count(*) from parcels }
+
+terminal:
+  packed: { stage: inserted }
+
+limits: { step: 90s, scenario: 3m, quiet: 30s }

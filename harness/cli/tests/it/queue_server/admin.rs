@@ -1,0 +1,103 @@
+//! What the harness may ask and no SQS offers.
+
+use rehearsal_sqs_server::QueueServer;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::client::{counts, queue, sdk, server};
+
+async fn get<T: DeserializeOwned>(server: &QueueServer, place: &str) -> T {
+    let url = format!("{}/_rehearsal/{place}", server.endpoint());
+    reqwest::get(url).await.unwrap().json().await.unwrap()
+}
+
+async fn post(server: &QueueServer, place: &str, request: &impl Serialize) -> reqwest::Response {
+    let url = format!("{}/_rehearsal/{place}", server.endpoint());
+    let client = reqwest::Client::new();
+    client.post(url).json(request).send().await.unwrap()
+}
+
+#[tokio::test]
+async fn an_expired_receipt_wakes_a_long_poll() {
+    let server = server().await;
+    let client = sdk(&server.endpoint());
+    let url = queue(&client, "jobs").await;
+    let send = client.send_message().queue_url(&url).message_body("x");
+    send.send().await.unwrap();
+    let receive = client.receive_message().queue_url(&url);
+    let first = receive.send().await.unwrap().messages.unwrap().remove(0);
+    let poll = client
+        .receive_message()
+        .queue_url(&url)
+        .wait_time_seconds(20)
+        .send();
+    let poll = tokio::spawn(poll);
+    let handle = first.receipt_handle.unwrap();
+    let expire = || {
+        let change = client.change_message_visibility().queue_url(&url);
+        change.receipt_handle(&handle).visibility_timeout(0).send()
+    };
+    expire().await.unwrap();
+    let second = tokio::time::timeout(super::client::NEVER, poll).await;
+    let second = second.expect("the poll goes on").unwrap().unwrap();
+    assert_eq!(second.messages()[0].message_id, first.message_id);
+    // The later delivery is left alone.
+    expire().await.unwrap_err();
+    assert_eq!(counts(&client, &url).await, (0, 1, 0));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_wrong_request_says_what_is_wrong() {
+    let server = server().await;
+    for (place, request, status) in [
+        ("due", serde_json::json!({ "message_id": "x" }), 400),
+        ("release", serde_json::json!({ "queues": "x" }), 400),
+        ("release", serde_json::json!({ "queue": "none" }), 404),
+        (
+            "forget",
+            serde_json::json!({ "message_id": uuid::Uuid::nil() }),
+            404,
+        ),
+        ("nonsense", serde_json::json!({}), 404),
+    ] {
+        let response = post(&server, place, &request).await;
+        assert_eq!(response.status(), status, "{place} {request}");
+        let body: serde_json::Value = response.json().await.unwrap();
+        assert!(!body["error"].as_str().unwrap().is_empty());
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn callers_are_told_by_queue_and_without_the_harness_itself() {
+    use aws_sdk_sqs::config::AppName;
+    use rehearsal_sqs_server::OWN_APPLICATION;
+    use rehearsal_sqs_server::admin::Ports;
+
+    let server = server().await;
+    let stranger = sdk(&server.endpoint());
+    let own = stranger.config().to_builder();
+    let own = own.app_name(AppName::new(OWN_APPLICATION).unwrap()).build();
+    let own = aws_sdk_sqs::Client::from_conf(own);
+    let (seen, unseen) = (queue(&own, "seen").await, queue(&own, "unseen").await);
+    for url in [&seen, &unseen] {
+        own.send_message()
+            .queue_url(url)
+            .message_body("x")
+            .send()
+            .await
+            .unwrap();
+    }
+    stranger
+        .receive_message()
+        .queue_url(&seen)
+        .send()
+        .await
+        .unwrap();
+    let of_seen: Ports = get(&server, "callers?queue=seen").await;
+    assert_eq!(of_seen.ports.len(), 1);
+    let of_unseen: Ports = get(&server, "callers?queue=unseen").await;
+    assert!(of_unseen.ports.is_empty(), "{of_unseen:?}");
+    server.stop().await;
+}

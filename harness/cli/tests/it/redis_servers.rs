@@ -1,0 +1,126 @@
+//! Redis as the harness provides it (embedded, in a container, somebody else's), and its tap
+//! before a published client.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use crate::foreign::run;
+use crate::needs;
+use crate::python::said;
+use crate::redis_systems::REDIS;
+
+/// It has to be escaped in a URL.
+const PASSWORD: &str = "s3c/r@t";
+
+/// A server that is not the harness's.
+struct Server {
+    child: Child,
+    port: u16,
+    _home: TempDir,
+}
+
+impl Server {
+    fn start() -> Self {
+        let home = TempDir::new().unwrap();
+        let port = rehearsal_process::free_port().unwrap();
+        let child = Command::new("redis-server")
+            .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
+            .args(["--save", "", "--requirepass", PASSWORD])
+            .current_dir(home.path())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut server = Self {
+            child,
+            port,
+            _home: home,
+        };
+        while TcpStream::connect(("127.0.0.1", port)).is_err() {
+            assert_eq!(server.child.try_wait().unwrap(), None);
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        server
+    }
+
+    fn url(&self) -> String {
+        format!("redis://:s3c%2Fr%40t@127.0.0.1:{}", self.port)
+    }
+
+    fn ask(&self, words: &[&str]) -> String {
+        let asked = Command::new("redis-cli")
+            .args(["-p", &self.port.to_string()])
+            .args(words)
+            .env("REDISCLI_AUTH", PASSWORD)
+            .output();
+        said(&asked.unwrap())
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn all_pass(case: &str, altered: &[(&str, &str)]) {
+    for scenario in run(&REDIS, case, altered).unwrap_or_default() {
+        assert_eq!(scenario["verdict"], "passed", "{scenario}");
+    }
+}
+
+#[test]
+fn an_embedded_server_freezes_dies_and_keeps_what_it_acknowledged() {
+    if needs::redis() {
+        all_pass("ill-server", &[]);
+    }
+}
+
+#[test]
+fn a_server_in_a_container_freezes_dies_and_keeps_what_it_acknowledged() {
+    if !needs::redis() || !needs::docker() {
+        return;
+    }
+    let image = "rehearsal/redis:1";
+    let known = Command::new("docker")
+        .args(["image", "inspect", image])
+        .output();
+    if !known.unwrap().status.success() {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docker/build");
+        let built = Command::new(script).arg("redis").output().unwrap();
+        assert!(built.status.success(), "{}", said(&built));
+    }
+    let provide = format!("provide: container\n    image: {image}");
+    all_pass("ill-server", &[("provide: embedded", &provide)]);
+}
+
+#[test]
+fn of_an_external_server_only_an_empty_database_is_used_and_emptied() {
+    if !needs::redis() {
+        return;
+    }
+    let server = Server::start();
+    server.ask(&["RPUSH", "jobs", "theirs"]);
+    let provide = format!("provide: external\n    url: {}", server.url());
+    let scenarios = run(&REDIS, "scripted", &[("provide: embedded", &provide)]);
+    for scenario in scenarios.unwrap_or_default() {
+        let is_broken = scenario["name"].as_str().unwrap().contains("broken");
+        let wanted = if is_broken { "failed" } else { "passed" };
+        assert_eq!(scenario["verdict"], wanted, "{scenario}");
+    }
+    assert_eq!(server.ask(&["LRANGE", "jobs", "0", "-1"]), "theirs\n");
+    let databases = server.ask(&["INFO", "keyspace"]);
+    assert_eq!(databases.matches(":keys=").count(), 1, "{databases}");
+}
+
+#[test]
+fn a_published_client_is_answered_through_a_tap_as_by_a_server() {
+    if needs::redis() {
+        let server = Server::start();
+        all_pass("conformance", &[("UNTAPPED_URL", &server.url())]);
+    }
+}

@@ -1,0 +1,173 @@
+//! A client and a dependency made of plain sockets, and what a recorder heard of HTTP.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rehearsal_core::boundary::Side;
+use rehearsal_core::ids::{Author, Incarnation};
+use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::tap::{Call, Director, Gate, Recorder, TapContext, Told};
+use rehearsal_proxy::tls::Tls;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+/// How long a test waits for what must come before it counts as hanging.
+const HANG: Duration = Duration::from_secs(30);
+
+pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
+    tokio::time::timeout(HANG, future)
+        .await
+        .expect("this must not hang")
+}
+
+pub(crate) trait HeardOfHttp {
+    fn requests(&self) -> Vec<HttpRequest>;
+    fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)>;
+    fn misannouncements(&self) -> Vec<String>;
+}
+
+impl HeardOfHttp for Recorder {
+    fn requests(&self) -> Vec<HttpRequest> {
+        let request = |call: &Arc<Call>| call.request.get::<HttpRequest>().unwrap().clone();
+        self.calls().iter().map(request).collect()
+    }
+
+    fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)> {
+        self.picked(|told| match told {
+            Told::Streamed(side, len, sha256, whole) => Some((side, len, sha256, whole)),
+            _ => None,
+        })
+    }
+
+    fn misannouncements(&self) -> Vec<String> {
+        self.picked(|told| match told {
+            Told::Misannounced(reason) => Some(reason),
+            _ => None,
+        })
+    }
+}
+
+pub(crate) fn author() -> Author {
+    Author::Process(Incarnation {
+        role: "worker".into(),
+        instance: 1,
+        start: 1,
+    })
+}
+
+pub(crate) fn context(upstream: SocketAddr, director: &Arc<Recorder>) -> TapContext {
+    let director: Arc<dyn Director> = director.clone();
+    TapContext {
+        author: author(),
+        dependency: "service".into(),
+        upstream,
+        near_side: std::net::Ipv4Addr::LOCALHOST.into(),
+        director,
+        gate: Arc::new(Gate::new()),
+        tls: Tls::default(),
+    }
+}
+
+/// A dependency that a test plays by hand.
+pub(crate) struct Dependency {
+    listener: TcpListener,
+}
+
+impl Dependency {
+    pub(crate) async fn start() -> Self {
+        Self {
+            listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap(),
+        }
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.listener.local_addr().unwrap()
+    }
+
+    pub(crate) async fn accept(&self) -> Peer {
+        Peer {
+            stream: soon(self.listener.accept()).await.unwrap().0,
+        }
+    }
+
+    /// Whether nobody has connected since the last accept.
+    pub(crate) fn untouched(&self) -> bool {
+        futures::FutureExt::now_or_never(self.listener.accept()).is_none()
+    }
+}
+
+/// One end of a plain connection.
+pub(crate) struct Peer {
+    pub(crate) stream: TcpStream,
+}
+
+impl Peer {
+    pub(crate) async fn connect(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).await.unwrap();
+        stream.set_nodelay(true).unwrap();
+        Self { stream }
+    }
+
+    pub(crate) async fn send(&mut self, bytes: impl AsRef<[u8]>) {
+        soon(self.stream.write_all(bytes.as_ref())).await.unwrap();
+    }
+
+    /// Reads until what was read ends with `end`.
+    pub(crate) async fn read_to(&mut self, end: &str) -> String {
+        let mut read = Vec::new();
+        while !read.ends_with(end.as_bytes()) {
+            match soon(self.stream.read_u8()).await {
+                Ok(byte) => read.push(byte),
+                Err(error) => {
+                    panic!("{error} after {:?}", String::from_utf8_lossy(&read));
+                }
+            }
+        }
+        String::from_utf8(read).unwrap()
+    }
+
+    /// Reads a message with a content-length: its head and its body.
+    pub(crate) async fn message(&mut self) -> (String, Vec<u8>) {
+        let head = self.read_to("\r\n\r\n").await;
+        let length = head
+            .lines()
+            .find_map(|line| {
+                line.to_ascii_lowercase()
+                    .strip_prefix("content-length: ")?
+                    .parse()
+                    .ok()
+            })
+            .unwrap_or(0);
+        let mut body = vec![0; length];
+        soon(self.stream.read_exact(&mut body)).await.unwrap();
+        (head, body)
+    }
+
+    /// Everything up to the end of the connection, or the error that ends it.
+    pub(crate) async fn rest(&mut self) -> std::io::Result<Vec<u8>> {
+        let mut rest = Vec::new();
+        soon(self.stream.read_to_end(&mut rest)).await?;
+        Ok(rest)
+    }
+
+    /// The connection ends here without a byte.
+    pub(crate) async fn closed(&mut self) {
+        assert_eq!(self.rest().await.unwrap(), b"");
+    }
+
+    pub(crate) async fn reset(&mut self) {
+        let error = self.rest().await.expect_err("a reset");
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+    }
+
+    /// No byte has arrived.
+    pub(crate) fn silent(&self) -> bool {
+        let read = self.stream.try_read(&mut [0; 1]);
+        matches!(read, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock)
+    }
+
+    pub(crate) async fn half_close(&mut self) {
+        self.stream.shutdown().await.unwrap();
+    }
+}

@@ -1,0 +1,168 @@
+//! A recorder as tests of PostgreSQL use it: by statements and command tags.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use rehearsal_core::boundary::{Extent, Side};
+use rehearsal_postgres::proxy::{PgReply, PgRequest};
+use rehearsal_proxy::tap::{After, Before, Director, Recorder, Told};
+
+/// Far more than anything here takes; reached only when a condition never comes true.
+pub const LONG: Duration = Duration::from_mins(1);
+
+pub struct PgRecorder(Arc<Recorder>);
+
+impl Deref for PgRecorder {
+    type Target = Recorder;
+
+    fn deref(&self) -> &Recorder {
+        &self.0
+    }
+}
+
+impl PgRecorder {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self(Recorder::new()))
+    }
+
+    pub fn director(&self) -> Arc<dyn Director> {
+        self.0.clone()
+    }
+
+    /// Decides on calls with a statement that contains `text`; others are forwarded.
+    pub fn before(
+        &self,
+        text: &'static str,
+        decide: impl Fn() -> BoxFuture<'static, Before> + Send + Sync + 'static,
+    ) {
+        self.rule_before(move |call| {
+            let mut statements = call.request.get::<PgRequest>().unwrap().statements.iter();
+            statements
+                .any(|statement| statement.sql.contains(text))
+                .then(&decide)
+        });
+    }
+
+    /// Decides on replies with this command tag; others are delivered.
+    pub fn after(
+        &self,
+        tag: &'static str,
+        decide: impl Fn() -> BoxFuture<'static, After> + Send + Sync + 'static,
+    ) {
+        self.rule_after(move |reply| {
+            let mut tags = reply.get::<PgReply>()?.tags.iter();
+            tags.any(|given| given == tag).then(&decide)
+        });
+    }
+
+    /// The latest message of a channel.
+    pub fn heard(&self) -> Option<String> {
+        self.events().iter().rev().find_map(|event| match event {
+            Told::Notified(text) => Some(text.clone()),
+            _ => None,
+        })
+    }
+
+    /// What was asked before each call.
+    pub fn requests(&self) -> Vec<PgRequest> {
+        let events = self.events();
+        events
+            .iter()
+            .filter_map(|event| match event {
+                Told::Before(call) => call.request.get().cloned(),
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// The statements of all calls.
+    pub fn statements(&self) -> Vec<String> {
+        let statements = self
+            .requests()
+            .into_iter()
+            .flat_map(|request| request.statements);
+        statements
+            .map(|statement| statement.sql.to_string())
+            .collect()
+    }
+
+    /// Every reply that came.
+    pub fn replies(&self) -> Vec<PgReply> {
+        let events = self.events();
+        events
+            .iter()
+            .filter_map(|event| match event {
+                Told::After(_, reply, _) => reply.get().cloned(),
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// All that became durable.
+    pub fn durable(&self) -> Vec<String> {
+        let durable = self.replies().into_iter().flat_map(|reply| reply.durable);
+        durable.map(|statement| statement.sql.to_string()).collect()
+    }
+
+    /// What became of calls that were to misbehave.
+    pub fn misdeeds(&self) -> Vec<Result<String, String>> {
+        let events = self.events();
+        events
+            .into_iter()
+            .filter_map(|event| match event {
+                Told::Misbehaved(outcome) => Some(outcome),
+                _ => None,
+            })
+            .collect()
+    }
+
+    pub async fn disconnected(&self) -> String {
+        self.until(|events| {
+            events.iter().find_map(|event| match event {
+                Told::Disconnected(_, reason) => Some(reason.clone()),
+                _ => None,
+            })
+        })
+        .await
+    }
+
+    pub async fn abandoned(&self) -> Side {
+        self.until(|events| {
+            events.iter().find_map(|event| match event {
+                Told::Abandoned(_, side) => Some(*side),
+                _ => None,
+            })
+        })
+        .await
+    }
+
+    /// Waits for a call with a statement that contains `text`.
+    pub async fn held(&self, text: &str) {
+        self.until(|events| {
+            events.iter().find_map(|event| match event {
+                Told::Before(call) => call
+                    .request
+                    .get::<PgRequest>()?
+                    .statements
+                    .iter()
+                    .any(|statement| statement.sql.contains(text))
+                    .then_some(()),
+                _ => None,
+            })
+        })
+        .await;
+    }
+
+    pub fn extents(&self) -> Vec<Extent> {
+        let events = self.events();
+        events
+            .iter()
+            .filter_map(|event| match event {
+                Told::Forwarded(_, extent) => Some(*extent),
+                _ => None,
+            })
+            .collect()
+    }
+}

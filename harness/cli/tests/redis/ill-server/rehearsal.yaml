@@ -1,0 +1,37 @@
+# yaml-language-server: $schema=../../../../../docs/manifest.schema.json
+version: 1
+name: ill-server
+
+dependencies:
+  redis:
+    protocol: redis
+    provide: embedded
+    queues: { jobs: { list: jobs, processing: doing } }
+  outside:
+    protocol: http
+    provide: stub
+    routes: [{ on: POST /charges, job: { body: $.job }, reply: { status: 201 } }]
+
+processes:
+  worker:
+    command: [python3, app.py]
+    consumes: redis/jobs
+    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}" }
+    ready_within: 60s
+
+messages:
+  submit: { queue: redis/jobs, body: { job: "${message.key}" } }
+  recognise:
+    redis: [{ body: $.job }, { key: "result:{job}" }]
+    outside: [{ body: $.job }]
+
+stages:
+  finished: { process: worker, after: { dependency: redis, command: SET, key: "result:{job}" } }
+
+totals:
+  completed: { witness: { add: [finished], distinct: true } }
+
+terminal:
+  completed: { stage: finished }
+
+limits: { step: 90s, scenario: 3m, quiet: 30s, linger: 0s }

@@ -1,0 +1,59 @@
+# yaml-language-server: $schema=../../../../../docs/manifest.schema.json
+version: 1
+name: values
+
+dependencies:
+  database:
+    protocol: postgres
+    provide: embedded
+    queues:
+      jobs: { table: jobs, waiting: state = 'new', in_hand: state = 'taken', where: name <> 'sweep' }
+
+prepare:
+  - { command: [python3, base.py], environment: { DATABASE_URL: "${database.url}" } }
+
+processes:
+  api:
+    command: [python3, app.py, api]
+    environment: { DATABASE_URL: "${database.url}", PORT: "${port}" }
+    listens: true
+    ready_within: 60s
+  worker:
+    command: [python3, app.py, work]
+    environment: { DATABASE_URL: "${database.url}" }
+    consumes: database/jobs
+    ready_within: 60s
+
+messages:
+  submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
+
+stages:
+  failing:
+    process: worker
+    before: { dependency: database, statement: set state = ended.state }
+    capture: { state: { statement: set state = ended.state, bind: 2 } }
+    when: { state: failed }
+  done:
+    process: worker
+    after: { dependency: database, transaction: update jobs }
+    capture: { state: { column: state } }
+    when: { state: done }
+  failed:
+    process: worker
+    after: { dependency: database, row: finished }
+    capture: { state: { column: state } }
+    when: { state: failed }
+  swept: { process: worker, fleet: true, after: { dependency: database, transaction: insert into jobs } }
+
+totals:
+  by bind: { witness: { add: [failing] } }
+  by reply: { witness: { add: [done], distinct: true } }
+  by row: { witness: { add: [failed] } }
+  sweeps: { witness: { add: [swept] } }
+  swept messages: { witness: { add: [swept], distinct: true } }
+
+terminal:
+  done: { stage: done }
+  failed: { stage: failed }
+
+limits: { step: 90s, scenario: 3m, quiet: 30s }

@@ -1,0 +1,214 @@
+//! A toy protocol, whole: `STORE <id>` and `PING`, each on a line, answered by `OK` or `ERR <code>`.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
+use rehearsal_core::boundary::Extent;
+use rehearsal_core::boundary::Said;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::shape::Asked;
+use rehearsal_manifest::protocol::{Grammar, Protocol, Wording};
+use rehearsal_manifest::{Manifest, Pattern, Stage};
+use rehearsal_proxy::call::{Answers, Asks, Concerns, IdCandidate, Subject, Wire};
+use rehearsal_proxy::dependency::ProtocolRuntime;
+use rehearsal_proxy::tap::{
+    After, Before, Call, ConnectionContext, Reply, Request, Tap, TapContext,
+};
+use rehearsal_proxy::tls::Stream;
+
+pub(crate) struct Line;
+
+impl Protocol for Line {
+    fn key(&self) -> &'static str {
+        "line"
+    }
+
+    fn images(&self) -> &'static [&'static str] {
+        &["lined"]
+    }
+
+    fn wording(&self) -> Wording {
+        Wording {
+            title: "Line",
+            call: "a line",
+            nicknames: &[],
+            passing_error: "BUSY",
+            outage_error: "BUSY",
+            deletion: None,
+        }
+    }
+
+    fn grammar(&self) -> Grammar {
+        Grammar::new(&["line"], "line://127.0.0.1:7000")
+    }
+
+    fn actions(&self) -> Vec<&'static str> {
+        vec!["STORE", "PING"]
+    }
+
+    fn check_error(&self, code: &str) -> Result<(), &'static str> {
+        (code == "BUSY")
+            .then_some(())
+            .ok_or("no error of Line; write BUSY")
+    }
+}
+
+impl ProtocolRuntime for Line {
+    fn protocol(&self) -> &'static dyn Protocol {
+        &Line
+    }
+
+    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+        Box::pin(Tap::open(context, |client, connection| async move {
+            let served = connection
+                .closing
+                .run_until_cancelled(serve(&client, &connection));
+            match served.await {
+                Some(Err(error)) => error.to_string(),
+                Some(Ok(())) | None => "the connection was closed".to_owned(),
+            }
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct LineRequest {
+    verb: String,
+    id: Option<String>,
+}
+
+#[derive(Debug)]
+struct LineReply(String);
+
+impl Asks for LineRequest {
+    fn describe(&self) -> String {
+        self.verb.clone()
+    }
+
+    fn actions(&self) -> Vec<String> {
+        vec![self.verb.clone()]
+    }
+
+    fn said(&self) -> Said {
+        Said {
+            statements: None,
+            content: self.texts().concat(),
+        }
+    }
+
+    fn texts(&self) -> Vec<Bytes> {
+        self.id.iter().cloned().map(Bytes::from).collect()
+    }
+
+    fn is_only(&self, only: &str) -> bool {
+        self.verb == only
+    }
+
+    fn refusal(&self, code: &str) -> Result<Reply, String> {
+        Ok(Reply::new(LineReply(format!("ERR {code}"))))
+    }
+}
+
+impl Concerns for LineRequest {
+    fn ids(&self, _: &Manifest, _: &DependencyName) -> Vec<IdCandidate> {
+        IdCandidate::each(self.id.clone())
+    }
+
+    fn asked(&self, _: Wire<'_>) -> Asked {
+        Asked::Action {
+            action: self.verb.clone(),
+            queue: None,
+        }
+    }
+
+    fn matches(&self, _: Wire<'_>, pattern: &Pattern) -> bool {
+        matches!(pattern, Pattern::Action { action, .. } if *action == self.verb)
+    }
+
+    fn subjects(&self, wire: Wire<'_>, _: &Stage) -> Vec<Subject> {
+        self.concerned(wire.manifest, wire.dependency)
+    }
+}
+
+impl Answers for LineReply {
+    fn describe(&self) -> String {
+        self.0.clone()
+    }
+
+    fn is_success(&self) -> bool {
+        self.0 == "OK"
+    }
+
+    fn wrote(&self, request: &Request) -> bool {
+        let request = request.get::<LineRequest>();
+        self.is_success() && request.is_some_and(|request| request.verb == "STORE")
+    }
+}
+
+/// Takes one line after the other across both boundaries.
+async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()> {
+    let TapContext { director, gate, .. } = &connection.tap;
+    let server = connection.tap.connect().await?;
+    let (mut asked, mut answered) = (BytesMut::new(), BytesMut::new());
+    while let Some(line) = read_line(client, &mut asked).await? {
+        let mut words = line.split(' ').map(str::to_owned);
+        let call = Arc::new(Call {
+            id: director.next_call(),
+            author: connection.tap.author.clone(),
+            dependency: connection.tap.dependency.clone(),
+            connection: connection.id,
+            request: Request::new(LineRequest {
+                verb: words.next().unwrap_or_default(),
+                id: words.next(),
+            }),
+        });
+        let reply = match director.before(Arc::clone(&call)).await {
+            Before::Answer(reply) => reply,
+            Before::Forward => {
+                let extent = gate.forward(write_line(&server, &line)).await?;
+                director.forwarded(&call, extent);
+                if extent != Extent::Whole {
+                    break;
+                }
+                let reply = match read_line(&server, &mut answered).await? {
+                    Some(line) => Reply::new(LineReply(line)),
+                    None => Reply::Broken {
+                        reason: "the server closed the connection".to_owned(),
+                    },
+                };
+                match director
+                    .after(call, Arc::new(reply.clone()), !gate.is_closed())
+                    .await
+                {
+                    After::Deliver => reply,
+                    After::Replace(reply) => reply,
+                    After::Discard(_) => break,
+                }
+            }
+            _ => break,
+        };
+        let Some(LineReply(line)) = reply.get() else {
+            break;
+        };
+        write_line(client, line).await?;
+    }
+    Ok(())
+}
+
+async fn read_line(from: &Stream, buffer: &mut BytesMut) -> io::Result<Option<String>> {
+    loop {
+        if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
+            let line = buffer.split_to(end + 1);
+            return Ok(Some(String::from_utf8_lossy(&line[..end]).into_owned()));
+        }
+        if from.read(buffer).await? == 0 {
+            return Ok(None);
+        }
+    }
+}
+
+async fn write_line(to: &Stream, line: &str) -> io::Result<()> {
+    to.write(format!("{line}\n").as_bytes()).await
+}

@@ -1,0 +1,309 @@
+//! What a statement makes the columns of a row, where that does not depend on what they were.
+
+use std::iter::Peekable;
+use std::vec::IntoIter;
+
+use super::lexer::{Lexer, Token};
+
+/// The new values of one row's columns. A second statement that assigns the same leaves the row
+/// as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assigned {
+    /// The table, without its schema.
+    pub table: String,
+    pub columns: Vec<(String, Vec<Piece>)>,
+}
+
+/// A part of a value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Piece {
+    /// This parameter, from 1.
+    Parameter(usize),
+    /// As written.
+    Written(String),
+}
+
+/// Functions of the time and of their arguments alone.
+const PURE: [&str; 20] = [
+    "now",
+    "clock_timestamp",
+    "statement_timestamp",
+    "transaction_timestamp",
+    "to_timestamp",
+    "make_interval",
+    "to_json",
+    "to_jsonb",
+    "json_build_object",
+    "jsonb_build_object",
+    "json_build_array",
+    "jsonb_build_array",
+    "coalesce",
+    "nullif",
+    "cast",
+    "lower",
+    "upper",
+    "md5",
+    "encode",
+    "decode",
+];
+
+/// Words that are values, or parts of the names of types.
+const VALUES: [&str; 20] = [
+    "null",
+    "true",
+    "false",
+    "default",
+    "current_timestamp",
+    "current_date",
+    "localtimestamp",
+    "array",
+    "at",
+    "time",
+    "zone",
+    "with",
+    "without",
+    "varying",
+    "precision",
+    "interval",
+    "timestamp",
+    "timestamptz",
+    "date",
+    "as",
+];
+
+type AssignedTokens<'a> = Peekable<IntoIter<Token<'a>>>;
+
+impl Assigned {
+    /// Nothing where it is another kind of statement, changes other tables too, or where a
+    /// new value may depend on what is in the database.
+    pub(super) fn of(sql: &str) -> Option<Self> {
+        let tokens: Vec<Token<'_>> = Lexer::new(sql).map(|(token, _)| token).collect();
+        let mut tokens = tokens.into_iter().peekable();
+        let first = tokens.next()?;
+        if first.is("update") {
+            return updated(&mut tokens);
+        }
+        (first.is("insert") && tokens.next()?.is("into")).then(|| upserted(&mut tokens))?
+    }
+}
+
+/// `update [only] TABLE [*] [[as] ALIAS] set …`
+fn updated(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
+    tokens.next_if(|token| token.is("only"));
+    let table = table(tokens)?;
+    loop {
+        let token = tokens.next()?;
+        if token.is("set") {
+            break;
+        }
+        (token.is_sign("*") || token.name().is_some()).then_some(())?;
+    }
+    let columns = assignments(tokens, &[])?;
+    Some(Assigned { table, columns })
+}
+
+/// `insert into TABLE [as ALIAS] (COLUMNS) values (ROW) on conflict (COLUMNS) do update set …`:
+/// a second one with the same row certainly meets the first.
+fn upserted(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
+    let table = table(tokens)?;
+    if tokens.next_if(|token| token.is("as")).is_some() {
+        tokens.next()?.name()?;
+    }
+    let names = names(tokens)?;
+    tokens.next()?.is("values").then_some(())?;
+    tokens.next()?.is_sign("(").then_some(())?;
+    let mut row = Vec::new();
+    for name in &names {
+        let (value, end) = value(tokens, &[])?;
+        row.push((name.clone(), value));
+        let closes = row.len() == names.len();
+        end?.is_sign(if closes { ")" } else { "," }).then_some(())?;
+    }
+    for word in ["on", "conflict"] {
+        tokens.next()?.is(word).then_some(())?;
+    }
+    let target = self::names(tokens)?;
+    target.iter().all(|one| names.contains(one)).then_some(())?;
+    for word in ["do", "update", "set"] {
+        tokens.next()?.is(word).then_some(())?;
+    }
+    let columns = assignments(tokens, &row)?;
+    Some(Assigned { table, columns })
+}
+
+/// A table's name; of one in a schema the last part.
+fn table(tokens: &mut AssignedTokens<'_>) -> Option<String> {
+    let mut name = tokens.next()?.name()?.into_owned();
+    while tokens.next_if(|token| token.is_sign(".")).is_some() {
+        name = tokens.next()?.name()?.into_owned();
+    }
+    Some(name)
+}
+
+/// `(a, b)`, and nothing but names.
+fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
+    tokens.next()?.is_sign("(").then_some(())?;
+    let mut names = Vec::new();
+    loop {
+        names.push(tokens.next()?.name()?.into_owned());
+        let sign = tokens.next()?;
+        if sign.is_sign(")") {
+            return Some(names);
+        }
+        sign.is_sign(",").then_some(())?;
+    }
+}
+
+/// What follows `set`, up to where the statement goes on or ends.
+fn assignments(
+    tokens: &mut AssignedTokens<'_>,
+    excluded: &[(String, Vec<Piece>)],
+) -> Option<Vec<(String, Vec<Piece>)>> {
+    let mut columns = Vec::new();
+    loop {
+        let column = tokens.next()?.name()?.into_owned();
+        tokens.next()?.is_sign("=").then_some(())?;
+        let (value, end) = value(tokens, excluded)?;
+        columns.push((column, value));
+        match end {
+            Some(end) if end.is_sign(",") => {}
+            Some(end) if end.is("from") => return None,
+            // Whatever follows a statement may be another one.
+            Some(end) if end.is_sign(";") => {
+                return tokens.next().is_none().then_some(columns);
+            }
+            _ => return Some(columns),
+        }
+    }
+}
+
+/// A value and the token behind it.
+fn value<'a>(
+    tokens: &mut AssignedTokens<'a>,
+    excluded: &[(String, Vec<Piece>)],
+) -> Option<(Vec<Piece>, Option<Token<'a>>)> {
+    let mut pieces = Vec::new();
+    let mut depth = 0_usize;
+    let mut is_type = false;
+    loop {
+        let Some(token) = tokens.next() else {
+            return (depth == 0).then_some((pieces, None));
+        };
+        let ends = [",", ")", ";"].iter().any(|sign| token.is_sign(sign))
+            || ["where", "returning", "from"]
+                .iter()
+                .any(|word| token.is(word));
+        if ends && depth == 0 {
+            return (!pieces.is_empty()).then_some((pieces, Some(token)));
+        }
+        let names_type = std::mem::replace(&mut is_type, token.is_sign(":") || token.is("as"));
+        match token {
+            Token::Parameter(number) => pieces.push(Piece::Parameter(number.parse().ok()?)),
+            Token::Number(number) => pieces.push(Piece::Written(number.to_owned())),
+            Token::Text { .. } => {
+                pieces.push(Piece::Written(format!("'{}'", token.content()?)));
+            }
+            Token::Sign(sign) => {
+                match sign {
+                    "(" | "[" => depth += 1,
+                    ")" | "]" => depth = depth.checked_sub(1)?,
+                    _ => {}
+                }
+                pieces.push(Piece::Written(sign.to_owned()));
+            }
+            Token::Word(_) | Token::Quoted(_) => {
+                let name = token.name()?;
+                if name == "excluded" {
+                    tokens.next()?.is_sign(".").then_some(())?;
+                    let column = tokens.next()?.name()?;
+                    let (_, value) = excluded.iter().find(|(name, _)| *name == column)?;
+                    pieces.extend(value.iter().cloned());
+                    continue;
+                }
+                let calls = tokens.peek().is_some_and(|next| next.is_sign("("));
+                let is_value = matches!(token, Token::Word(_)) && VALUES.contains(&&*name);
+                let is_pure = calls && PURE.contains(&&*name);
+                (names_type || is_value || is_pure).then_some(())?;
+                pieces.push(Piece::Written(name.into_owned()));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn columns(sql: &str) -> Option<Vec<String>> {
+        let assigned = Assigned::of(sql)?;
+        let columns = assigned.columns.into_iter();
+        Some(columns.map(|(column, _)| column).collect())
+    }
+
+    #[test]
+    fn what_does_not_depend_on_the_row_is_assigned() {
+        for (sql, names) in [
+            (
+                "update jobs set state = 'done' where id = $1",
+                vec!["state"],
+            ),
+            (
+                "UPDATE ONLY public.\"jobs\" AS j SET state = $2::job_state, finished_at = now() WHERE j.id = $1 RETURNING id",
+                vec!["state", "finished_at"],
+            ),
+            (
+                "update jobs set result = jsonb_build_object('a', $1::text), at = $2::timestamp with time zone, n = -1;",
+                vec!["result", "at", "n"],
+            ),
+            (
+                "update jobs set a = cast($1 as text), b = null",
+                vec!["a", "b"],
+            ),
+            (
+                "insert into results (job, body) values ($1, $2) on conflict (job) do update set body = excluded.body",
+                vec!["body"],
+            ),
+        ] {
+            let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
+            assert_eq!(columns(sql), Some(names), "{sql}");
+        }
+    }
+
+    #[test]
+    fn an_excluded_value_is_the_one_of_the_row() {
+        let assigned = |sql| Assigned::of(sql).unwrap().columns;
+        assert_eq!(
+            assigned(
+                "insert into r (id, job, body) values ($3, $1, lower($2)) on conflict (job) do update set body = excluded.body where true"
+            ),
+            assigned("update r set body = lower($2)")
+        );
+    }
+
+    #[test]
+    fn what_may_depend_on_the_database_is_not() {
+        for sql in [
+            "update jobs set tries = tries + 1 where id = $1",
+            "update jobs set total = jobs.total",
+            "update jobs set owner = gen_random_uuid()",
+            "update jobs set number = nextval('numbers')",
+            "update jobs set state = (select 'done')",
+            "update jobs set (a, b) = ($1, $2)",
+            "update jobs set state = 'done' from others",
+            "update jobs set state = 'done'; insert into log values (1)",
+            "insert into results (job) values ($1)",
+            "insert into results (job) values ($1) on conflict (job) do nothing",
+            "insert into results (body) values ($1) on conflict (job) do update set body = $1",
+            "insert into results (job) values ($1), ($2) on conflict (job) do update set body = $1",
+            "insert into results (job, n) values ($1, 1) on conflict (job) do update set n = results.n + 1",
+            "with x as (select 1) update jobs set state = 'done'",
+            "delete from jobs",
+            "update jobs set",
+            "update",
+            "",
+        ] {
+            let columns = columns(sql);
+            assert!(columns.is_none(), "{sql}: {columns:?}");
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! One form for what PostgreSQL takes for the same: how a text of the manifest is found in
+//! a statement on the wire.
+//!
+//! A text becomes its tokens between separators, so that what is found ends where tokens
+//! end. Words and unquoted names are in lower case, a quoted name that needs no quotes has
+//! none, the schema `public` is left out. Comments are gone, and a literal is one token: what stands
+//! in it is not done, and what a statement only defines or explains is left out.
+//!
+//! In a session that has set its `search_path`, tables without a schema are those of the first
+//! schema in it. Which schema such a name in the manifest means is not told there.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::hash::BuildHasher as _;
+
+use rustc_hash::FxBuildHasher;
+
+use super::done::{Definition, Main};
+use super::lexer::{Lexer, Token};
+
+const SEPARATOR: char = '\u{1}';
+
+/// A text in this form.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Canonical {
+    text: String,
+    /// Where the statement stands to which the command tag belongs: behind its `WITH` list.
+    main: usize,
+    /// A table has no schema.
+    unqualified: bool,
+    tokens: Tokens,
+}
+
+/// A Bloom filter of the tokens of a text. Every call is searched for the text of every stage,
+/// and most searches end here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Tokens([u64; 4]);
+
+impl Tokens {
+    fn of(text: &str) -> Self {
+        let mut words = [0; 4];
+        for token in text.split(SEPARATOR) {
+            let bit = FxBuildHasher.hash_one(token).to_le_bytes()[0];
+            words[usize::from(bit / 64)] |= 1 << (bit % 64);
+        }
+        Self(words)
+    }
+
+    fn may_include(&self, other: &Self) -> bool {
+        let mut words = self.0.iter().zip(other.0);
+        words.all(|(own, other)| other & !own == 0)
+    }
+}
+
+/// What names mean in a session.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Meanings<'a> {
+    /// Tables of the session alone.
+    pub temporary: Option<&'a BTreeSet<String>>,
+    /// The schema of tables that have none.
+    pub schema: Option<&'a str>,
+}
+
+/// Where a text was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// In the statement to which the command tag belongs.
+    Main,
+    /// In its `WITH` list only: the tag says nothing of it.
+    Aside,
+    /// By the name of a table without a schema, in a session that looks for it first in a schema
+    /// of its own choice.
+    Unqualified,
+}
+
+impl Canonical {
+    pub(super) fn of(sql: &str, meanings: Meanings<'_>) -> Self {
+        let mut writer = Writer::new(sql.len(), meanings);
+        let mut lexer = Lexer::new(sql).map(|(token, _)| token);
+        let mut definition = Definition::default();
+        let mut main = Main::default();
+        while let Some(token) = lexer.next() {
+            if definition.ends_with(token, &mut lexer) {
+                break;
+            }
+            writer.qualify(token);
+            if main.begins_with(token) {
+                writer.main = writer.text.len();
+            }
+            writer.push(token);
+        }
+        writer.finish()
+    }
+
+    /// Whether a table that it names has no schema.
+    pub(super) fn is_unqualified(&self) -> bool {
+        self.unqualified
+    }
+
+    /// Where `wanted` is found, if anywhere. An empty text is found nowhere.
+    pub(super) fn find(&self, wanted: &Self) -> Option<Found> {
+        if wanted.text.is_empty()
+            || !self.tokens.may_include(&wanted.tokens)
+            || !self.text.contains(&wanted.text)
+        {
+            return None;
+        }
+        // The separator before belongs to both parts.
+        let is_main = self.text[self.main..].contains(&wanted.text);
+        Some(if is_main { Found::Main } else { Found::Aside })
+    }
+}
+
+struct Writer<'a> {
+    /// Begins and ends with a separator once it is not empty.
+    text: String,
+    main: usize,
+    meanings: Meanings<'a>,
+    /// Where the name of a table begins that may have no schema.
+    table: Option<usize>,
+    unqualified: bool,
+    /// The last token was a name, or a dot after one.
+    last: Last,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Last {
+    Name,
+    /// A keyword after which the name of a table stands.
+    Table,
+    Dot,
+    Other,
+}
+
+impl<'a> Writer<'a> {
+    fn new(length: usize, meanings: Meanings<'a>) -> Self {
+        Self {
+            text: String::with_capacity(length + length / 2),
+            main: 0,
+            meanings,
+            table: None,
+            unqualified: false,
+            last: Last::Other,
+        }
+    }
+
+    fn put(&mut self, parts: &[&str]) {
+        if self.text.is_empty() {
+            self.text.push(SEPARATOR);
+        }
+        for part in parts {
+            if part.contains(SEPARATOR) {
+                self.text.push_str(&part.replace(SEPARATOR, "\u{2}"));
+            } else {
+                self.text.push_str(part);
+            }
+        }
+        self.text.push(SEPARATOR);
+    }
+
+    fn push(&mut self, token: Token<'_>) {
+        self.last = match token {
+            Token::Word(_) | Token::Quoted(_) => self.push_name(token),
+            Token::Text { .. } => {
+                let content = token.content().unwrap_or_default();
+                self.put(&["'", &content.to_lowercase()]);
+                Last::Other
+            }
+            Token::Number(number) => {
+                self.put(&[&number.to_ascii_lowercase()]);
+                Last::Other
+            }
+            Token::Parameter(number) => {
+                self.put(&["$", number]);
+                Last::Other
+            }
+            Token::Sign(sign) => {
+                let dot = sign == "." && self.last == Last::Name;
+                if dot && self.drop_public() {
+                    return;
+                }
+                self.put(&[sign]);
+                if dot { Last::Dot } else { Last::Other }
+            }
+        };
+    }
+
+    fn push_name(&mut self, token: Token<'_>) -> Last {
+        let name = token.name().unwrap_or(Cow::Borrowed(""));
+        let quoted = matches!(token, Token::Quoted(_)) && !is_plain(&name);
+        if !quoted && name == "only" && self.last == Last::Table {
+            return Last::Table;
+        }
+        let temporary = self.meanings.temporary;
+        if self.last == Last::Table && temporary.is_some_and(|names| names.contains(&*name)) {
+            self.put(&["pg_temp.", &name]);
+            return Last::Name;
+        }
+        let begins = self.text.len();
+        self.put(&[if quoted { "\"" } else { "" }, &name]);
+        let keyword = matches!(token, Token::Word(_)) && precedes_a_table(&name);
+        if self.last == Last::Table && !keyword {
+            self.table = Some(begins);
+        }
+        if keyword && self.last != Last::Dot {
+            Last::Table
+        } else {
+            Last::Name
+        }
+    }
+
+    /// Gives the table before this token the schema that it is looked for in, if it has none.
+    fn qualify(&mut self, next: Token<'_>) {
+        let Some(begins) = self.table.take() else {
+            return;
+        };
+        if next.is_sign(".") {
+            return;
+        }
+        self.unqualified = true;
+        if let Some(schema) = self.meanings.schema {
+            let quote = if is_plain(schema) { "" } else { "\"" };
+            let qualified = format!("{quote}{schema}{SEPARATOR}.{SEPARATOR}");
+            self.text.insert_str(begins, &qualified);
+        }
+    }
+
+    /// Takes back a schema `public`, with the database's name before it.
+    fn drop_public(&mut self) -> bool {
+        const PUBLIC: &str = "\u{1}public\u{1}";
+        if !self.text.ends_with(PUBLIC) {
+            return false;
+        }
+        self.text.truncate(self.text.len() - PUBLIC.len() + 1);
+        if self.text.ends_with("\u{1}.\u{1}") {
+            let database = self.text[..self.text.len() - 3].rfind(SEPARATOR);
+            self.text.truncate(database.map_or(0, |at| at + 1));
+        }
+        if self.text.len() == 1 {
+            self.text.clear();
+        }
+        // What follows is named in full: it is no temporary table.
+        self.last = Last::Dot;
+        true
+    }
+
+    fn finish(mut self) -> Canonical {
+        self.qualify(Token::Sign(";"));
+        while self.text.ends_with("\u{1};\u{1}") {
+            self.text.truncate(self.text.len() - 2);
+        }
+        if self.text.len() == 1 {
+            self.text.clear();
+        }
+        Canonical {
+            main: self.main.saturating_sub(1).min(self.text.len()),
+            tokens: Tokens::of(&self.text),
+            text: self.text,
+            unqualified: self.unqualified,
+        }
+    }
+}
+
+/// Whether a name means the same without quotes, as far as its letters go.
+fn is_plain(name: &str) -> bool {
+    let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte == b'_' || !byte.is_ascii();
+    name.bytes().next().is_some_and(is_letter)
+        && name
+            .bytes()
+            .all(|byte| is_letter(byte) || byte.is_ascii_digit() || byte == b'$')
+}
+
+fn precedes_a_table(keyword: &str) -> bool {
+    matches!(
+        keyword,
+        "into"
+            | "update"
+            | "from"
+            | "join"
+            | "copy"
+            | "only"
+            | "using"
+            | "table"
+            | "truncate"
+            | "exists"
+    )
+}
+
+#[cfg(test)]
+mod tests;

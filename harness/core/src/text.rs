@@ -1,0 +1,67 @@
+//! Reading what people write: durations, and files. One that is no UTF-8 is told with the line.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// The text of a file.
+///
+/// # Errors
+/// If it cannot be read, or is no UTF-8: then the line is told.
+pub fn read(path: &Path) -> io::Result<String> {
+    let bytes = std::fs::read(path)?;
+    String::from_utf8(bytes).map_err(|error| {
+        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let wide = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
+        let what = if wide.iter().any(|mark| error.as_bytes().starts_with(mark)) {
+            "it is UTF-16".to_owned()
+        } else {
+            let line = good.split(|byte| *byte == b'\n').count();
+            format!("line {line} holds bytes that are no UTF-8")
+        };
+        io::Error::new(io::ErrorKind::InvalidData, what)
+    })
+}
+
+/// Reads `2s`, `150 ms`, `2 seconds`.
+pub fn read_duration(text: &str) -> Option<Duration> {
+    let text = text.trim();
+    let unit = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+    let (number, unit) = (text[..unit].parse::<f64>().ok()?, text[unit..].trim());
+    let seconds = match unit {
+        "ms" | "millisecond" | "milliseconds" => 0.001,
+        "s" | "second" | "seconds" => 1.0,
+        "m" | "minute" | "minutes" => 60.0,
+        "h" | "hour" | "hours" => 3600.0,
+        _ => return None,
+    };
+    Duration::try_from_secs_f64(number * seconds).ok()
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    let mut hex = String::with_capacity(bytes.len() * 2);
+    for byte in bytes {
+        hex.extend([digit(byte >> 4), digit(byte & 0xf)]);
+    }
+    hex
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_no_utf8_is_told_with_its_line() {
+        let directory = tempfile::tempdir().unwrap();
+        let told = |bytes: &[u8]| {
+            let path = directory.path().join("it");
+            std::fs::write(&path, bytes).unwrap();
+            read(&path).map_err(|error| error.to_string())
+        };
+        assert_eq!(told("a\nü\n".as_bytes()), Ok("a\nü\n".to_owned()));
+        let second = told(b"a\n\xfcber\n").unwrap_err();
+        assert_eq!(second, "line 2 holds bytes that are no UTF-8");
+        assert_eq!(told(b"\xff\xfea\0").unwrap_err(), "it is UTF-16");
+    }
+}

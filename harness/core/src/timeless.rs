@@ -1,0 +1,76 @@
+//! What is written without when it was: doing a thing again at another time is doing the same.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use regex::{Captures, Regex};
+
+/// ISO 8601, as databases and programs write it.
+static DATED: LazyLock<Regex> = LazyLock::new(|| {
+    let time =
+        r"(?-u)\d{4}-\d{2}-\d{2}[ T]\d{2}:\d{2}(:\d{2}([.,]\d+)?)?( ?(Z|[+-]\d{2}(:?\d{2})?))?";
+    Regex::new(time).expect("is a pattern")
+});
+
+/// Seconds since 1970, or thousandths of them and so on.
+static COUNTED: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(?-u)\b\d{10,19}(\.\d+)?\b").expect("is a pattern"));
+
+const DAY: Duration = Duration::from_hours(24);
+
+/// The text with every time in it replaced by the same word. A number is a time if it is one of
+/// the last or the next day.
+pub fn timeless(text: &str) -> Cow<'_, str> {
+    let dated = DATED.replace_all(text, "(time)");
+    if !COUNTED.is_match(&dated) {
+        return dated;
+    }
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.unwrap_or_default().as_secs_f64();
+    let counted = COUNTED.replace_all(&dated, |number: &Captures<'_>| {
+        let is_time = number[0].parse().is_ok_and(|number: f64| {
+            let units = [1.0, 1e3, 1e6, 1e9].into_iter();
+            units
+                .map(|unit| number / unit)
+                .any(|seconds| (seconds - now).abs() < DAY.as_secs_f64())
+        });
+        if is_time { "(time)" } else { &number[0] }.to_owned()
+    });
+    Cow::Owned(counted.into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_one_word() {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        for time in [
+            "2026-12-01 10:00:00+00".to_owned(),
+            "2026-12-01T10:00:00.123456Z".to_owned(),
+            now.as_secs().to_string(),
+            now.as_secs_f64().to_string(),
+            now.as_millis().to_string(),
+            now.as_nanos().to_string(),
+        ] {
+            assert_eq!(timeless(&time), "(time)");
+            let within = format!("{{\"state\":\"done\",\"at\":\"{time}\"}}");
+            assert_eq!(timeless(&within), "{\"state\":\"done\",\"at\":\"(time)\"}");
+        }
+    }
+
+    #[test]
+    fn other_figures_stay() {
+        for text in [
+            "done",
+            "12345678901",
+            "2026-12-01",
+            "99999999999999999999",
+            "",
+        ] {
+            assert_eq!(timeless(text), text);
+        }
+    }
+}

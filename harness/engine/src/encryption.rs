@@ -1,0 +1,290 @@
+//! The TLS of one run: its authority, and the dependencies that are reached over TLS.
+//!
+//! The harness's own clients speak in the clear. They reach such a dependency through a *relay*:
+//! a tap on loopback that nobody watches. So verifying, logging in and signing exist once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+
+use rehearsal_core::ids::{Author, DependencyName};
+use rehearsal_manifest::Verification;
+use rehearsal_manifest::protocol::amqp::AmqpConfig;
+use rehearsal_manifest::protocol::sqs::SQS;
+use rehearsal_manifest::{Dependency, Manifest, Provide};
+use rehearsal_process::{Registry, Variables};
+use rehearsal_proxy::dependency::ProvideError;
+use rehearsal_proxy::dependency::Relays;
+use rehearsal_proxy::dependency::external::address_of;
+use rehearsal_proxy::tap::{Tap, TapContext, Unwatched};
+use rehearsal_proxy::tls::{Authority, Remote, Tls};
+use rehearsal_sqs::proxy::{QueueNames, Signer};
+
+use crate::protocols::runtime;
+
+#[derive(Default)]
+pub(crate) struct Encryption {
+    authority: OnceLock<Arc<Authority>>,
+    /// The dependencies whose taps offer TLS to the system.
+    offered: BTreeSet<DependencyName>,
+    secured: BTreeMap<DependencyName, Secured>,
+}
+
+/// A dependency that is reached over TLS.
+struct Secured {
+    remote: Arc<Remote>,
+    relay: Tap,
+    /// The relay to the management API of an AMQP broker.
+    management: Option<Tap>,
+}
+
+impl Encryption {
+    /// Verifies each dependency that is reached over TLS, and opens its relay.
+    pub(crate) async fn open(
+        manifest: &Manifest,
+        registry: &Registry,
+    ) -> Result<Self, ProvideError> {
+        let mut encryption = Self::default();
+        for (name, dependency) in &manifest.dependencies {
+            if dependency.tls.offered {
+                encryption.offered.insert(name.clone());
+            }
+            if let Some(secured) = Secured::open(name, dependency, registry).await? {
+                encryption.secured.insert(name.clone(), secured);
+            }
+        }
+        Ok(encryption)
+    }
+
+    /// Makes the run's authority, if any tap needs one.
+    pub(crate) fn certify(&self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
+        if !self.offered.is_empty() {
+            let authority = Authority::new(near_side, &registry.create_certificates()?)?;
+            self.authority.get_or_init(|| Arc::new(authority));
+        }
+        Ok(())
+    }
+
+    /// What the taps before a dependency speak.
+    pub(crate) fn of(&self, name: &DependencyName) -> Tls {
+        Tls {
+            authority: self
+                .authority
+                .get()
+                .cloned()
+                .filter(|_| self.offered.contains(name)),
+            remote: self.secured.get(name).map(|it| Arc::clone(&it.remote)),
+        }
+    }
+
+    /// Where the harness itself reaches an external dependency.
+    pub(crate) fn address(
+        &self,
+        name: &DependencyName,
+        url: &str,
+    ) -> Result<SocketAddr, ProvideError> {
+        match self.secured.get(name) {
+            Some(secured) => Ok(secured.relay.address()),
+            None => address_of(name, url),
+        }
+    }
+
+    /// The addresses of the relays, for providers.
+    pub(crate) fn relays(&self) -> Relays {
+        let mut relays = Relays::default();
+        for (name, secured) in &self.secured {
+            relays
+                .servers
+                .insert(secured.relay.address(), secured.remote.address);
+            if let Some(management) = &secured.management {
+                relays.management.insert(name.clone(), management.address());
+            }
+        }
+        relays
+    }
+
+    /// A relay that offers TLS to the commands of `prepare`, if the database's taps do.
+    pub(crate) async fn for_prepare(
+        &self,
+        name: &DependencyName,
+        database: SocketAddr,
+    ) -> io::Result<Option<Tap>> {
+        if !self.offered.contains(name) {
+            return Ok(None);
+        }
+        let context = unwatched(name, self.relays().behind(database), self.of(name));
+        rehearsal_postgres::proxy::open(context).await.map(Some)
+    }
+
+    /// The placeholders of a dependency as they read where its taps offer TLS.
+    pub(crate) fn values(
+        &self,
+        name: &DependencyName,
+        mut values: Vec<(String, String)>,
+    ) -> Vec<(String, String)> {
+        let Some(authority) = self.of(name).authority else {
+            return values;
+        };
+        for (placeholder, value) in &mut values {
+            if placeholder.rsplit('.').next() == Some("url")
+                && let Some((scheme @ ("http" | "redis" | "amqp"), rest)) = value.split_once("://")
+            {
+                *value = format!("{scheme}s://{rest}");
+            }
+        }
+        values.push((format!("{name}.ca"), authority.file().display().to_string()));
+        values
+    }
+
+    /// The variables that make processes trust the taps.
+    pub(crate) fn variables(&self) -> Variables {
+        let variables = self
+            .authority
+            .get()
+            .into_iter()
+            .flat_map(|it| it.variables());
+        variables
+            .map(|(name, file)| (name.into(), file.into()))
+            .collect()
+    }
+}
+
+impl Secured {
+    async fn open(
+        name: &DependencyName,
+        dependency: &Dependency,
+        registry: &Registry,
+    ) -> Result<Option<Self>, ProvideError> {
+        let (Provide::External { url }, Some(verification)) =
+            (&dependency.provide, &dependency.tls.verification)
+        else {
+            return Ok(None);
+        };
+        let region = dependency.tls.region.as_deref();
+        let signer = region.map(|region| Signer::new(region, registry.ambient()).map(Arc::new));
+        let signer = signer
+            .transpose()
+            .map_err(|variable| ProvideError::Credentials {
+                dependency: name.clone(),
+                variable,
+            })?;
+        let address = address_of(name, url)?;
+        let (remote, context) = probed(name, url, address, verification).await?;
+        let relay = if dependency.protocol == SQS {
+            // Like a tap of the system, it leads to the queues of this run only.
+            let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
+            rehearsal_sqs::proxy::open_signing(context, names, signer).await
+        } else {
+            runtime(dependency.protocol).open(context).await
+        };
+        let relay = relay.map_err(ProvideError::Encryption)?;
+        let mut management = None;
+        if let Some(AmqpConfig {
+            management_port, ..
+        }) = dependency.config.get()
+        {
+            let port =
+                management_port.unwrap_or(rehearsal_manifest::protocol::amqp::TLS_MANAGEMENT_PORT);
+            let address = SocketAddr::new(address.ip(), port);
+            management = Some(https_relay(name, url, address, verification).await?);
+        }
+        Ok(Some(Self {
+            remote,
+            relay,
+            management,
+        }))
+    }
+}
+
+/// A relay to an HTTPS service at another port of the host of `url`.
+async fn https_relay(
+    name: &DependencyName,
+    url: &str,
+    address: SocketAddr,
+    verification: &Verification,
+) -> Result<Tap, ProvideError> {
+    let (_, context) = probed(name, url, address, verification).await?;
+    let relay = rehearsal_proxy::http::open(context).await;
+    relay.map_err(ProvideError::Encryption)
+}
+
+/// A remote end that was verified once, and what a relay to it needs.
+async fn probed(
+    name: &DependencyName,
+    url: &str,
+    address: SocketAddr,
+    verification: &Verification,
+) -> Result<(Arc<Remote>, TapContext), ProvideError> {
+    let failed = |cause| ProvideError::Tls {
+        dependency: name.clone(),
+        address,
+        cause,
+    };
+    let remote = Arc::new(Remote::new(url, address, verification).map_err(failed)?);
+    remote.probe().await.map_err(failed)?;
+    let tls = Tls {
+        authority: None,
+        remote: Some(Arc::clone(&remote)),
+    };
+    Ok((remote, unwatched(name, address, tls)))
+}
+
+fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContext {
+    TapContext {
+        author: Author::Client,
+        dependency: name.clone(),
+        upstream,
+        near_side: Ipv4Addr::LOCALHOST.into(),
+        director: Arc::new(Unwatched::default()),
+        gate: Arc::default(),
+        tls,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Stdio;
+
+    use tokio::process::Command;
+
+    use super::*;
+
+    /// Sends a request as `uid` from a process that is not a descendant of this one.
+    async fn status_line(proxy: SocketAddr, uid: u32) -> String {
+        let script = format!(
+            "(read; exec 3<>/dev/tcp/127.0.0.1/{}; \
+             printf 'GET /?Action=A HTTP/1.1\\r\\nHost: h\\r\\n\\r\\n' >&3; head -c 8 <&3) <&0 &",
+            proxy.port()
+        );
+        let mut command = Command::new("bash");
+        command.args(["-c", &script]).uid(uid);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut parent = command.spawn().unwrap();
+        let start = parent.stdin.take();
+        parent.wait().await.unwrap();
+        drop(start);
+        String::from_utf8(parent.wait_with_output().await.unwrap().stdout).unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_signing_proxy_serves_only_the_current_user() {
+        let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
+            .map(|name| (name.into(), "signing-proxy-test".into()));
+        let signer = Signer::new("eu-north-1", &credentials.into_iter().collect()).unwrap();
+        let upstream = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let name = DependencyName::new("queue");
+        let context = unwatched(&name, upstream.local_addr().unwrap(), Tls::default());
+        let names = Arc::new(QueueNames::beginning_with("run"));
+        let proxy = protocol::sqs::open_signing(context, names, Some(Arc::new(signer)));
+        let proxy = proxy.await.unwrap();
+        let user = nix::unistd::Uid::effective();
+        assert_eq!(
+            status_line(proxy.address(), user.as_raw()).await,
+            "HTTP/1.1"
+        );
+        if user.is_root() {
+            assert_eq!(status_line(proxy.address(), 65534).await, "");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Finds the runtime of each protocol that a manifest names.
+
+use std::sync::{PoisonError, RwLock};
+
+use rehearsal_manifest::protocol;
+use rehearsal_manifest::protocol::{KeyTaken, Protocol};
+use rehearsal_proxy::dependency::ProtocolRuntime;
+
+const BUILT_IN: &[&dyn ProtocolRuntime] = &[
+    &rehearsal_postgres::runtime::Runtime,
+    &rehearsal_sqs::runtime::Runtime,
+    &rehearsal_proxy::runtime::Runtime,
+    &rehearsal_redis::runtime::Runtime,
+    &rehearsal_amqp::runtime::Runtime,
+];
+
+static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());
+
+/// Adds a protocol to this process. Call it before you read a manifest.
+///
+/// # Errors
+/// If another protocol has the same key.
+pub fn register(runtime: &'static dyn ProtocolRuntime) -> Result<(), KeyTaken> {
+    let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
+    protocol::register(runtime.protocol())?;
+    registered.push(runtime);
+    Ok(())
+}
+
+/// Returns the runtime of a built-in or registered protocol.
+pub(crate) fn runtime(protocol: &'static dyn Protocol) -> &'static dyn ProtocolRuntime {
+    let registered = REGISTERED.read().unwrap_or_else(PoisonError::into_inner);
+    let mut all = BUILT_IN.iter().chain(registered.iter());
+    *all.find(|runtime| runtime.protocol() == protocol)
+        .expect("a protocol is registered together with its runtime")
+}

@@ -1,0 +1,77 @@
+//! Detects connections that bypassed the proxies, and queues that the manifest does not declare.
+//!
+//! Each provided dependency keeps its own record of its clients. That record is compared with the ports
+//! of the proxies after all processes have exited.
+
+use std::sync::Arc;
+
+use rehearsal_checker::history::Event;
+use rehearsal_proxy::dependency::Unlisted;
+
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::environment::Environment;
+use super::resources::Resources;
+
+/// Checks that the history saw everything that the dependencies saw.
+pub(super) struct Audit {
+    environment: Arc<Environment>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+}
+
+impl Audit {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            environment: Arc::clone(&resources.environment),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+        }
+    }
+
+    /// Notes everybody who came past the taps as trouble.
+    pub(super) async fn note_bypasses(&self) {
+        for (name, provided) in &self.dependencies.provided {
+            let reason = match provided.visitors().await {
+                Ok(Some(callers)) => {
+                    let known = self.coordinator.processes().tap_ports(name);
+                    let past: Vec<String> = callers
+                        .difference(&known)
+                        .map(ToString::to_string)
+                        .collect();
+                    if past.is_empty() {
+                        continue;
+                    }
+                    format!(
+                        "`{name}` was reached past the taps, from port {}: nothing that was \
+                         done there was witnessed; give every process its address from the \
+                         placeholders of the manifest",
+                        past.join(", ")
+                    )
+                }
+                Ok(None) => continue,
+                Err(reason) => format!("it cannot be told who came to `{name}`: {reason}"),
+            };
+            self.coordinator.history().append(Event::Trouble { reason });
+        }
+    }
+
+    /// Tells of queues that nobody declared: a word of those that were made or sent to, and
+    /// trouble where messages were taken whose fate was not judged.
+    pub(super) fn note_undeclared(&self) {
+        for warning in self.coordinator.quiescence().note_consumers() {
+            self.environment.note_inferred(&warning);
+            self.coordinator.history().append(Event::Warned { warning });
+        }
+        for (name, provided) in &self.dependencies.provided {
+            let queues = provided.lease.queues().into_iter();
+            for Unlisted { taken, told } in queues.flat_map(|queues| queues.unlisted(name)) {
+                self.coordinator.history().append(if taken {
+                    Event::Trouble { reason: told }
+                } else {
+                    Event::Warned { warning: told }
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,484 @@
+//! Carries out the faults that a call has triggered.
+//!
+//! All faults that trigger at one point act in a fixed order, regardless of the order of arming:
+//!
+//! ```text
+//! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ the fate of the call
+//! ```
+//!
+//! A call has only one fate: it is dropped, answered by the harness, duplicated or altered. The fault
+//! that was armed first decides it, and a later fault misses unless it asks for the same fate. A fault
+//! also misses if the call ends before its turn.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use nix::sys::signal::Signal;
+use rehearsal_checker::history::{Event, Tally};
+use rehearsal_checker::model::Delivery;
+use rehearsal_core::ids::{CallId, FaultId, MessageName, RoleName};
+use rehearsal_core::whose::Whose;
+use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::tap::{Before, Call, Discard, Reply};
+use rehearsal_sqs::proxy::{SqsReply, SqsRequest, TOO_LONG, is_the_queues_fault};
+use serde_json::{Value, json};
+
+use super::child_kill::ChildKiller;
+use super::fault_log::FaultLog;
+use super::pending_kill::{PendingKill, Signals};
+use super::redelivery::Redelivery;
+use super::shared::Shared;
+use crate::fault::armed::Armed;
+use crate::fault::inject::{Injection, Landing};
+use crate::fault::{Effect, Until, inject};
+
+/// Applies triggered faults to a call and its process.
+pub(crate) struct FaultEffects {
+    shared: Arc<Shared>,
+    log: FaultLog,
+    redelivery: Redelivery,
+    signals: Signals,
+    children: ChildKiller,
+}
+
+impl FaultEffects {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        log: FaultLog,
+        redelivery: Redelivery,
+        signals: Signals,
+        children: ChildKiller,
+    ) -> Self {
+        Self {
+            shared,
+            log,
+            redelivery,
+            signals,
+            children,
+        }
+    }
+
+    /// Applies the triggered faults and returns the fate of the call.
+    pub(super) async fn carry_out(&self, call: &Call, triggered: Vec<Triggered>) -> Option<Fate> {
+        let decided = self.shared.history().last();
+        let orders = Orders::of(triggered);
+        for one in orders.visibility {
+            self.reappear(one).await;
+        }
+        self.signals.pause(call, &orders.pauses).await;
+        let mut left = Left::new(&self.log);
+        left.expect(orders.delays.iter().map(|(fault, _)| *fault));
+        left.expect(orders.holds.iter().map(|(fault, _)| *fault));
+        left.expect(orders.fates.iter().map(|one| one.fault));
+        left.expect(orders.child_kills.iter().copied());
+        let mut killer = self
+            .signals
+            .signal_all(call, orders.signals, orders.pending_kills)
+            .await;
+        if killer.is_none() {
+            for fault in &orders.child_kills {
+                left.done(*fault);
+            }
+            killer = self.children.kill_child(call, orders.child_kills).await;
+        }
+        if let Some(killer) = killer {
+            for one in orders.fates {
+                // A killed process loses the call or its reply anyway.
+                if matches!(one.effect, Effect::LoseRequest | Effect::LoseReply) {
+                    left.done(one.fault);
+                    self.log.land(
+                        one.fault,
+                        format!("went down with its process ({})", call.id),
+                    );
+                }
+            }
+            return Some(Fate::of_the_killed(killer));
+        }
+        self.delay(call, &orders.delays, &mut left).await;
+        self.wait_at_stage(call, &orders.holds, decided, &mut left)
+            .await;
+        if self.shared.is_ending(&call.author) {
+            return None;
+        }
+        let mut fate = None;
+        for one in orders.fates {
+            left.done(one.fault);
+            self.decide(call, one, &mut fate);
+        }
+        fate
+    }
+
+    /// Waits until a process of a role is held at a stage.
+    pub(crate) async fn somebody_held(&self, role: &RoleName) {
+        self.shared
+            .until(|| {
+                self.shared
+                    .state()
+                    .interventions
+                    .holds_role(role)
+                    .then_some(())
+            })
+            .await;
+    }
+
+    /// Releases every held process of a role.
+    pub(crate) fn let_go(&self, role: &RoleName) {
+        self.shared.state().interventions.release_role(role);
+        self.shared.history().nudge();
+    }
+
+    /// Delays a call by the longest of the delays, because each one is a minimum.
+    async fn delay(&self, call: &Call, delays: &[(FaultId, Duration)], left: &mut Left<'_>) {
+        for (fault, delay) in delays {
+            // A delayed request still arrives. A delayed reply is lost with its caller.
+            left.done(*fault);
+            self.log
+                .land(*fault, format!("is held back for {delay:?} ({})", call.id));
+        }
+        if let Some(longest) = delays.iter().map(|(_, delay)| *delay).max() {
+            self.shared.state().interventions.begin_delay(call.id);
+            tokio::time::sleep(longest).await;
+            self.shared.state().interventions.end_delay(call.id);
+        }
+    }
+
+    /// Waits until all conditions of the holds are met, the process is released, or it dies.
+    async fn wait_at_stage(
+        &self,
+        call: &Call,
+        holds: &[(FaultId, Option<Until>)],
+        decided: u64,
+        left: &mut Left<'_>,
+    ) {
+        if holds.is_empty() {
+            return;
+        }
+        for (fault, _) in holds {
+            left.done(*fault);
+            self.log.land(*fault, format!("is held ({})", call.id));
+        }
+        let hold = Hold::begin(&self.shared, call);
+        self.shared
+            .until(|| {
+                let all = holds.iter().all(|(fault, until)| {
+                    let since = |until: &Until| if until.ever { 0 } else { decided };
+                    hold.is_taken_back(*fault)
+                        || until
+                            .as_ref()
+                            .is_some_and(|until| self.passed_since(since(until), until))
+                });
+                (all || hold.is_let_go() || self.shared.is_ending(&call.author)).then_some(())
+            })
+            .await;
+    }
+
+    fn passed_since(&self, start: u64, until: &Until) -> bool {
+        let last = |tally: &Tally| tally.last_passage(&until.message, &until.stage);
+        self.shared.history().tally(last) > start
+    }
+
+    /// Makes the deliveries visible that were in flight when the fault triggered.
+    async fn reappear(&self, one: Triggered) {
+        let Triggered {
+            fault,
+            message,
+            in_flight,
+            ..
+        } = one;
+        let Some(message) = message else {
+            return self
+                .log
+                .miss(fault, "it cannot be told whose stage it was".to_owned());
+        };
+        let count = in_flight.len();
+        match self.redelivery.expire_now(in_flight).await {
+            Ok(()) => self.log.land(
+                fault,
+                format!("{count} deliveries of {message} became visible"),
+            ),
+            Err(why) => self.log.miss(fault, why.of(&message)),
+        }
+    }
+
+    /// Lets one fault act on a call. `fate` is the result of the earlier faults.
+    fn decide(&self, call: &Call, one: Triggered, fate: &mut Option<Fate>) {
+        let Triggered { fault, effect, .. } = &one;
+        let verdict = fate.as_ref().map(|fate| &fate.injection.verdict);
+        let injected = match (effect, verdict) {
+            // The harness makes this call itself, regardless of the fate of the original.
+            (Effect::Again(later), _) if call.request.get::<HttpRequest>().is_some() => {
+                if let Some(injector) = self.shared.injector() {
+                    tokio::spawn(injector.make_again(Arc::new(call.clone()), *later));
+                }
+                let landing = Landing::Now("is made again later".to_owned());
+                return self.log.await_landing(call, *fault, &landing);
+            }
+            (Effect::LoseRequest | Effect::LoseReply, Some(Before::Discard(_))) => {
+                let landing = Landing::Now("was dropped with it".to_owned());
+                return self.log.await_landing(call, *fault, &landing);
+            }
+            (Effect::RefuseEntry(code), None | Some(Before::ForwardInstead(_))) => {
+                let verdict = self.refuse_entry(call, code, one.message.as_ref());
+                verdict.map(|it| Injection::now(it, format!("its entry was refused with {code}")))
+            }
+            (_, None) => inject::into_call(effect, call),
+            (_, Some(_)) => {
+                let is_shared = !matches!(effect, Effect::RefuseEntry(_));
+                if let Some(same) = fate.as_ref().filter(|it| is_shared && it.effect == *effect) {
+                    return self
+                        .log
+                        .await_landing(call, *fault, &same.injection.landing);
+                }
+                let id = call.id;
+                Err(format!(
+                    "no {effect}: another fault decided over {id} first"
+                ))
+            }
+        };
+        match injected {
+            Ok(injection) => {
+                if *effect == Effect::Lengthen {
+                    let (call, seconds) = (call.id, TOO_LONG);
+                    self.shared
+                        .history()
+                        .append(Event::Lengthened { call, seconds });
+                }
+                self.log.await_landing(call, *fault, &injection.landing);
+                *fate = Some(Fate {
+                    fault: *fault,
+                    effect: one.effect,
+                    injection,
+                });
+            }
+            Err(reason) => self.log.miss(*fault, reason),
+        }
+    }
+
+    fn refuse_entry(
+        &self,
+        call: &Call,
+        code: &str,
+        message: Option<&MessageName>,
+    ) -> Result<Before, String> {
+        let Some(request) = call.request.get::<SqsRequest>() else {
+            return Err("only calls to a queue have entries".to_owned());
+        };
+        let Some(entries) = request.body.get("Entries").and_then(Value::as_array) else {
+            return call.request.asks().refusal(code).map(Before::Answer);
+        };
+        let mut state = self.shared.state();
+        let mut refused = state.interventions.refused_entries(call.id);
+        let mut kept = Vec::new();
+        for entry in entries {
+            let id = entry.get("Id").and_then(Value::as_str).unwrap_or_default();
+            let ids =
+                rehearsal_sqs::proxy::subject::ids(self.shared.manifest(), &call.dependency, entry);
+            let wanted = state.correlator.messages_of(&ids).iter().next() == message;
+            let known = refused.iter().any(|(refused, _)| refused == id);
+            if wanted && !known {
+                refused.push((id.to_owned(), code.to_owned()));
+            } else if !known {
+                kept.push(entry.clone());
+            }
+        }
+        if kept.is_empty() {
+            let body = json!({"Successful": [], "Failed": failed(&refused)});
+            let reply = Reply::new(SqsReply {
+                status: 200,
+                error: None,
+                body,
+                deletions: Vec::new(),
+            });
+            return Ok(Before::Answer(reply));
+        }
+        state.interventions.set_refused_entries(call.id, refused);
+        let mut body = request.body.clone();
+        body["Entries"] = Value::Array(kept);
+        Ok(Before::ForwardInstead(Bytes::from(body.to_string())))
+    }
+
+    /// Adds the refused batch entries to a reply as failures.
+    pub(super) fn with_refused_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
+        let refused = self
+            .shared
+            .state()
+            .interventions
+            .take_refused_entries(call.id)?;
+        let reply = reply.get::<SqsReply>()?;
+        let mut reply = reply.clone();
+        let mut all = reply.body.get("Failed").cloned().unwrap_or(json!([]));
+        if let Some(all) = all.as_array_mut() {
+            all.extend(failed(&refused));
+        }
+        reply.body["Failed"] = all;
+        Some(Reply::new(reply))
+    }
+}
+
+/// A fault that has been triggered and has yet to act.
+pub(super) struct Triggered {
+    pub(super) fault: FaultId,
+    pub(super) effect: Effect,
+    pub(super) message: Option<MessageName>,
+    /// The description of the fault, if it targets particular messages.
+    pub(super) aimed: Option<String>,
+    /// The deliveries of the message that were in flight at the trigger.
+    in_flight: Vec<Delivery>,
+    /// Set if the fault is a kill.
+    pub(super) pending_kill: Option<PendingKill>,
+}
+
+impl Triggered {
+    pub(super) fn of(
+        armed: &Armed,
+        message: Option<&MessageName>,
+        in_flight: Vec<Delivery>,
+    ) -> Self {
+        let is_aimed = armed.fault.scope.whose != Whose::Any;
+        Self {
+            fault: armed.id,
+            effect: armed.fault.effect.clone(),
+            message: message.cloned(),
+            aimed: is_aimed.then(|| armed.fault.to_string()),
+            in_flight,
+            pending_kill: None,
+        }
+    }
+}
+
+/// The decision of a fault about a call.
+pub(super) struct Fate {
+    pub(super) fault: FaultId,
+    effect: Effect,
+    pub(super) injection: Injection,
+}
+
+impl Fate {
+    /// The fate of a call whose process was killed.
+    fn of_the_killed(fault: FaultId) -> Self {
+        Self {
+            fault,
+            effect: Effect::LoseRequest,
+            injection: Injection::now(Before::Discard(Discard::Close), "was dropped"),
+        }
+    }
+}
+
+/// The triggered faults of a call, grouped by effect.
+#[derive(Default)]
+struct Orders {
+    visibility: Vec<Triggered>,
+    signals: BTreeMap<Signal, Vec<FaultId>>,
+    pending_kills: Vec<PendingKill>,
+    child_kills: Vec<FaultId>,
+    delays: Vec<(FaultId, Duration)>,
+    pauses: Vec<(FaultId, Duration)>,
+    holds: Vec<(FaultId, Option<Until>)>,
+    /// What becomes of the call itself.
+    fates: Vec<Triggered>,
+}
+
+impl Orders {
+    pub(super) fn of(triggered: Vec<Triggered>) -> Self {
+        let mut orders = Self::default();
+        for mut one in triggered {
+            orders.pending_kills.extend(one.pending_kill.take());
+            match &one.effect {
+                Effect::Reappear => orders.visibility.push(one),
+                // A call with several messages may be waited for by several faults: a
+                // process is signalled once for all of them, and dies once.
+                Effect::Signal(signal) => {
+                    orders.signals.entry(*signal).or_default().push(one.fault);
+                }
+                Effect::KillChild => orders.child_kills.push(one.fault),
+                Effect::Delay(delay) => orders.delays.push((one.fault, *delay)),
+                Effect::Pause(pause) => orders.pauses.push((one.fault, *pause)),
+                Effect::Hold(until) => orders.holds.push((one.fault, until.clone())),
+                // This makes a new call instead of affecting this one.
+                Effect::AskOn => {}
+                _ => orders.fates.push(one),
+            }
+        }
+        orders
+    }
+}
+
+/// The triggered faults that have not acted yet. They miss if this is dropped first, which happens
+/// when the caller dies or disconnects.
+struct Left<'b> {
+    log: &'b FaultLog,
+    faults: Vec<FaultId>,
+}
+
+impl<'b> Left<'b> {
+    pub(super) fn new(log: &'b FaultLog) -> Self {
+        Self {
+            log,
+            faults: Vec::new(),
+        }
+    }
+
+    fn expect(&mut self, faults: impl Iterator<Item = FaultId>) {
+        self.faults.extend(faults);
+    }
+
+    fn done(&mut self, fault: FaultId) {
+        if let Some(position) = self.faults.iter().position(|left| *left == fault) {
+            self.faults.remove(position);
+        }
+    }
+}
+
+impl Drop for Left<'_> {
+    fn drop(&mut self) {
+        for fault in self.faults.drain(..) {
+            let reason = "its passage ended before it could act: the process died or went away";
+            self.log.miss(fault, reason.to_owned());
+        }
+    }
+}
+
+/// Marks a process as held at a stage until this is dropped.
+struct Hold<'b> {
+    shared: &'b Shared,
+    call: CallId,
+}
+
+impl<'b> Hold<'b> {
+    pub(super) fn begin(shared: &'b Shared, call: &Call) -> Self {
+        shared.state().interventions.hold_at_stage(call);
+        shared.history().nudge();
+        Self {
+            shared,
+            call: call.id,
+        }
+    }
+
+    fn is_let_go(&self) -> bool {
+        !self.shared.state().interventions.holds_call(self.call)
+    }
+
+    fn is_taken_back(&self, fault: FaultId) -> bool {
+        self.shared.state().faults.get(fault).is_over()
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.shared.state().interventions.release(self.call);
+    }
+}
+
+fn failed(refused: &[(String, String)]) -> Vec<Value> {
+    refused
+        .iter()
+        .map(|(id, code)| {
+            json!({
+                "Id": id, "Code": code, "SenderFault": !is_the_queues_fault(code),
+                "Message": "refused by rehearsal"
+            })
+        })
+        .collect()
+}

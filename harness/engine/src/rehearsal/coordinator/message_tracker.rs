@@ -1,0 +1,383 @@
+//! Records what the client, the harness and the stub services do with messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rehearsal_checker::history::{Event, Other};
+use rehearsal_core::ids::{Author, DependencyName, MessageName};
+use rehearsal_core::url::match_path;
+use rehearsal_manifest::protocol::http::{ReplyBody, Route};
+use rehearsal_proxy::call::IdCandidate;
+use rehearsal_proxy::dependency::stub::Performed;
+use rehearsal_proxy::http::{HttpRequest, lookup};
+use rehearsal_proxy::tap::{Call, Reply};
+
+use super::fault_schedule::FaultSchedule;
+use super::shared::{Shared, State};
+use crate::rehearsal::correlation::Open;
+use crate::rehearsal::correlation::deferred::About;
+use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
+use crate::rehearsal::submission::told_job;
+
+/// Feeds message IDs to the correlator and records message events.
+#[derive(Clone)]
+pub(crate) struct MessageTracker {
+    shared: Arc<Shared>,
+    faults: Arc<FaultSchedule>,
+}
+
+impl MessageTracker {
+    pub(super) fn new(shared: Arc<Shared>, faults: Arc<FaultSchedule>) -> Self {
+        Self { shared, faults }
+    }
+
+    /// Registers a message of the scenario with its IDs.
+    pub(crate) fn declare(&self, message: &MessageName, ids: &[&str]) {
+        let mut state = self.shared.state();
+        for id in ids {
+            state.correlator.learn(id, message);
+        }
+        self.resolve(&mut state);
+        state.correlator.add_declared(message);
+    }
+
+    /// Returns whether an ID or a name identifies this message.
+    pub(crate) fn means(&self, id: &str, message: &MessageName) -> bool {
+        id == message.as_str() || self.shared.state().correlator.message_of(id) == Some(message)
+    }
+
+    /// Returns all known IDs with their messages.
+    pub(crate) fn ids(&self) -> Vec<(String, MessageName)> {
+        self.shared
+            .state()
+            .correlator
+            .known()
+            .clone()
+            .into_iter()
+            .collect()
+    }
+
+    /// Returns all known IDs with their messages.
+    pub(crate) fn known_ids(&self) -> BTreeMap<String, MessageName> {
+        self.shared.state().correlator.known().clone()
+    }
+
+    /// Records that the harness is about to put a new message on a queue.
+    pub(crate) fn putting(&self, message: &MessageName, body: &str) {
+        let mut state = self.shared.state();
+        state.correlator.learn(message.as_str(), message);
+        drop(state);
+        self.putting_copy(message, body);
+        let content = self.shared.history().blob(body.as_bytes());
+        self.shared.history().append(Event::Declared {
+            message: message.clone(),
+            kind: "foreign".to_owned(),
+            kills: None,
+            content: content.into(),
+        });
+    }
+
+    /// Notes that the harness is about to put a copy of a known message on a queue.
+    pub(crate) fn putting_copy(&self, message: &MessageName, body: &str) {
+        self.shared.state().correlator.expect_foreign(message, body);
+    }
+
+    /// Records that one call put a message on these queues. Each pair is a queue and the ID of the
+    /// copy.
+    pub(crate) fn put(&self, message: &MessageName, copies: &[(String, String)]) {
+        {
+            let mut state = self.shared.state();
+            for (_, message_id) in copies {
+                state.correlator.learn(message_id, message);
+            }
+            state.correlator.forget_foreign(message);
+        }
+        let call = self.shared.state().connections.next_call();
+        for (queue, message_id) in copies {
+            self.shared.history().append(Event::Alias {
+                id: message_id.as_str().into(),
+                message: message.clone(),
+            });
+            let seq = self.shared.history().append(Event::Sent {
+                call,
+                queue: queue.as_str().into(),
+                message_id: message_id.as_str().into(),
+                message: Some(message.clone()),
+                ids: Vec::new(),
+            });
+            self.shared
+                .state()
+                .activity
+                .note_effect(&Author::Client, seq);
+        }
+        self.resolve(&mut self.shared.state());
+        self.shared.history().nudge();
+    }
+
+    pub(crate) fn submitting(&self, message: &MessageName) {
+        self.shared.history().append(Event::Submitting {
+            message: message.clone(),
+            probe: false,
+        });
+    }
+
+    pub(crate) fn accepted(&self, message: &MessageName, job: &str) {
+        // Hold the lock, so that the job ID is known as soon as the acceptance is visible.
+        let mut state = self.shared.state();
+        let seq = self.shared.history().append(Event::Accepted {
+            message: message.clone(),
+            job: job.into(),
+        });
+        state.correlator.learn(job, message);
+        state.activity.note_effect(&Author::Client, seq);
+        self.resolve(&mut state);
+        drop(state);
+        self.shared.history().nudge();
+    }
+
+    pub(crate) fn refused(&self, message: &MessageName, reason: &str) {
+        let mut state = self.shared.state();
+        self.shared.history().append(Event::Refused {
+            message: message.clone(),
+            reason: reason.to_owned(),
+        });
+        state.correlator.adopt_copies();
+        self.resolve(&mut state);
+        drop(state);
+        self.shared.history().nudge();
+    }
+
+    /// Records that an external service has answered a request.
+    pub(crate) fn performed(
+        &self,
+        dependency: &DependencyName,
+        request: String,
+        job: Option<String>,
+        performed: &Performed,
+    ) {
+        let message = job
+            .as_ref()
+            .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
+        if performed.stray {
+            self.shared.doubt_once(&format!(
+                "`{dependency}` was asked for `{request}`, which fits none of its routes in the manifest: add the route, with `write: false` if it changes nothing"
+            ));
+        }
+        if performed.write && message.is_none() && performed.group.is_none() {
+            self.shared
+                .state()
+                .correlator
+                .note_strange_write(dependency, performed);
+        }
+        let others = performed.others.iter().map(|job| Other {
+            job: job.as_str().into(),
+            message: self.shared.state().correlator.message_of(job).cloned(),
+        });
+        let others = others.collect();
+        let dependency = dependency.clone();
+        let unnamed = job.clone().filter(|_| message.is_none());
+        let mut state = self.shared.state();
+        let entry = self.shared.history().append(Event::Performed {
+            dependency,
+            request: request.into(),
+            route: performed.route.as_deref().map(Into::into),
+            write: performed.write,
+            repeated: performed.repeated,
+            message,
+            job: job.map(Into::into),
+            others,
+            group: performed.group.clone(),
+            bare: performed.is_bare(),
+            status: performed.status,
+        });
+        if let Some(job) = unnamed {
+            state
+                .correlator
+                .defer_entry(entry, &[IdCandidate::Exact(job)], About::Entry);
+        }
+    }
+
+    /// Records that a dead letter was sent back to its source queue.
+    pub(crate) fn redriving(&self, queue: &str, from: &str, to: &str) {
+        let message = self.shared.state().correlator.message_of(from).cloned();
+        if let Some(message) = message {
+            self.put(&message, &[(queue.to_owned(), to.to_owned())]);
+            return;
+        }
+        let call = self.shared.state().connections.next_call();
+        let seq = self.shared.history().append(Event::Sent {
+            call,
+            queue: queue.into(),
+            message_id: to.into(),
+            message: None,
+            ids: Vec::new(),
+        });
+        self.shared
+            .state()
+            .activity
+            .note_effect(&Author::Client, seq);
+    }
+
+    /// Records that a redriven message was deleted from the dead-letter queue.
+    pub(crate) fn redriven(&self, from: &str, to: &str, receipt: String) {
+        let call = self.shared.state().connections.next_call();
+        let message = self.shared.state().correlator.message_of(from).cloned();
+        self.shared.history().append(Event::Deleted {
+            call,
+            author: Author::Client,
+            receipt: receipt.into(),
+            message_id: Some(from.into()),
+            message: message.clone(),
+            kept: None,
+        });
+        let seq = self.shared.history().append(Event::Redriven {
+            from: from.to_owned(),
+            to: to.to_owned(),
+            message,
+        });
+        self.shared
+            .state()
+            .activity
+            .note_effect(&Author::Client, seq);
+        self.shared.history().nudge();
+    }
+
+    /// Returns the content of the first delivery of a message.
+    pub(crate) fn delivered_message(&self, message: &MessageName) -> Option<DeliveredMessage> {
+        self.shared
+            .state()
+            .correlator
+            .first_delivery(message)
+            .cloned()
+    }
+
+    /// Returns the body of the first delivery of a message.
+    pub(crate) fn delivered_body(&self, message: &MessageName) -> Option<String> {
+        Some(
+            self.shared
+                .state()
+                .correlator
+                .first_delivery(message)?
+                .body
+                .clone(),
+        )
+    }
+
+    /// Learns the job ID from the reply to a submission, before the client gets it.
+    pub(super) fn learn_told(&self, call: &Call, reply: &Reply) {
+        if call.author != Author::Client {
+            return;
+        }
+        let Some(job) = told_job(self.shared.manifest(), call, reply) else {
+            return;
+        };
+        if let Some(message) = self.submitted_by(call) {
+            self.learn_alias(&job, &message);
+        }
+    }
+
+    pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
+        let request = call.request.get::<HttpRequest>()?;
+        let state = self.shared.state();
+        // A content length may equal the number of another job.
+        let values = request.headers.iter().map(|(_, value)| value);
+        let named = state
+            .correlator
+            .messages_of_values(values.filter(|value| rehearsal_proxy::call::is_telling(value)));
+        let mut named = named.into_iter();
+        match (named.next(), named.next()) {
+            (Some(one), None) => Some(one),
+            (None, _) => state.journal.read(|model| {
+                let all = model.submitting();
+                all.first().filter(|_| all.len() == 1).cloned()
+            }),
+            _ => None,
+        }
+    }
+
+    /// Learns and records an ID of a message.
+    pub(super) fn learn_alias(&self, id: &str, message: &MessageName) {
+        let mut state = self.shared.state();
+        if state.correlator.learn(id, message) {
+            self.shared.history().append(Event::Alias {
+                id: id.into(),
+                message: message.clone(),
+            });
+            self.resolve(&mut state);
+        }
+    }
+
+    /// Resolves the deferred records whose IDs became known. Call this after learning an ID.
+    pub(super) fn resolve(&self, state: &mut State) {
+        let late = state.resolve();
+        if let (false, Ok(runtime)) = (late.is_empty(), tokio::runtime::Handle::try_current()) {
+            let faults = Arc::clone(&self.faults);
+            runtime.spawn(async move {
+                for (stage, message, incarnation) in late {
+                    faults
+                        .advance_by_stage(&stage, Some(&message), &incarnation, true)
+                        .await;
+                }
+            });
+        }
+    }
+
+    /// Returns the job ID in a request for a message's content to a stub service.
+    pub(super) fn job_served(&self, call: &Call) -> Option<String> {
+        let request = call.request.get::<HttpRequest>()?;
+        let service = self.shared.manifest().dependencies.get(&call.dependency)?;
+        let serves = |route: &&Route| {
+            let replies = &mut route.replies.iter();
+            replies.any(|reply| matches!(reply.body, ReplyBody::Message))
+                && (route.method == "*" || route.method == request.method)
+        };
+        let mut routes = service.routes().iter().filter(serves);
+        routes.find_map(|route| {
+            let captures = match_path(&route.path, &request.path)?;
+            let paths = [route.path.as_str()];
+            let found = route.job.as_ref();
+            let found = found.and_then(|job| lookup(job, request, paths).into_iter().next());
+            found.or_else(|| captures.get("job").map(str::to_owned))
+        })
+    }
+
+    /// Waits until the message of a job is known or no submission is outstanding.
+    pub(super) async fn until_told(&self, job: &str) {
+        let nobody_is_told = || !self.shared.state().journal.is_submitting();
+        self.shared
+            .until(|| (self.job_can_only_be(job).is_some() || nobody_is_told()).then_some(()))
+            .await;
+    }
+
+    /// Returns the only message that a job can belong to.
+    pub(crate) fn job_can_only_be(&self, job: &str) -> Option<MessageName> {
+        self.shared.state().correlator.job_can_only_be(job)
+    }
+
+    /// Keeps a record open until its IDs are known, and returns the record's number.
+    pub(super) fn defer(
+        &self,
+        open: Open,
+        whom: &BTreeSet<MessageName>,
+        entries: impl IntoIterator<Item = u64>,
+        about: About,
+    ) -> u64 {
+        let mut state = self.shared.state();
+        let number = state.correlator.defer(open, whom, entries, about);
+        self.resolve(&mut state);
+        number
+    }
+
+    /// Records a doubt for traffic that belongs to no known message.
+    pub(crate) fn doubt_unattributed(&self) {
+        self.shared
+            .state()
+            .correlator
+            .doubt_unresolved_traffic(self.shared.queues());
+    }
+
+    /// Records a doubt for each fault decision that depends on an ID that never became known.
+    pub(crate) fn doubt_deferred(&self) {
+        self.shared.state().correlator.doubt_unresolved_faults();
+    }
+}

@@ -1,0 +1,551 @@
+//! Decides what happens to each call. The proxies ask the coordinator through [`Director`].
+//!
+//! The coordinator only routes. Each job belongs to a component in its own file, and the components
+//! share their state through [`shared`]. A call passes them in this order:
+//!
+//! ```text
+//! proxy ─▶ call_recorder ─▶ triggers ─▶ stage_recorder ─▶ fault_effects ─▶ outage_filter ─▶ proxy
+//!               │                                              │
+//!         history ─▶ model                              Injector (signals)
+//! ```
+
+mod call_recorder;
+mod child_kill;
+mod fault_effects;
+mod fault_log;
+mod fault_schedule;
+mod forced_receive;
+mod message_tracker;
+mod outage_filter;
+mod outages;
+mod pending_kill;
+mod process_tracker;
+mod queue_recorder;
+mod quiescence;
+mod recording;
+mod redelivery;
+mod shared;
+mod stage_recorder;
+mod survey;
+mod triggers;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use rehearsal_checker::history::{Event, Handling, History};
+use rehearsal_core::boundary::{Extent, Side};
+use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
+use rehearsal_core::text::hex;
+use rehearsal_manifest::Manifest;
+use rehearsal_proxy::call::{IdCandidate, QueueEffect};
+use rehearsal_proxy::http::HttpReply;
+use rehearsal_proxy::tap::{After, Before, Call, Director, Discard, Gate, Reply};
+
+use self::call_recorder::CallRecorder;
+use self::child_kill::ChildKiller;
+use self::fault_effects::{Fate, FaultEffects};
+use self::fault_log::FaultLog;
+use self::fault_schedule::FaultSchedule;
+use self::forced_receive::ForcedReceives;
+use self::message_tracker::MessageTracker;
+use self::outage_filter::OutageFilter;
+use self::outages::Outages;
+use self::pending_kill::Signals;
+use self::process_tracker::ProcessTracker;
+use self::queue_recorder::QueueRecorder;
+use self::quiescence::Quiescence;
+use self::recording::Recording;
+use self::redelivery::Redelivery;
+use self::shared::{HeldGuard, Shared};
+use self::stage_recorder::StageRecorder;
+use self::survey::Survey;
+use self::triggers::{Matched, Spot, Triggers};
+use crate::fault::inject;
+use crate::rehearsal::tracking::QueueNames;
+use crate::stage;
+
+pub(crate) use self::quiescence::{LONG_REST, REST};
+pub use self::recording::Passed;
+pub use self::redelivery::Unended;
+pub(crate) use self::shared::Injector;
+pub use self::survey::Site;
+
+/// A handle to the components of one rehearsal.
+#[derive(Clone)]
+pub(crate) struct Coordinator(Arc<Inner>);
+
+struct Inner {
+    shared: Arc<Shared>,
+    log: FaultLog,
+    call_survey: Survey,
+    call_recording: Recording,
+    outages: Outages,
+    faults: Arc<FaultSchedule>,
+    outage_filter: OutageFilter,
+    redelivery: Redelivery,
+    processes: ProcessTracker,
+    effects: FaultEffects,
+    forced_receives: ForcedReceives,
+    messages: MessageTracker,
+    stages: StageRecorder,
+    triggers: Triggers,
+    queue_events: QueueRecorder,
+    calls: CallRecorder,
+    quiescence: Quiescence,
+}
+
+impl Coordinator {
+    pub(crate) fn new(manifest: Arc<Manifest>, history: Arc<History>, queues: QueueNames) -> Self {
+        let shared = Arc::new(Shared::new(manifest, history, queues));
+        let log = FaultLog::new(Arc::clone(&shared));
+        let call_survey = Survey::new(Arc::clone(&shared), log.clone());
+        let call_recording = Recording::new();
+        let outages = Outages::new(Arc::clone(&shared), log.clone());
+        let faults = FaultSchedule::new(
+            Arc::clone(&shared),
+            log.clone(),
+            call_survey.clone(),
+            outages.clone(),
+        );
+        let outage_filter =
+            OutageFilter::new(Arc::clone(&shared), log.clone(), Arc::clone(&faults));
+        let redelivery = Redelivery::new(Arc::clone(&shared));
+        let processes = ProcessTracker::new(Arc::clone(&shared));
+        let signals = Signals::new(Arc::clone(&shared), log.clone());
+        let children = ChildKiller::new(
+            Arc::clone(&shared),
+            log.clone(),
+            outages.clone(),
+            redelivery.clone(),
+        );
+        let effects = FaultEffects::new(
+            Arc::clone(&shared),
+            log.clone(),
+            redelivery.clone(),
+            signals.clone(),
+            children.clone(),
+        );
+        let forced_receives = ForcedReceives::new(Arc::clone(&shared), log.clone());
+        let messages = MessageTracker::new(Arc::clone(&shared), Arc::clone(&faults));
+        let stages = StageRecorder::new(Arc::clone(&shared), Arc::clone(&faults), messages.clone());
+        let triggers = Triggers::new(
+            Arc::clone(&shared),
+            log.clone(),
+            signals.clone(),
+            messages.clone(),
+        );
+        let queue_events = QueueRecorder::new(Arc::clone(&shared), messages.clone());
+        let calls = CallRecorder::new(Arc::clone(&shared), messages.clone(), queue_events.clone());
+        let quiescence = Quiescence::new(Arc::clone(&shared));
+        Self(Arc::new(Inner {
+            shared,
+            log,
+            call_survey,
+            call_recording,
+            outages,
+            faults,
+            outage_filter,
+            redelivery,
+            processes,
+            effects,
+            forced_receives,
+            messages,
+            stages,
+            triggers,
+            queue_events,
+            calls,
+            quiescence,
+        }))
+    }
+
+    /// Sets the injector. The caller must keep it alive for as long as faults should act.
+    pub(crate) fn set_injector(&self, injector: &Arc<dyn Injector>) {
+        self.0.shared.set_injector(injector);
+    }
+
+    pub(crate) fn history(&self) -> &Arc<History> {
+        self.0.shared.history()
+    }
+
+    pub(crate) fn manifest(&self) -> &Arc<Manifest> {
+        self.0.shared.manifest()
+    }
+
+    /// Waits until `look` returns a value. Calls it again after each new history entry.
+    pub(crate) async fn until<T>(&self, look: impl FnMut() -> Option<T>) -> T {
+        self.0.shared.until(look).await
+    }
+
+    /// Records a doubt, which makes the verdict an error.
+    pub(crate) fn doubt(&self, reason: String) {
+        self.0.shared.doubt(reason);
+    }
+
+    /// Records a doubt unless the history already has it.
+    pub(crate) fn doubt_once(&self, reason: &str) {
+        self.0.shared.doubt_once(reason);
+    }
+
+    /// Returns whether the author is a process that is being killed or has exited.
+    pub(crate) fn is_ending(&self, author: &Author) -> bool {
+        self.0.shared.is_ending(author)
+    }
+
+    pub(crate) fn log(&self) -> &FaultLog {
+        &self.0.log
+    }
+
+    pub(crate) fn call_survey(&self) -> &Survey {
+        &self.0.call_survey
+    }
+
+    pub(crate) fn call_recording(&self) -> &Recording {
+        &self.0.call_recording
+    }
+
+    pub(crate) fn outages(&self) -> &Outages {
+        &self.0.outages
+    }
+
+    pub(crate) fn faults(&self) -> &FaultSchedule {
+        &self.0.faults
+    }
+
+    pub(crate) fn redelivery(&self) -> &Redelivery {
+        &self.0.redelivery
+    }
+
+    pub(crate) fn processes(&self) -> &ProcessTracker {
+        &self.0.processes
+    }
+
+    pub(crate) fn effects(&self) -> &FaultEffects {
+        &self.0.effects
+    }
+
+    pub(crate) fn messages(&self) -> &MessageTracker {
+        &self.0.messages
+    }
+
+    pub(crate) fn calls(&self) -> &CallRecorder {
+        &self.0.calls
+    }
+
+    pub(crate) fn quiescence(&self) -> &Quiescence {
+        &self.0.quiescence
+    }
+
+    /// Decides the fate of a recorded call. The faults that it triggers come first. If they let it
+    /// pass, the outages that are active by then apply.
+    async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> Before {
+        if self.0.shared.is_ending(&call.author) {
+            let what = "dropped: its author is ending";
+            self.0
+                .shared
+                .note_injection(call, Side::Before, Handling::Dropped, what, None);
+            return Before::Discard(Discard::Close);
+        }
+        if let Some(job) = self.0.messages.job_served(call) {
+            self.0.messages.until_told(&job).await;
+        }
+        let mut matched = self.0.triggers.match_call(call, None);
+        match self.0.stages.checkpoint(call) {
+            Ok(announced) => matched.hits.extend(announced),
+            Err(reason) => {
+                self.0.shared.doubt_once(&reason);
+                self.0.shared.note_injection(
+                    call,
+                    Side::Before,
+                    Handling::Answered,
+                    "answered 404",
+                    None,
+                );
+                return Before::Answer(no_such_stage(&reason));
+            }
+        }
+        if let Some(fate) = self.hold(call, Side::Before, matched).await {
+            let verdict = fate.injection.verdict;
+            let what = inject::describe(&verdict);
+            let handling = match verdict {
+                Before::Answer(_) => Handling::Answered,
+                Before::Discard(_) => Handling::Dropped,
+                _ => Handling::Pending,
+            };
+            self.0
+                .shared
+                .note_injection(call, Side::Before, handling, &what, Some(fate.fault));
+            return verdict;
+        }
+        match self.0.outage_filter.through_outages(call, messages).await {
+            Before::Forward if self.0.forced_receives.asks_on(call).is_some() => {
+                Before::ForwardAgain(None)
+            }
+            verdict => verdict,
+        }
+    }
+
+    /// Decides the fate of a reply, in the same order.
+    async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> After {
+        {
+            let state = &mut *self.0.shared.state();
+            state.ends.doubt_hidden(call, reply);
+            state
+                .ends
+                .doubt_unbacked(reply, |ids| state.correlator.messages_of_values(ids));
+        }
+        let matched = self.0.triggers.match_call(call, Some(reply));
+        if !deliverable || self.0.shared.is_ending(&call.author) {
+            // The effect happened, so the hit counts, but there is no caller left to act on.
+            self.0.stages.record_hits(call, matched.hits).await;
+            return After::Discard(Discard::Close);
+        }
+        let fate = self.hold(call, Side::After, matched).await;
+        let fault = fate.as_ref().map(|fate| fate.fault);
+        let mut verdict = fate.map_or(After::Deliver, |it| inject::at_reply(it.injection.verdict));
+        match &verdict {
+            After::Discard(_) => {
+                self.0.shared.note_injection(
+                    call,
+                    Side::After,
+                    Handling::Dropped,
+                    "reply dropped",
+                    fault,
+                );
+            }
+            After::Replace(instead) => {
+                let what = format!("replaced by {}", instead.describe());
+                self.0
+                    .shared
+                    .note_injection(call, Side::After, Handling::Answered, &what, fault);
+            }
+            After::Deliver => match self.0.effects.with_refused_entries(call, reply) {
+                Some(whole) => return After::Replace(whole),
+                None => verdict = self.0.outage_filter.reply_through_outages(call).await,
+            },
+        }
+        if !matches!(verdict, After::Deliver) {
+            // The deliveries in a lost reply have no owner.
+            self.0
+                .redelivery
+                .give_back(self.0.redelivery.forget_delivered(call, reply));
+        }
+        verdict
+    }
+
+    /// Records the stage hits of a call and applies the faults that it triggers. The call counts as
+    /// held until this returns or its author dies.
+    async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Fate> {
+        if matched.hits.is_empty() && matched.targets.is_empty() {
+            return None;
+        }
+        let _held = HeldGuard::new(&self.0.shared, call, side);
+        let mut triggered = Vec::new();
+        for (stage, whose) in self.0.stages.record_hits(call, matched.hits).await {
+            triggered.extend(
+                self.0
+                    .triggers
+                    .trigger_for(call, Spot::Stage(&stage), None, whose),
+            );
+        }
+        for target in matched.targets {
+            triggered.extend(self.0.triggers.trigger_at(call, side, target));
+        }
+        self.0.effects.carry_out(call, triggered).await
+    }
+}
+
+impl Director for Coordinator {
+    fn next_call(&self) -> CallId {
+        self.0.shared.state().connections.next_call()
+    }
+
+    fn connected(&self, author: &Author, dependency: &DependencyName) -> ConnectionId {
+        let connection = self.0.shared.state().connections.next_connection();
+        self.0.shared.history().append(Event::Connected {
+            connection,
+            author: author.clone(),
+            dependency: dependency.clone(),
+        });
+        connection
+    }
+
+    fn accepted(&self, connection: ConnectionId, ends: (SocketAddr, SocketAddr), gate: &Arc<Gate>) {
+        self.0
+            .shared
+            .state()
+            .connections
+            .open(connection, ends, Arc::clone(gate));
+    }
+
+    fn reached(&self, dependency: &DependencyName, local: SocketAddr) {
+        self.0
+            .shared
+            .state()
+            .connections
+            .add_proxy_port(dependency, local.port());
+    }
+
+    fn reads_bodies(&self, dependency: &DependencyName) -> bool {
+        stage::reads_bodies(self.0.shared.manifest(), dependency)
+    }
+
+    fn reads_replies(&self, dependency: &DependencyName) -> bool {
+        let submit = self.0.shared.manifest().messages.submit.role();
+        submit.is_some_and(|role| role.as_str() == dependency.as_str())
+            || stage::reads_columns(self.0.shared.manifest(), dependency)
+    }
+
+    fn streamed(&self, call: &Call, side: Side, len: u64, sha256: &[u8], whole: bool) {
+        self.0.shared.history().append(Event::Streamed {
+            call: call.id,
+            side,
+            len,
+            sha256: hex(sha256),
+            whole,
+        });
+    }
+
+    fn disconnected(&self, connection: ConnectionId, reason: &str) {
+        self.0.shared.state().connections.close(connection);
+        self.0.shared.history().append(Event::Disconnected {
+            connection,
+            reason: reason.to_owned(),
+        });
+    }
+
+    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before> {
+        let shape = rehearsal_checker::history::Shared::from(
+            call.shape(self.0.shared.manifest(), self.0.shared.queues()),
+        );
+        let messages = self.0.calls.record_call(&call, &shape);
+        self.0.call_survey.survey_call(&call, &shape);
+        self.0.call_recording.keep_call(&call, &shape);
+        let coordinator = self.clone();
+        Box::pin(async move { coordinator.decide_before(&call, &messages).await })
+    }
+
+    fn forwarded(&self, call: &Call, extent: Extent) {
+        if extent != Extent::Whole {
+            self.0.shared.history().append(Event::NotForwarded {
+                call: call.id,
+                extent,
+            });
+        }
+    }
+
+    fn after(
+        &self,
+        call: Arc<Call>,
+        reply: Arc<Reply>,
+        deliverable: bool,
+    ) -> BoxFuture<'static, After> {
+        self.0.log.note_copy(&call, &reply);
+        self.0.call_survey.survey_reply(&call, &reply);
+        self.0.call_recording.keep_reply(&call, &reply);
+        self.0.messages.learn_told(&call, &reply);
+        let orphans = self.0.calls.record_reply(&call, &reply, deliverable);
+        self.0.redelivery.give_back(orphans);
+        let coordinator = self.clone();
+        Box::pin(async move { coordinator.decide_after(&call, &reply, deliverable).await })
+    }
+
+    fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
+        let ids = [IdCandidate::TextWithoutSmallNumbers(payload.to_owned())];
+        let messages = self.0.shared.state().correlator.messages_of(&ids);
+        self.0.shared.history().append(Event::Notified {
+            author: author.clone(),
+            dependency: dependency.clone(),
+            channel: channel.to_owned(),
+            payload: payload.to_owned(),
+            messages: messages.into_iter().collect(),
+        });
+    }
+
+    fn nobodys(&self, id: String) {
+        self.0.shared.state().correlator.add_unrelated(id);
+    }
+
+    fn tls_failed(&self, reason: &str) {
+        self.0.shared.doubt_once(reason);
+    }
+
+    fn misannounced(&self, author: &Author, reason: &str) {
+        let who = author.incarnation().map_or_else(
+            || "something".to_owned(),
+            |incarnation| format!("the {}", incarnation.role),
+        );
+        self.0
+            .shared
+            .doubt_once(&format!("{who} announced no stage: {reason}"));
+    }
+
+    fn is_late(&self, call: &Call) -> bool {
+        self.0.shared.state().interventions.is_delayed(call.id)
+    }
+
+    fn is_swallowed(&self, call: CallId) -> bool {
+        self.0.shared.state().interventions.is_swallowed(call)
+    }
+
+    fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
+        Box::pin(self.0.processes.clone().has_died(author.clone()))
+    }
+
+    fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
+        let mut orphans = Vec::new();
+        for effect in effects {
+            let fact = call.proven(self.0.shared.manifest(), effect);
+            orphans.extend(self.0.queue_events.apply_queue_effect(call, fact, true));
+        }
+        self.0.redelivery.give_back(orphans);
+        self.0.shared.history().nudge();
+    }
+
+    fn misbehaved(&self, call: &Call, outcome: Result<&str, &str>) {
+        self.0.log.note_misdeed(call, outcome);
+    }
+
+    fn moment(&self, call: &Call) -> BoxFuture<'static, bool> {
+        self.0.forced_receives.moment_to_ask(call)
+    }
+
+    fn abandoned(&self, call: &Call, side: Side) {
+        self.0.shared.state().interventions.end_delay(call.id);
+        self.0.shared.history().append(Event::Abandoned {
+            call: call.id,
+            side,
+        });
+    }
+}
+
+fn no_such_stage(reason: &str) -> Reply {
+    Reply::new(HttpReply {
+        status: 404,
+        headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
+        body: Bytes::from(format!("{reason}\n")),
+    })
+}
+
+/// A weak handle to a coordinator that does not exist yet. Stub services start before the
+/// coordinator and report to it, and must not keep it alive.
+#[derive(Clone, Default)]
+pub(crate) struct Late(Arc<OnceLock<Weak<Inner>>>);
+
+impl Late {
+    /// Sets the coordinator. Panics if it is called twice.
+    pub(crate) fn set(&self, coordinator: &Coordinator) {
+        let set = self.0.set(Arc::downgrade(&coordinator.0));
+        assert!(set.is_ok(), "a coordinator comes once");
+    }
+
+    /// Returns the coordinator if it has been set and the rehearsal still exists.
+    pub(crate) fn get(&self) -> Option<Coordinator> {
+        self.0.get()?.upgrade().map(Coordinator)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,164 @@
+//! Sends signals to the author of a call, and guarantees that a kill that was decided happens.
+//!
+//! The gate of a process is shut under the same lock that records the trigger of its kill, so no byte
+//! of the process passes after the trigger, on any connection. A process with a shut gate cannot
+//! continue, so a [`PendingKill`] sends the signal even if the task that decided it is cancelled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use rehearsal_core::ids::{FaultId, Incarnation};
+use rehearsal_proxy::tap::Call;
+
+use super::fault_log::FaultLog;
+use super::shared::{Shared, State};
+use crate::rehearsal::tracking::lifecycles::Lifecycle;
+
+/// Sends signals on behalf of faults.
+#[derive(Clone)]
+pub(crate) struct Signals {
+    shared: Arc<Shared>,
+    log: FaultLog,
+}
+
+impl Signals {
+    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
+        Self { shared, log }
+    }
+
+    /// Sends all requested signals, SIGKILL last. Returns the fault that ordered the kill.
+    pub(super) async fn signal_all(
+        &self,
+        call: &Call,
+        mut signals: BTreeMap<Signal, Vec<FaultId>>,
+        pending_kills: Vec<PendingKill>,
+    ) -> Option<FaultId> {
+        let kills = signals.remove(&Signal::SIGKILL);
+        let stops = signals.remove(&Signal::SIGSTOP);
+        for (signal, faults) in signals {
+            self.send_signal(call, faults, signal).await;
+        }
+        if let Some(faults) = stops {
+            self.send_signal(call, faults, Signal::SIGSTOP).await;
+            if kills.is_none() {
+                self.while_stopped(call).await;
+            }
+        }
+        let kills = kills?;
+        let killer = kills.first().copied();
+        pending_kills.into_iter().for_each(PendingKill::disarm);
+        self.send_signal(call, kills, Signal::SIGKILL).await;
+        killer
+    }
+
+    /// Sends a signal on behalf of faults and waits until its effect is observed.
+    async fn send_signal(&self, call: &Call, faults: Vec<FaultId>, signal: Signal) {
+        let Some(incarnation) = call.author.incarnation() else {
+            let reason = "it was no process that made the call".to_owned();
+            return self.log.witness_all(faults, &Err(reason));
+        };
+        // Use a separate task. The proxy drops this future when the client disconnects, and the
+        // kill must continue.
+        let _ = tokio::spawn(self.strike(incarnation, faults, signal)).await;
+    }
+
+    /// Waits until a stopped author resumes or exits.
+    async fn while_stopped(&self, call: &Call) {
+        let Some(incarnation) = call.author.incarnation() else {
+            return;
+        };
+        self.shared
+            .until(|| {
+                let lifecycle = self.shared.state().lifecycles.get(incarnation);
+                (lifecycle != Some(Lifecycle::Stopped)).then_some(())
+            })
+            .await;
+    }
+
+    /// Stops the author of a call, and resumes it after the longest of the pauses.
+    pub(super) async fn pause(&self, call: &Call, pauses: &[(FaultId, Duration)]) {
+        let Some(longest) = pauses.iter().map(|(_, pause)| *pause).max() else {
+            return;
+        };
+        let faults = pauses.iter().map(|(fault, _)| *fault).collect();
+        self.send_signal(call, faults, Signal::SIGSTOP).await;
+        let (Some(injector), Some(incarnation)) =
+            (self.shared.injector(), call.author.incarnation().cloned())
+        else {
+            return;
+        };
+        // Use a separate task, so that the author resumes even if the call is dropped.
+        let awake = tokio::spawn(async move {
+            tokio::time::sleep(longest).await;
+            injector.signal(incarnation, Signal::SIGCONT, None).await
+        });
+        let _ = awake.await;
+        self.while_stopped(call).await;
+    }
+
+    /// Sends a signal and records the result.
+    fn strike(
+        &self,
+        incarnation: &Incarnation,
+        faults: Vec<FaultId>,
+        signal: Signal,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let sending = self
+            .shared
+            .injector()
+            .map(|injector| injector.signal(incarnation.clone(), signal, faults.first().copied()));
+        let log = self.log.clone();
+        async move {
+            // Without an injector the rehearsal is over.
+            let Some(sending) = sending else { return };
+            let seen = sending.await;
+            log.witness_all(faults, &seen);
+        }
+    }
+
+    /// Shuts the gate of a process that a fault will kill. Call this before recording the
+    /// trigger, while holding the lock.
+    pub(super) fn prepare_kill(
+        &self,
+        state: &mut State,
+        author: &Incarnation,
+        fault: FaultId,
+    ) -> PendingKill {
+        state.lifecycles.shut(author);
+        PendingKill {
+            signals: self.clone(),
+            author: author.clone(),
+            fault: Some(fault),
+        }
+    }
+}
+
+/// A kill that has been decided. Dropping it sends the signal.
+pub(super) struct PendingKill {
+    signals: Signals,
+    author: Incarnation,
+    fault: Option<FaultId>,
+}
+
+impl PendingKill {
+    /// Hands the responsibility for sending the signal to the caller.
+    fn disarm(mut self) {
+        self.fault = None;
+    }
+}
+
+impl Drop for PendingKill {
+    fn drop(&mut self) {
+        // Without a runtime everything is over.
+        if let Some(fault) = self.fault.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let strike = self
+                .signals
+                .strike(&self.author, vec![fault], Signal::SIGKILL);
+            runtime.spawn(strike);
+        }
+    }
+}

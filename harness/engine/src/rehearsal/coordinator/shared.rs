@@ -1,0 +1,238 @@
+//! The state that the coordinator's components share, and the one lock that guards it.
+//!
+//! There is one lock because some decisions span several parts. For example, a kill counts the hit,
+//! shuts the gate of the process and records the trigger, and no other call may pass in between.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use nix::sys::signal::Signal;
+use rehearsal_checker::history::{Event, Handling, History};
+use rehearsal_checker::model::{Delivery, Landings};
+use rehearsal_core::boundary::Side;
+use rehearsal_core::ids::{Author, CallId, FaultId, Incarnation};
+use rehearsal_manifest::Manifest;
+use rehearsal_process::Child;
+use rehearsal_proxy::tap::{Call, Line};
+
+use crate::fault::armed::{Armed, Faults};
+use crate::rehearsal::correlation::{Correlator, LateHit};
+use crate::rehearsal::tracking::QueueNames;
+use crate::rehearsal::tracking::activity::Activity;
+use crate::rehearsal::tracking::connections::Connections;
+use crate::rehearsal::tracking::consumers::Consumers;
+use crate::rehearsal::tracking::interventions::Interventions;
+use crate::rehearsal::tracking::journal::Journal;
+use crate::rehearsal::tracking::lifecycles::{Lifecycle, Lifecycles};
+use crate::rehearsal::tracking::terminal_stages::TerminalStages;
+
+/// Carries out the coordinator's decisions on processes and queues.
+pub(crate) trait Injector: Send + Sync {
+    /// Sends a signal and returns a description of the observed result. For SIGKILL, returns once
+    /// the process has been reaped.
+    fn signal(
+        &self,
+        incarnation: Incarnation,
+        signal: Signal,
+        fault: Option<FaultId>,
+    ) -> BoxFuture<'static, Result<String, String>>;
+
+    /// Returns the process of an incarnation while it runs.
+    fn process(&self, incarnation: Incarnation) -> BoxFuture<'static, Option<Child>>;
+
+    /// Makes deliveries that have no owner visible immediately.
+    fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
+
+    /// Takes deliveries from their owners, even in real-time mode. Returns how many became visible.
+    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
+
+    /// Repeats a request to a dependency after a delay, bypassing the proxies.
+    fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()>;
+}
+
+/// The parts that are guarded together. Each part keeps its own fields private.
+pub(super) struct State {
+    pub(super) journal: Journal,
+    pub(super) correlator: Correlator,
+    pub(super) faults: Faults,
+    pub(super) interventions: Interventions,
+    pub(super) connections: Connections,
+    pub(super) lifecycles: Lifecycles,
+    pub(super) activity: Activity,
+    pub(super) consumers: Consumers,
+    pub(super) ends: TerminalStages,
+}
+
+impl State {
+    /// Forgets a process that has exited.
+    pub(super) fn forget(&mut self, incarnation: &Incarnation) {
+        self.lifecycles.remove(incarnation);
+        self.activity.forget(incarnation);
+    }
+
+    /// Resolves the deferred records that have an ID that became known.
+    pub(super) fn resolve(&mut self) -> Vec<LateHit> {
+        self.correlator
+            .resolve(&mut self.ends, &mut self.activity, &mut self.faults)
+    }
+
+    /// Tells each proxy listener whether it must refuse connections.
+    pub(super) fn want_lines(&self) -> Vec<(Line, bool)> {
+        self.connections.set_refusals(&self.faults)
+    }
+
+    /// Returns the faults that hits trigger, each with its progress.
+    pub(super) fn faults_at_hits(&self) -> impl Iterator<Item = (&Armed, Landings)> {
+        let faults = self.faults.at_hits();
+        faults.map(|armed| (armed, self.journal.landings(armed.id)))
+    }
+
+    /// Returns the required faults that were never triggered.
+    pub(super) fn unmet(&self) -> impl Iterator<Item = &Armed> {
+        self.faults_at_hits()
+            .filter(|(armed, landings)| landings.triggered == 0 && !armed.fault.may)
+            .map(|(armed, _)| armed)
+    }
+}
+
+/// The manifest, the history and the locked state of one rehearsal.
+pub(super) struct Shared {
+    manifest: Arc<Manifest>,
+    history: Arc<History>,
+    queues: Arc<QueueNames>,
+    /// Weak, because the injector holds the coordinator.
+    injector: OnceLock<Weak<dyn Injector>>,
+    state: Mutex<State>,
+}
+
+impl Shared {
+    pub(super) fn new(manifest: Arc<Manifest>, history: Arc<History>, queues: QueueNames) -> Self {
+        let queues = Arc::new(queues);
+        let journal = Journal::new(Arc::clone(&manifest), Arc::clone(&history));
+        let state = Mutex::new(State {
+            correlator: Correlator::new(Arc::clone(&manifest), journal.clone()),
+            faults: Faults::default(),
+            interventions: Interventions::default(),
+            connections: Connections::default(),
+            lifecycles: Lifecycles::default(),
+            activity: Activity::new(Arc::clone(&manifest), Arc::clone(&queues)),
+            consumers: Consumers::new(Arc::clone(&manifest), Arc::clone(&queues)),
+            ends: TerminalStages::new(Arc::clone(&manifest), journal.clone()),
+            journal,
+        });
+        Self {
+            manifest,
+            history,
+            queues,
+            injector: OnceLock::new(),
+            state,
+        }
+    }
+
+    pub(super) fn queues(&self) -> &QueueNames {
+        &self.queues
+    }
+
+    pub(super) fn set_injector(&self, injector: &Arc<dyn Injector>) {
+        let set = self.injector.set(Arc::downgrade(injector));
+        assert!(set.is_ok(), "the injector is set only once");
+    }
+
+    /// Returns the injector, or `None` once the rehearsal has been dropped.
+    pub(super) fn injector(&self) -> Option<Arc<dyn Injector>> {
+        self.injector.get()?.upgrade()
+    }
+
+    /// Records a doubt unless the history already has it.
+    pub(super) fn doubt_once(&self, reason: &str) {
+        self.state().journal.doubt_once(reason);
+    }
+
+    pub(super) fn history(&self) -> &Arc<History> {
+        &self.history
+    }
+
+    pub(super) fn manifest(&self) -> &Arc<Manifest> {
+        &self.manifest
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until `look` returns a value. Calls it again after each new history entry.
+    pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
+        let mut last = self.history.watch();
+        loop {
+            last.mark_unchanged();
+            if let Some(found) = look() {
+                return found;
+            }
+            // The sender lives as long as the history.
+            let _ = last.changed().await;
+        }
+    }
+
+    /// Records a doubt, which makes the verdict an error.
+    pub(super) fn doubt(&self, reason: String) {
+        self.history.append(Event::Doubt { reason });
+    }
+
+    pub(super) fn is_ending(&self, author: &Author) -> bool {
+        let Some(incarnation) = author.incarnation() else {
+            return false;
+        };
+        !matches!(
+            self.state().lifecycles.get(incarnation),
+            Some(Lifecycle::Running | Lifecycle::Stopped)
+        )
+    }
+
+    /// Records what a fault did to a call or its reply.
+    pub(super) fn note_injection(
+        &self,
+        call: &Call,
+        side: Side,
+        handling: Handling,
+        what: &str,
+        fault: Option<FaultId>,
+    ) {
+        self.history.append(Event::Injected {
+            call: call.id,
+            side,
+            what: what.to_owned(),
+            handling,
+            fault,
+        });
+    }
+}
+
+/// Marks a call as held until the guard is dropped.
+pub(super) struct HeldGuard<'a> {
+    shared: &'a Shared,
+    call: CallId,
+}
+
+impl<'a> HeldGuard<'a> {
+    pub(super) fn new(shared: &'a Shared, call: &Call, side: Side) -> Self {
+        let what = format!(
+            "{} of {} ({side:?})",
+            call.request.asks().describe(),
+            call.author
+        );
+
+        shared.state().interventions.mark_held(call, what);
+        Self {
+            shared,
+            call: call.id,
+        }
+    }
+}
+
+impl Drop for HeldGuard<'_> {
+    fn drop(&mut self) {
+        self.shared.state().interventions.unmark_held(self.call);
+        self.shared.history.nudge();
+    }
+}

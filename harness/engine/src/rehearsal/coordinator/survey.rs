@@ -1,0 +1,226 @@
+//! Collects the shape of every call, for exploration and for faults that name a call.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
+use rehearsal_core::shape::Shape;
+use rehearsal_proxy::call::{Answers, Subject};
+use rehearsal_proxy::checkpoint;
+use rehearsal_proxy::tap::{Call, Reply};
+
+use super::fault_log::FaultLog;
+use super::shared::Shared;
+use crate::fault::Point;
+
+/// The calls that were made since the survey began.
+#[derive(Clone)]
+pub(crate) struct Survey {
+    shared: Arc<Shared>,
+    log: FaultLog,
+    sites: Arc<Mutex<Option<Vec<Kept>>>>,
+}
+
+impl Survey {
+    pub(super) fn new(shared: Arc<Shared>, log: FaultLog) -> Self {
+        Self {
+            shared,
+            log,
+            sites: Arc::default(),
+        }
+    }
+
+    /// Starts keeping every call.
+    pub(crate) fn begin_survey(&self) {
+        self.sites().get_or_insert_default();
+    }
+
+    /// Returns the kept calls, with their messages as far as they are known now.
+    pub(crate) fn survey(&self) -> Vec<Site> {
+        let kept = self.sites().clone().unwrap_or_default();
+        let state = self.shared.state();
+        let messages = |concerned: &Concerned| -> Vec<MessageName> {
+            let subjects = concerned.subjects.iter();
+            let mut messages: Vec<MessageName> = subjects
+                .flat_map(|subject| state.correlator.messages_of_subject(subject))
+                .collect();
+            if messages.is_empty() {
+                messages.extend(concerned.in_hand.clone());
+            }
+            messages.sort();
+            messages.dedup();
+            messages
+        };
+        kept.into_iter()
+            .map(|kept| Site {
+                call: kept.call,
+                named: std::iter::once(&kept.before)
+                    .chain(&kept.after)
+                    .flat_map(|concerned| &concerned.subjects)
+                    .flat_map(|subject| state.correlator.messages_of_subject(subject))
+                    .next()
+                    .is_some(),
+                before: messages(&kept.before),
+                after: kept.after.as_ref().map(messages),
+                incarnation: kept.incarnation,
+                shape: kept.shape,
+                durable: kept.durable,
+            })
+            .collect()
+    }
+
+    pub(super) fn survey_call(&self, call: &Call, shape: &Shape) {
+        let Some(incarnation) = self.surveyed(call) else {
+            return;
+        };
+        let kept = Kept {
+            call: call.id,
+            incarnation,
+            shape: shape.clone(),
+            before: Concerned {
+                subjects: call.concerned(self.shared.manifest()),
+                in_hand: self.shared.state().journal.sole_in_hand(&call.author),
+            },
+            after: None,
+            durable: false,
+        };
+        if let Some(sites) = self.sites().as_mut() {
+            sites.push(kept);
+        }
+    }
+
+    pub(super) fn survey_reply(&self, call: &Call, reply: &Reply) {
+        if self.surveyed(call).is_none() {
+            return;
+        }
+        let Some(subjects) = call.concerned_after(self.shared.manifest(), reply) else {
+            return;
+        };
+        let in_hand = self.shared.state().journal.sole_in_hand(&call.author);
+        let durable = changes(call, reply) || reply.answers().is_some_and(Answers::ran_code);
+        let mut sites = self.sites();
+        let known = sites
+            .as_mut()
+            .and_then(|sites| sites.iter_mut().rev().find(|kept| kept.call == call.id));
+        if let Some(kept) = known {
+            kept.after = Some(Concerned { subjects, in_hand });
+            kept.durable = durable;
+        }
+    }
+
+    /// Returns the author of a call if the call must be kept.
+    fn surveyed(&self, call: &Call) -> Option<Incarnation> {
+        if self.sites().is_none() || is_announcement(&call.dependency) {
+            return None;
+        }
+        call.author.incarnation().cloned()
+    }
+
+    /// Records a miss, with the most similar calls, for each fault whose call was never made.
+    pub(crate) fn note_unmet(&self) {
+        let sites = self.sites().clone().unwrap_or_default();
+        let unmet: Vec<_> = {
+            let state = self.shared.state();
+            state
+                .unmet()
+                .filter_map(|armed| match &armed.fault.scope.point {
+                    Point::Call { role, wanted, .. } => {
+                        Some((armed.id, role.clone(), wanted.clone()))
+                    }
+                    _ => None,
+                })
+                .collect()
+        };
+        for (fault, role, wanted) in unmet {
+            let shapes = || {
+                let own = sites.iter().filter(|site| site.incarnation.role == role);
+                own.map(|site| &site.shape)
+            };
+            let made = shapes().filter(|shape| wanted.is(shape)).count();
+            if made > 0 {
+                let reason = format!(
+                    "the {role} made {made} such calls, and none was the one that is waited for"
+                );
+                self.log.miss(fault, reason);
+                continue;
+            }
+            let nearest: Vec<String> = wanted
+                .nearest(shapes(), 3)
+                .into_iter()
+                .map(|shape| format!("\"{shape}\""))
+                .collect();
+            let reason = if nearest.is_empty() {
+                format!("the {role} made no call at all")
+            } else {
+                format!(
+                    "the {role} made no such call; nearest: {}",
+                    nearest.join(", ")
+                )
+            };
+            self.log.miss(fault, reason);
+        }
+    }
+
+    fn sites(&self) -> MutexGuard<'_, Option<Vec<Kept>>> {
+        self.sites.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A call that a process made.
+#[derive(Clone, Debug)]
+pub struct Site {
+    /// Its number in the history.
+    pub call: CallId,
+    pub incarnation: Incarnation,
+    pub shape: Shape,
+    /// Correlation it concerned, as far as could be told before it was made.
+    pub before: Vec<MessageName>,
+    /// Correlation it concerned once it took effect; none: it did not.
+    pub after: Option<Vec<MessageName>>,
+    /// Whether it changed something for good.
+    pub durable: bool,
+    /// Whether an ID in the call identifies its messages, rather than the delivery that its author
+    /// held.
+    pub named: bool,
+}
+
+impl Site {
+    /// Returns the messages of the call, as far as they ever became known.
+    pub fn messages(&self) -> &[MessageName] {
+        match &self.after {
+            Some(after) if !after.is_empty() => after,
+            _ => &self.before,
+        }
+    }
+}
+
+/// A call, stored until its IDs are known.
+#[derive(Clone, Debug)]
+struct Kept {
+    call: CallId,
+    incarnation: Incarnation,
+    shape: Shape,
+    before: Concerned,
+    after: Option<Concerned>,
+    durable: bool,
+}
+
+/// The evidence for correlating a call.
+#[derive(Clone, Debug)]
+struct Concerned {
+    subjects: Vec<Subject>,
+    /// The only message that the author held at the time.
+    in_hand: Option<MessageName>,
+}
+
+/// Returns whether this is the endpoint for announced stages, whose requests are not calls of the
+/// system.
+pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
+    dependency.as_str() == checkpoint::DEPENDENCY
+}
+
+/// Returns whether a call made a durable change.
+pub(super) fn changes(call: &Call, reply: &Reply) -> bool {
+    call.request.asks().may_change()
+        || reply.answers().is_some_and(Answers::may_have_written)
+        || call.wrote(reply)
+}

@@ -1,0 +1,68 @@
+//! Kills in the middle of a flood. `REHEARSE_KILLS=10000` makes that many instead of 20.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use rehearsal_core::boundary::Extent;
+use rehearsal_proxy::tap::Gate;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
+use tokio::task::JoinSet;
+
+use super::*;
+
+const CONNECTIONS: usize = 6;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_byte_of_a_flood_reaches_the_server_once_a_kill_is_triggered() {
+    let kills = std::env::var("REHEARSE_KILLS").map_or(20, |count| count.parse().unwrap());
+    for kill in 1..=kills {
+        let (before_the_trigger, received) = kill_in_a_flood().await;
+        assert_eq!(received, before_the_trigger, "kill {kill} of {kills}");
+    }
+}
+
+/// How many bytes were written while the history had no trigger, and how many the server got.
+async fn kill_in_a_flood() -> (usize, usize) {
+    let bench = Bench::new().with(&["M1"]);
+    let gate = Arc::new(Gate::new());
+    bench.coordinator.processes().register(&bench.packer, &gate);
+    let kill = fault(Signal::SIGKILL, "tried", None, Times::Every);
+    bench.coordinator.faults().arm(kill);
+    let in_time = Arc::new(AtomicUsize::new(0));
+    let (mut servers, mut clients) = (JoinSet::new(), JoinSet::new());
+    for _ in 0..CONNECTIONS {
+        let (client, mut server) = UnixStream::pair().unwrap();
+        servers.spawn(async move { server.read_to_end(&mut Vec::new()).await.unwrap() });
+        let (history, gate) = (Arc::clone(bench.coordinator.history()), Arc::clone(&gate));
+        clients.spawn(flood(client, gate, history, Arc::clone(&in_time)));
+    }
+    while in_time.load(Ordering::SeqCst) < 10_000 {
+        tokio::task::yield_now().await;
+    }
+    let _ = bench.whole(&bench.insert("tries", "job-M1")).await;
+    assert!(gate.is_closed());
+    clients.join_all().await;
+    let received = servers.join_all().await.into_iter().sum();
+    (in_time.load(Ordering::SeqCst), received)
+}
+
+async fn flood(
+    client: UnixStream,
+    gate: Arc<Gate>,
+    history: Arc<History>,
+    in_time: Arc<AtomicUsize>,
+) {
+    let is_trigger = |entry: &Entry| matches!(entry.event, Event::Triggered { .. });
+    let write = || async {
+        client.writable().await?;
+        let written = client.try_write(&[7; 100]).unwrap_or(0);
+        // Looked at after the write, so that one which overlaps the trigger counts as late.
+        if !history.read(|entries| entries.iter().any(is_trigger)) {
+            in_time.fetch_add(written, Ordering::SeqCst);
+        }
+        Ok(())
+    };
+    while gate.forward(write()).await.unwrap() == Extent::Whole {
+        tokio::task::yield_now().await;
+    }
+}

@@ -1,0 +1,183 @@
+//! The IDs that are known to identify a message.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::MessageName;
+use rehearsal_proxy::call::{IdCandidate, Subject, is_telling};
+
+use super::occurrences::occurrences;
+use super::search;
+
+/// Maps IDs to messages. An ID never changes its meaning.
+#[derive(Debug, Default)]
+pub(crate) struct Aliases {
+    known: BTreeMap<String, MessageName>,
+}
+
+impl Aliases {
+    /// Adds an ID of a message. Returns false if the ID is empty or already known.
+    pub(crate) fn learn(&mut self, id: &str, message: &MessageName) -> bool {
+        if id.is_empty() || self.known.contains_key(id) {
+            return false;
+        }
+        self.known.insert(id.to_owned(), message.clone());
+        true
+    }
+
+    /// Returns all IDs with their messages.
+    pub(crate) fn known(&self) -> &BTreeMap<String, MessageName> {
+        &self.known
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<&MessageName> {
+        self.known.get(id)
+    }
+
+    /// Returns the messages that any of these IDs identify.
+    pub(crate) fn messages<'a>(
+        &self,
+        ids: impl IntoIterator<Item = &'a IdCandidate>,
+    ) -> BTreeSet<MessageName> {
+        ids.into_iter()
+            .flat_map(|id| meanings(&self.known, id))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the messages that any of these whole values identify.
+    pub(super) fn of_values<'a>(
+        &self,
+        values: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<MessageName> {
+        values
+            .into_iter()
+            .filter_map(|value| self.get(value))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns whether a candidate is a whole value that is a known ID.
+    pub(super) fn knows(&self, candidate: &IdCandidate) -> bool {
+        candidate
+            .as_exact()
+            .is_some_and(|id| self.known.contains_key(id))
+    }
+
+    /// Returns the messages of a subject's own IDs, or else of its inherited IDs.
+    pub(super) fn of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
+        let own = self.messages(&subject.ids);
+        if own.is_empty() {
+            self.messages(&*subject.inherited)
+        } else {
+            own
+        }
+    }
+}
+
+/// An ID of at least this length does not occur in other text by chance.
+const UNMISTAKABLE: usize = 16;
+
+/// Returns the message of an ID, or the messages of the IDs in a text.
+pub(crate) fn meanings<'k>(
+    known: &'k BTreeMap<String, MessageName>,
+    candidate: &IdCandidate,
+) -> Vec<&'k MessageName> {
+    let (text, small_numbers_count) = match candidate {
+        IdCandidate::Exact(id) => return known.get(id).into_iter().collect(),
+        IdCandidate::Text(text) => (text.as_str(), true),
+        IdCandidate::TextWithoutSmallNumbers(text) => (text.as_str(), false),
+    };
+    let counts = |id: &str| small_numbers_count || is_telling(id);
+    if let Some(whole) = known.get(text) {
+        return vec![whole];
+    }
+    // In base64 a short id stands between two signs by chance.
+    let is_encoded = search::meaningful_base64(text).is_some();
+    let within = occurrences(known, text.as_bytes())
+        .into_iter()
+        .filter(|(id, _)| counts(id))
+        .filter(|(id, _)| (!is_encoded || id.len() >= UNMISTAKABLE) && stands_in(text, id));
+    let found: Vec<&MessageName> = within.map(|(_, message)| message).collect();
+    if !found.is_empty() {
+        return found;
+    }
+    // Perhaps encoded.
+    let finds = search::find(known, &search::Root::Body, text.as_bytes());
+    let sure = finds
+        .iter()
+        .filter(|find| counts(&find.id) && (find.exact || find.id.len() >= UNMISTAKABLE));
+    sure.filter_map(|find| known.get(&find.id)).collect()
+}
+
+/// Returns whether a text contains an ID, plain or encoded.
+pub(crate) fn holds(text: &IdCandidate, id: &str) -> bool {
+    let known = BTreeMap::from([(id.to_owned(), MessageName::new(""))]);
+    !meanings(&known, text).is_empty()
+}
+
+fn stands_in(text: &str, id: &str) -> bool {
+    if id.len() >= UNMISTAKABLE {
+        return text.contains(id);
+    }
+    let word = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
+    text.match_indices(id).any(|(at, _)| {
+        !word(text[..at].chars().next_back()) && !word(text[at + id.len()..].chars().next())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_known_id_is_found_within_a_text() {
+        let mut aliases = Aliases::default();
+        aliases.learn("M1", &"M1".into());
+        aliases.learn("0190b2c4-7d1e-7c3f", &"M2".into());
+        let find = |text: &[u8]| aliases.messages(&[IdCandidate::text(text)]);
+        assert_eq!(
+            find(b"\x80\x04\x8c\x02M1\x94."),
+            BTreeSet::from(["M1".into()])
+        );
+        assert!(find(b"M10").is_empty());
+        assert_eq!(find(b"X0190b2c4-7d1e-7c3fq"), BTreeSet::from(["M2".into()]));
+        // Pickled, packed with zlib, and in base64.
+        let packed = b"eJxrYKotZIhgZmBgyMpPKmSMEAKyDAwtDZKMkk10zVMMU3XNk43TCpmK9QDFOgmq";
+        assert_eq!(find(packed), BTreeSet::from(["M2".into()]));
+        assert!(
+            find(b"gAJ+M1+A").is_empty(),
+            "letters of base64 name nobody"
+        );
+        let encoded = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, "{\"a\":\"M1\"}");
+        assert_eq!(find(encoded.as_bytes()), BTreeSet::from(["M1".into()]));
+    }
+
+    #[test]
+    fn only_a_text_is_searched_and_small_numbers_can_be_excluded() {
+        let mut aliases = Aliases::default();
+        aliases.learn("7", &"M1".into());
+        let matches = |candidate| !aliases.messages(&[candidate]).is_empty();
+        assert!(matches(IdCandidate::Text("worker-7".to_owned())));
+        assert!(!matches(IdCandidate::TextWithoutSmallNumbers(
+            "worker-7".to_owned()
+        )));
+        assert!(!matches(IdCandidate::Exact("worker-7".to_owned())));
+        assert!(!matches(IdCandidate::Exact("\0worker-7".to_owned())));
+    }
+
+    #[test]
+    fn own_ids_decide_before_inherited_ones() {
+        let mut aliases = Aliases::default();
+        assert!(aliases.learn("a", &"M1".into()));
+        assert!(aliases.learn("b", &"M2".into()));
+        assert!(!aliases.learn("a", &"M2".into()));
+        let mut subject = Subject {
+            ids: IdCandidate::each(["b".to_owned()]),
+            inherited: IdCandidate::each(["a".to_owned()]).into(),
+            ..Subject::default()
+        };
+        assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M2".into()]));
+        subject.ids = IdCandidate::each(["unknown".to_owned()]);
+        assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M1".into()]));
+    }
+}

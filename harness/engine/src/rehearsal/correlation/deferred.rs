@@ -1,0 +1,211 @@
+//! Records whose message is not known yet.
+//!
+//! The client learns a job ID from the reply to its submission. By then the job may have been sent,
+//! received and started. Such events are recorded at once without a message, and are resolved when
+//! the ID becomes known. A fault that acted on a presumed message is checked at that point, and
+//! becomes a doubt if the presumption was wrong or is never confirmed.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+
+use rehearsal_core::ids::{FaultId, Incarnation, MessageName, StageName};
+use rehearsal_proxy::call::IdCandidate;
+
+use super::aliases::holds;
+use super::delivered_message::DeliveredMessage;
+
+/// The deferred records, indexed by the IDs that they wait for.
+#[derive(Debug, Default)]
+pub(crate) struct Deferrals {
+    next: u64,
+    all: BTreeMap<u64, Deferred>,
+    by_id: HashMap<String, Vec<u64>>,
+    /// Records by a text that may contain an ID.
+    by_text: BTreeMap<IdCandidate, Vec<u64>>,
+    /// Records of queue entries, by the entry's ID.
+    by_copy: HashMap<String, Vec<u64>>,
+    /// Records with an ID that has just become known.
+    due: Vec<u64>,
+    /// The messages of the resolved records.
+    resolved: BTreeMap<u64, BTreeSet<MessageName>>,
+}
+
+impl Deferrals {
+    pub(super) fn mark_due(&mut self, number: u64) {
+        self.due.push(number);
+    }
+
+    /// Returns the number of a record that has an ID that became known.
+    pub(super) fn pop_due(&mut self) -> Option<u64> {
+        self.due.pop()
+    }
+
+    /// Removes a record, to be passed to `put_back` or `forget`.
+    pub(crate) fn take(&mut self, number: u64) -> Option<Deferred> {
+        self.all.remove(&number)
+    }
+
+    pub(super) fn put_back(&mut self, number: u64, deferred: Deferred) {
+        self.all.insert(number, deferred);
+    }
+
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut Deferred> {
+        self.all.get_mut(&number)
+    }
+
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &Deferred> {
+        self.all.values()
+    }
+
+    pub(super) fn add_resolution(&mut self, number: u64, messages: BTreeSet<MessageName>) {
+        self.resolved.entry(number).or_default().extend(messages);
+    }
+
+    /// Returns the messages that a record has been resolved to.
+    pub(super) fn resolution(&self, number: u64) -> Option<&BTreeSet<MessageName>> {
+        self.resolved.get(&number)
+    }
+
+    pub(super) fn is_known(&mut self, id: &str) {
+        self.due.extend(self.by_id.remove(id).unwrap_or_default());
+        let due = &mut self.due;
+        self.by_text.retain(|text, waiting| {
+            let told = holds(text, id);
+            if told {
+                due.append(waiting);
+            }
+            !told
+        });
+    }
+
+    /// Makes a record wait for an ID.
+    pub(super) fn await_id(&mut self, candidate: &IdCandidate, number: u64) {
+        let waiting = match candidate.as_exact() {
+            Some(id) => self.by_id.entry(id.clone()).or_default(),
+            None => self.by_text.entry(candidate.clone()).or_default(),
+        };
+        if waiting.last() != Some(&number) {
+            waiting.push(number);
+        }
+    }
+
+    pub(super) fn add(&mut self, deferred: Deferred) -> u64 {
+        self.next += 1;
+        for id in deferred.ids.iter().chain(&deferred.instead) {
+            self.await_id(id, self.next);
+        }
+        if let About::Copy { message_id, .. } = &deferred.about {
+            let of_copy = self.by_copy.entry(message_id.clone()).or_default();
+            of_copy.push(self.next);
+        }
+        self.all.insert(self.next, deferred);
+        self.next
+    }
+
+    /// Removes a finished record from the indexes, so that new IDs are not searched for in its
+    /// texts.
+    pub(crate) fn forget(&mut self, number: u64, deferred: &Deferred) {
+        let is_last = |waiting: &mut Vec<u64>| {
+            waiting.retain(|one| *one != number);
+            waiting.is_empty()
+        };
+        for id in deferred.ids.iter().chain(&deferred.instead) {
+            if self.by_text.get_mut(id).is_some_and(is_last) {
+                self.by_text.remove(id);
+            }
+        }
+        if let About::Copy { message_id, .. } = &deferred.about
+            && self.by_copy.get_mut(message_id).is_some_and(is_last)
+        {
+            self.by_copy.remove(message_id);
+        }
+    }
+
+    /// Returns the IDs that a queue entry was sent or received with.
+    pub(super) fn ids_of_copy(&self, wanted: &str) -> Vec<IdCandidate> {
+        let numbers = self.by_copy.get(wanted).into_iter().flatten();
+        let all = numbers.filter_map(|number| self.all.get(number));
+        all.flat_map(|deferred| deferred.ids.iter().cloned())
+            .collect()
+    }
+}
+
+/// A record whose message may become known later.
+#[derive(Debug)]
+pub(crate) struct Deferred {
+    /// The history entries that wait for a message.
+    pub(crate) entries: VecDeque<u64>,
+    pub(crate) ids: Vec<IdCandidate>,
+    /// Fallback IDs, used if none of `ids` is known.
+    pub(crate) instead: Vec<IdCandidate>,
+    /// The provisional message of the first entry.
+    pub(crate) guessed: Option<MessageName>,
+    /// The messages that `ids` have identified so far.
+    pub(crate) named: BTreeSet<MessageName>,
+    pub(crate) about: About,
+    pub(crate) struck: Vec<Strike>,
+    pub(crate) waiting: Vec<Waiting>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum About {
+    StageHit {
+        stage: StageName,
+        incarnation: Incarnation,
+        /// Whether it is unknown if the statement wrote a row.
+        untold: bool,
+        job: Option<String>,
+        /// The message that was reported to the fault triggers.
+        told: Option<MessageName>,
+    },
+    Copy {
+        message_id: String,
+        receipt: Option<String>,
+        body: Option<DeliveredMessage>,
+    },
+    Entry,
+}
+
+/// A fault that acted on a provisionally correlated hit.
+#[derive(Clone, Debug)]
+pub(crate) struct Strike {
+    pub(crate) fault: String,
+    pub(crate) at: String,
+    pub(crate) taken_for: MessageName,
+    /// Whether `taken_for` was only presumed.
+    pub(crate) presumed: bool,
+}
+
+impl Strike {
+    /// Returns a doubt if the hit belongs to another message.
+    pub(super) fn mistaken(&self, named: &BTreeSet<MessageName>) -> Option<String> {
+        if named.is_empty() || named.contains(&self.taken_for) {
+            return None;
+        }
+        let named: Vec<&str> = named.iter().map(MessageName::as_str).collect();
+        Some(format!(
+            "`{}` struck at {}, which was taken for {} and was {}: its id was told only later",
+            self.fault,
+            self.at,
+            self.taken_for,
+            named.join(" and "),
+        ))
+    }
+
+    /// Returns a doubt if the message was only presumed.
+    pub(super) fn unproven(&self) -> Option<String> {
+        self.presumed.then(|| {
+            format!(
+                "`{}` struck at {}, which was taken for {}, and no id in it was ever told to be one of it",
+                self.fault, self.at, self.taken_for,
+            )
+        })
+    }
+}
+
+/// A fault that could not act because the message of a hit was unknown.
+#[derive(Clone, Debug)]
+pub(crate) struct Waiting {
+    pub(crate) fault: FaultId,
+    pub(crate) at: String,
+    pub(crate) doubt: String,
+}

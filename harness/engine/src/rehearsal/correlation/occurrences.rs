@@ -1,0 +1,79 @@
+//! Which known ids occur in a content, at a cost that does not grow with their number.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use rehearsal_core::ids::MessageName;
+
+use super::search::KnownIds;
+
+/// Looking one place of a text up costs about as much as searching so many bytes for one id.
+const LOOKUP: usize = 1_000;
+
+/// The known ids that occur anywhere in `content`.
+pub(crate) fn occurrences<'k>(
+    known: &'k KnownIds,
+    content: &[u8],
+) -> BTreeMap<&'k String, &'k MessageName> {
+    let mut found = BTreeMap::new();
+    for chunk in content.utf8_chunks() {
+        let text = chunk.valid();
+        if known.len() <= text.len().min(LOOKUP) {
+            found.extend(known.iter().filter(|(id, _)| text.contains(id.as_str())));
+        } else {
+            let starts = text.char_indices().map(|(at, _)| &text[at..]);
+            found.extend(starts.flat_map(|rest| prefixes(known, rest)));
+        }
+    }
+    found
+}
+
+/// The known ids with which a text begins. Each of them sorts at or before the text, and is a
+/// prefix also of whatever sorts between the two.
+fn prefixes<'k>(known: &'k KnownIds, mut text: &str) -> Vec<(&'k String, &'k MessageName)> {
+    let mut found = Vec::new();
+    while !text.is_empty() {
+        let up_to = (Bound::Unbounded, Bound::Included(text));
+        let Some((id, message)) = known.range::<str, _>(up_to).next_back() else {
+            break;
+        };
+        let pairs = id.bytes().zip(text.bytes());
+        let mut common = pairs.take_while(|(one, other)| one == other).count();
+        if common == id.len() {
+            found.push((id, message));
+            common = common.saturating_sub(1);
+        }
+        text = &text[..text.floor_char_boundary(common)];
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Few letters, so that ids overlap; two of them share their first byte.
+    fn words(longest: usize) -> impl Strategy<Value = String> {
+        let letter = prop::sample::select(vec!['a', 'b', 'ä', 'ö']);
+        prop::collection::vec(letter, 1..longest).prop_map(String::from_iter)
+    }
+
+    proptest! {
+        #[test]
+        fn it_finds_what_a_search_for_each_id_finds(
+            ids in prop::collection::vec(words(5), 0..60),
+            text in words(12),
+            broken in 0..12_usize,
+        ) {
+            let known: KnownIds = ids.into_iter().map(|id| (id, "M1".into())).collect();
+            let mut content = text.into_bytes();
+            content.insert(broken.min(content.len()), 0xff);
+            let occurs = |id: &&String| content.windows(id.len()).any(|part| part == id.as_bytes());
+            let expected: Vec<&String> = known.keys().filter(occurs).collect();
+            let found: Vec<&String> = occurrences(&known, &content).into_keys().collect();
+            prop_assert_eq!(found, expected);
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The state that outlives the processes: rows, writes to external services, and queue contents.
+//!
+//! IDs are replaced with message names, so that two rehearsals can be compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rehearsal_checker::history::Event;
+use rehearsal_core::ids::{DependencyName, MessageName};
+use rehearsal_manifest::Manifest;
+use rehearsal_postgres::provider::Database;
+use serde_json::{Map, Value};
+
+use super::coordinator::Coordinator;
+use super::correlation::occurrences::occurrences;
+use super::correlation::search::KnownIds;
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::resources::Resources;
+
+/// A number with fewer digits is no id by itself.
+const SHORTEST_NUMBER: usize = 5;
+
+/// What is durable.
+#[derive(Clone, Debug, Default)]
+pub struct Durable {
+    /// Rows that name a message.
+    pub rows: Vec<Row>,
+    /// All other rows: balances, counters, children of a row that names a message.
+    pub unnamed: Vec<Row>,
+    /// Writes of outside services that the harness plays.
+    pub writes: Vec<Write>,
+    /// How many messages each queue holds, by `dependency/queue`.
+    pub queues: BTreeMap<String, i64>,
+    /// All tables, also those without such a row.
+    pub tables: BTreeSet<String>,
+}
+
+/// A row of a table.
+#[derive(Clone, Debug)]
+pub struct Row {
+    /// Its table: with its schema unless that is `public`, and with its dependency where
+    /// there are several databases.
+    pub table: String,
+    /// Its columns, each as JSON with `<M1>` in place of every id of `M1`.
+    pub columns: BTreeMap<String, String>,
+    /// The messages that it names.
+    pub messages: BTreeSet<MessageName>,
+}
+
+/// A write that an outside service performed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Write {
+    pub service: DependencyName,
+    /// Method and route.
+    pub request: String,
+    /// For which message, as far as that is known.
+    pub message: Option<MessageName>,
+}
+
+/// Which ids mean which message.
+struct Names(KnownIds);
+
+impl Names {
+    fn new(ids: Vec<(String, MessageName)>) -> Self {
+        Self(ids.into_iter().collect())
+    }
+
+    fn meaning(&self, id: &str) -> Option<MessageName> {
+        self.0.get(id).cloned()
+    }
+
+    fn row(&self, table: &str, row: Map<String, Value>) -> Row {
+        let mut messages = BTreeSet::new();
+        let columns = row
+            .into_iter()
+            .map(|(column, value)| (column, self.named(value, &mut messages).to_string()))
+            .collect();
+        Row {
+            table: table.to_owned(),
+            columns,
+            messages,
+        }
+    }
+
+    /// A value with messages in place of ids.
+    fn named(&self, value: Value, found: &mut BTreeSet<MessageName>) -> Value {
+        match value {
+            Value::String(text) => Value::String(self.in_text(&text, found)),
+            Value::Number(number) => {
+                let written = number.to_string();
+                let known = (written.len() >= SHORTEST_NUMBER)
+                    .then(|| self.meaning(&written))
+                    .flatten();
+                match known {
+                    Some(message) => {
+                        let name = format!("<{message}>");
+                        found.insert(message);
+                        Value::String(name)
+                    }
+                    None => Value::Number(number),
+                }
+            }
+            Value::Array(items) => {
+                let items = items.into_iter().map(|item| self.named(item, found));
+                Value::Array(items.collect())
+            }
+            Value::Object(members) => {
+                let members = members
+                    .into_iter()
+                    .map(|(name, member)| (name, self.named(member, found)));
+                Value::Object(members.collect())
+            }
+            other => other,
+        }
+    }
+
+    /// A text with messages in place of the ids that stand in it as whole words.
+    fn in_text(&self, text: &str, found: &mut BTreeSet<MessageName>) -> String {
+        let mut ids: Vec<_> = occurrences(&self.0, text.as_bytes()).into_iter().collect();
+        // The longest first: one id may be a word of another.
+        ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
+        let mut text = text.to_owned();
+        for (id, message) in ids {
+            let too_short = id.len() < SHORTEST_NUMBER && id.chars().all(|c| c.is_ascii_digit());
+            if too_short {
+                continue;
+            }
+            let mut from = 0;
+            while let Some(at) = text[from..].find(id.as_str()).map(|at| at + from) {
+                let end = at + id.len();
+                let word = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
+                if word(text[..at].chars().next_back()) || word(text[end..].chars().next()) {
+                    from = end;
+                    continue;
+                }
+                let name = format!("<{message}>");
+                // A name that was put there already is no id again.
+                if text[..at].ends_with('<') && text[end..].starts_with('>') {
+                    from = end;
+                    continue;
+                }
+                text.replace_range(at..end, &name);
+                from = at + name.len();
+                found.insert(message.clone());
+            }
+        }
+        text
+    }
+}
+
+/// Reads the durable state of a rehearsal.
+pub(super) struct DurableReader {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+}
+
+impl DurableReader {
+    pub(super) fn new(resources: &Resources) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            dependencies: Arc::clone(&resources.dependencies),
+        }
+    }
+
+    pub(super) async fn durable(&self) -> Result<Durable, RehearsalError> {
+        let names = Names::new(self.coordinator.messages().ids());
+        let mut durable = Durable {
+            writes: self.outside_writes(),
+            ..Durable::default()
+        };
+        let databases = self.dependencies.leases::<Database>();
+        let several = databases.len() > 1;
+        for (dependency, _) in databases {
+            for (table, rows) in self.dependencies.tables(dependency).await? {
+                let table = if several {
+                    format!("{dependency}:{table}")
+                } else {
+                    table
+                };
+                durable.tables.insert(table.clone());
+                let rows = rows.into_iter().map(|row| names.row(&table, row));
+                let (unnamed, of_messages): (Vec<Row>, Vec<Row>) =
+                    rows.partition(|row| row.messages.is_empty());
+                durable.rows.extend(of_messages);
+                durable.unnamed.extend(unnamed);
+            }
+        }
+        for (name, dependency) in &self.manifest.dependencies {
+            for queue in dependency.config.queues() {
+                let counts = self.dependencies.counts(name, queue).await?;
+                durable
+                    .queues
+                    .insert(format!("{name}/{queue}"), counts.all());
+            }
+        }
+        Ok(durable)
+    }
+
+    fn outside_writes(&self) -> Vec<Write> {
+        let names = Names::new(self.coordinator.messages().ids());
+        let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
+            let performed = entries.iter().filter_map(|entry| match &entry.event {
+                Event::Performed {
+                    dependency,
+                    request,
+                    write: true,
+                    message,
+                    job,
+                    ..
+                } => {
+                    let meant = job.as_deref().and_then(|job| names.meaning(job));
+                    Some(Write {
+                        service: dependency.clone(),
+                        request: self.manifest.request_shape(dependency, request),
+                        message: message.clone().or(meant),
+                    })
+                }
+                _ => None,
+            });
+            performed.collect()
+        });
+        writes.sort();
+        writes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn row(value: Value) -> Row {
+        let ids = [
+            ("M1", "M1"),
+            ("key-of-M1", "M1"),
+            ("700001", "M1"),
+            ("3", "M2"),
+        ];
+        let names = Names::new(
+            ids.iter()
+                .map(|(id, message)| ((*id).to_owned(), MessageName::new(*message)))
+                .collect(),
+        );
+        match value {
+            Value::Object(columns) => names.row("parcels", columns),
+            other => panic!("{other} is no row"),
+        }
+    }
+
+    #[test]
+    fn ids_are_replaced_by_the_messages_that_they_mean() {
+        let row = row(json!({
+            "id": 700_001, "key": "key-of-M1", "note": "for M1, not M10", "tries": 3,
+            "body": {"list": ["M1", null]},
+        }));
+        assert_eq!(row.columns["id"], "\"<M1>\"");
+        assert_eq!(row.columns["key"], "\"<M1>\"");
+        assert_eq!(row.columns["note"], "\"for <M1>, not M10\"");
+        assert_eq!(row.columns["body"], "{\"list\":[\"<M1>\",null]}");
+        assert_eq!(row.columns["tries"], "3");
+        assert_eq!(row.messages, BTreeSet::from(["M1".into()]));
+    }
+
+    #[test]
+    fn a_row_without_an_id_names_nobody() {
+        assert!(
+            row(json!({"tries": 3, "text": "M10", "none": null}))
+                .messages
+                .is_empty()
+        );
+    }
+}

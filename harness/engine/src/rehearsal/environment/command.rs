@@ -1,0 +1,90 @@
+//! The manifest's own commands: `build` and `prepare`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use rehearsal_manifest::{Command, Manifest};
+use rehearsal_process::{Child, Logs, Registry, Start, Variables};
+
+use super::EnvironmentError;
+
+pub(super) fn shown(command: &Command) -> String {
+    command
+        .words
+        .iter()
+        .map(|word| {
+            word.render(&|name: &str| Some(format!("${{{name}}}")))
+                .unwrap_or_default()
+        })
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+/// Runs one command of the manifest to its end.
+pub(super) async fn run_command(
+    manifest: &Manifest,
+    command: &Command,
+    section: &'static str,
+    values: &BTreeMap<String, String>,
+    mut environment: Variables,
+    log: PathBuf,
+    registry: &Registry,
+) -> Result<(), EnvironmentError> {
+    let in_manifest = manifest.path.display().to_string();
+    let rendered = command
+        .render(&|name: &str| values.get(name).cloned())
+        .map_err(|source| EnvironmentError::Placeholder {
+            section,
+            manifest: in_manifest.clone(),
+            source,
+        })?;
+    let shown = rendered.words.join(" ");
+    let (program, arguments) = rendered
+        .words
+        .split_first()
+        .expect("a command has a program");
+    let given = rendered.environment.iter();
+    environment.extend(given.map(|(name, value)| (name.into(), value.into())));
+    let start = Start {
+        name: section.to_owned(),
+        program: PathBuf::from(program),
+        arguments: arguments.iter().map(OsString::from).collect(),
+        environment,
+        directory: manifest.root.clone(),
+        logs: Logs::together(&log),
+        account: None,
+        memory: None,
+        namespace: false,
+    };
+    let child =
+        Child::start(start, registry)
+            .await
+            .map_err(|source| EnvironmentError::Command {
+                section,
+                manifest: in_manifest.clone(),
+                source,
+            })?;
+    let within = manifest.limits.build;
+    let Ok(outcome) = tokio::time::timeout(within, child.exited()).await else {
+        child.kill().await;
+        return Err(EnvironmentError::CommandTooLong {
+            section,
+            manifest: in_manifest,
+            command: shown,
+            within,
+            log: log.display().to_string(),
+        });
+    };
+    if outcome.is_success() {
+        return Ok(());
+    }
+    Err(EnvironmentError::CommandFailed {
+        section,
+        manifest: in_manifest,
+        command: shown,
+        outcome,
+        output: child.logs().last_lines(20).join("\n"),
+        log: log.display().to_string(),
+    })
+}

@@ -1,0 +1,158 @@
+//! The content and the names of the messages of a scenario.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fs;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use rehearsal_checker::history::{Blob, Event, Shared};
+use rehearsal_core::ids::MessageName;
+use rehearsal_proxy::dependency::stub;
+use rehearsal_proxy::dependency::stub::StubContent;
+use sha2::{Digest as _, Sha256};
+use uuid::Builder;
+
+use super::coordinator::{Coordinator, Late};
+use super::error::RehearsalError;
+use super::plan::PlannedMessage;
+
+/// What the messages of a rehearsal carry, for the services that the harness plays.
+#[derive(Default)]
+pub(super) struct Contents(Mutex<Known>);
+
+struct Carried {
+    kind: String,
+    content: StubContent,
+    blob: Shared<Blob>,
+}
+
+#[derive(Default)]
+struct Known {
+    by_name: BTreeMap<MessageName, Arc<Carried>>,
+    jobs: BTreeMap<String, MessageName>,
+    /// By kind: all its messages carry one copy.
+    files: BTreeMap<String, Arc<Carried>>,
+}
+
+impl Contents {
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn kind(&self, message: &MessageName) -> Option<String> {
+        self.known()
+            .by_name
+            .get(message)
+            .map(|carried| carried.kind.clone())
+    }
+
+    pub(super) fn accepted(&self, message: &MessageName, job: &str) {
+        self.known().jobs.insert(job.to_owned(), message.clone());
+    }
+
+    pub(super) fn get(&self, message: &MessageName) -> Option<StubContent> {
+        self.known()
+            .by_name
+            .get(message)
+            .map(|carried| carried.content.clone())
+    }
+
+    /// Makes a message known to the coordinator and to the services that the harness plays.
+    pub(super) fn declare(
+        &self,
+        coordinator: &Coordinator,
+        message: &PlannedMessage,
+    ) -> Result<(), RehearsalError> {
+        let manifest = coordinator.manifest();
+        let kind = &manifest.messages.kinds[&message.kind];
+        let name = &message.name;
+        let history = coordinator.history();
+        let described = |bytes: Vec<u8>| {
+            Arc::new(Carried {
+                kind: message.kind.clone(),
+                blob: history.blob(&bytes).into(),
+                content: StubContent {
+                    bytes: Bytes::from(bytes),
+                    media_type: kind.media_type.clone(),
+                },
+            })
+        };
+        let carried = match &kind.content {
+            None => described(name.as_str().into()),
+            Some(content) => match self.known().files.entry(message.kind.clone()) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(new) => {
+                    let path = manifest.root.join(content);
+                    let read = fs::read(&path).map_err(|source| RehearsalError::Content {
+                        kind: message.kind.clone(),
+                        path,
+                        source,
+                    });
+                    new.insert(described(read?)).clone()
+                }
+            },
+        };
+        history.append(Event::Declared {
+            message: name.clone(),
+            kind: message.kind.clone(),
+            kills: kind.kills.as_ref().map(ToString::to_string),
+            content: carried.blob.clone(),
+        });
+        self.known().by_name.insert(name.clone(), carried);
+        let (key, uuid) = (key_of(name), uuid_of(name));
+        coordinator
+            .messages()
+            .declare(name, &[name.as_str(), &key, &uuid]);
+        Ok(())
+    }
+}
+
+/// What a service that the harness plays knows of messages.
+pub(super) struct Served {
+    contents: Arc<Contents>,
+    coordinator: Late,
+}
+
+impl Served {
+    pub(super) fn new(contents: &Arc<Contents>, coordinator: &Late) -> Self {
+        Self {
+            contents: Arc::clone(contents),
+            coordinator: coordinator.clone(),
+        }
+    }
+}
+
+impl stub::Contents for Served {
+    fn of_message(&self, name: &str) -> Option<StubContent> {
+        self.contents.get(&name.into())
+    }
+
+    fn of_job(&self, job: &str) -> Option<StubContent> {
+        // Its client may not be told yet what the system works on already.
+        let told = self.contents.known().jobs.get(job).cloned();
+        let message = told.or_else(|| self.coordinator.get()?.messages().job_can_only_be(job))?;
+        self.contents.get(&message)
+    }
+}
+
+/// The key under which the client submits a message, the same for every try.
+pub(super) fn key_of(message: &MessageName) -> String {
+    format!("key-of-{message}")
+}
+
+/// What placeholders say of a message whatever became of it.
+pub(super) fn names_of(message: &MessageName) -> [(&'static str, String); 3] {
+    [
+        ("message.name", message.to_string()),
+        ("message.key", key_of(message)),
+        ("message.uuid", uuid_of(message)),
+    ]
+}
+
+/// A UUID of the message's own, the same in every rehearsal.
+pub(super) fn uuid_of(message: &MessageName) -> String {
+    let digest = Sha256::digest(key_of(message));
+    let bytes = std::array::from_fn(|place| digest[place]);
+    Builder::from_random_bytes(bytes).into_uuid().to_string()
+}

@@ -1,0 +1,327 @@
+//! Runs operator commands. Each command has its own proxies, so its calls appear in the history.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use base64::Engine as _;
+use rehearsal_checker::history::{DeathCause, Event};
+use rehearsal_core::driver::Room;
+use rehearsal_core::ids::{Incarnation, MessageName};
+use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::{Manifest, OPERATOR, Observation};
+use rehearsal_process::{ExitOutcome, Logs, Start};
+use serde_json::Value;
+
+use super::client::Client;
+use super::coordinator::Coordinator;
+use super::dependencies::Dependencies;
+use super::error::RehearsalError;
+use super::messages::{Contents, names_of};
+use super::observer::Observer;
+use super::process_error::ProcessError;
+use super::processes::Processes;
+use super::resources::Resources;
+use super::wiring::Wiring;
+
+/// How long an operator's command may take.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// What an operator's command gave.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OperatorAnswer {
+    /// The command in a line.
+    pub command: String,
+    /// How it ended.
+    pub outcome: ExitOutcome,
+    /// What it printed.
+    pub output: Vec<u8>,
+    /// What it complained of.
+    pub errors: String,
+}
+
+/// An operator's command, or a question about a message, gave nothing to judge.
+#[derive(Debug, thiserror::Error)]
+pub enum OperatorError {
+    #[error("`{command}` {outcome}: {errors}")]
+    Failed {
+        command: String,
+        /// How it ended.
+        outcome: ExitOutcome,
+        /// What it complained of.
+        errors: String,
+    },
+    /// It printed something else than JSON.
+    #[error("`{command}` printed no JSON: {source}")]
+    NotJson {
+        command: String,
+        source: serde_json::Error,
+    },
+    /// A value was to be base64.
+    #[error("`{observation}` of {message} is no base64: {source}")]
+    NotBase64 {
+        observation: String,
+        message: MessageName,
+        source: base64::DecodeError,
+    },
+    /// A process answered with an error.
+    #[error("{0}")]
+    Answer(String),
+    /// The message has no job id yet.
+    #[error("{0} was not accepted, so it has no job id")]
+    NoJob(MessageName),
+}
+
+/// Runs operator commands and reads observations.
+pub(super) struct Operator {
+    manifest: Arc<Manifest>,
+    coordinator: Coordinator,
+    contents: Arc<Contents>,
+    dependencies: Arc<Dependencies>,
+    processes: Processes,
+    directory: PathBuf,
+    observer: Arc<Observer>,
+    client: Arc<Client>,
+    commands_run: AtomicU32,
+}
+
+impl Operator {
+    pub(super) fn new(resources: &Resources, observer: Arc<Observer>, client: Arc<Client>) -> Self {
+        Self {
+            manifest: Arc::clone(&resources.manifest),
+            coordinator: resources.coordinator.clone(),
+            contents: Arc::clone(&resources.contents),
+            dependencies: Arc::clone(&resources.dependencies),
+            processes: resources.processes.clone(),
+            directory: resources.directory.clone(),
+            observer,
+            client,
+            commands_run: AtomicU32::new(0),
+        }
+    }
+
+    pub(super) async fn operate(
+        &self,
+        name: &str,
+        message: Option<&MessageName>,
+        argument: Option<&str>,
+    ) -> Result<OperatorAnswer, RehearsalError> {
+        let incarnation = Incarnation {
+            role: OPERATOR.into(),
+            instance: 1,
+            start: self.commands_run.fetch_add(1, Ordering::Relaxed) + 1,
+        };
+        let command = self.manifest.operator[name].command.clone();
+        let near_side = self.processes.driver().near_side();
+        let mut around = Wiring::open(
+            &self.coordinator,
+            &self.dependencies,
+            &incarnation,
+            near_side,
+        )
+        .await?;
+        around.give(self.processes.overrides(), &incarnation);
+        if let Some(message) = message {
+            for (name, value) in names_of(message) {
+                around.set(name, value);
+            }
+            around.set(
+                "message.job",
+                self.observer.job_of(message).unwrap_or_default(),
+            );
+        }
+        around.set("argument", argument.unwrap_or_default().to_owned());
+        let base = self
+            .directory
+            .join("processes")
+            .join(incarnation.to_string());
+        let logs = Logs::capturing(&base);
+        let start = around.start(&self.manifest, &incarnation, &command, logs.clone())?;
+        let shown = std::iter::once(start.program.display().to_string())
+            .chain(
+                start
+                    .arguments
+                    .iter()
+                    .map(|word| word.to_string_lossy().into_owned()),
+            )
+            .collect::<Vec<_>>()
+            .join(" ");
+        let (outcome, code) = self.run_once(&incarnation, start, around).await?;
+        let output = logs.captured();
+        let errors = fs::read_to_string(&logs.stderr).unwrap_or_default();
+        let history = self.coordinator.history();
+        history.append(Event::Operator {
+            command: shown.clone(),
+            code,
+            output: history.blob(&output).into(),
+        });
+        Ok(OperatorAnswer {
+            command: shown,
+            outcome,
+            output,
+            errors,
+        })
+    }
+
+    /// Runs a command to its end, and waits for the end of its connections. Gives its exit code too.
+    async fn run_once(
+        &self,
+        incarnation: &Incarnation,
+        start: Start,
+        around: Wiring,
+    ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
+        let driver = self.processes.driver();
+        self.coordinator
+            .processes()
+            .register(incarnation, &around.gate);
+        let started = match driver.placement().await {
+            Ok(placement) => placement
+                .start(start, &Room::default())
+                .await
+                .map(|child| (child, placement)),
+            Err(error) => Err(error),
+        };
+        let (child, _placement) = match started {
+            Ok(started) => started,
+            Err(error) => {
+                self.coordinator.processes().unregister(incarnation);
+                return Err(ProcessError::from(error).into());
+            }
+        };
+        self.coordinator
+            .processes()
+            .started(incarnation, child.pid().as_raw());
+        let outcome = match tokio::time::timeout(PATIENCE, child.exited()).await {
+            Ok(outcome) => outcome,
+            Err(_) => child.kill().await,
+        };
+        around.gate.close().await;
+        self.coordinator.outages().detach(incarnation);
+        let code = match outcome {
+            ExitOutcome::Code(code) => Some(code),
+            ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
+        };
+        self.coordinator
+            .processes()
+            .exited(incarnation, code, None, Some(DeathCause::Ordered));
+        around.drain().await;
+        self.coordinator.processes().drained(incarnation);
+        Ok((outcome, code))
+    }
+
+    pub(super) async fn observe(
+        &self,
+        name: &str,
+        message: &MessageName,
+    ) -> Result<Result<Option<Vec<u8>>, OperatorError>, RehearsalError> {
+        let Some(job) = self.observer.job_of(message) else {
+            return Ok(Err(OperatorError::NoJob(message.clone())));
+        };
+        let observation = self.manifest.observations[name].clone();
+        match observation {
+            Observation::Query { claim, base64 } => {
+                self.coordinator.outages().usable(&claim.dependency).await;
+                let value = self
+                    .dependencies
+                    .value(&claim.dependency, &claim.query, Some(&job))
+                    .await?;
+                Ok(real_value(name, message, value, base64))
+            }
+            Observation::Operator {
+                command,
+                path,
+                base64,
+            } => {
+                let answer = self.operate(&command, Some(message), None).await?;
+                if !answer.outcome.is_success() {
+                    let OperatorAnswer {
+                        command,
+                        outcome,
+                        errors,
+                        ..
+                    } = answer;
+                    return Ok(Err(OperatorError::Failed {
+                        command,
+                        outcome,
+                        errors,
+                    }));
+                }
+                let printed: Value = match serde_json::from_slice(&answer.output) {
+                    Ok(printed) => printed,
+                    Err(source) => {
+                        let command = answer.command;
+                        return Ok(Err(OperatorError::NotJson { command, source }));
+                    }
+                };
+                let value = place::lookup_body(&printed, &path);
+                Ok(real_value(name, message, value, base64))
+            }
+            Observation::Request { role, path, json } => {
+                let mut values = BTreeMap::from(names_of(message));
+                values.insert("message.job", job.clone());
+                values.extend(
+                    self.contents
+                        .kind(message)
+                        .map(|kind| ("message.kind", kind)),
+                );
+                let path = path
+                    .render(&|name: &str| values.get(name).cloned())
+                    .map_err(|source| ProcessError::Placeholder {
+                        role: role.clone(),
+                        source,
+                    })?;
+                let answer = self.client.ask(&role, &path, &json).await?;
+                Ok(answer
+                    .map(|value| value.map(String::into_bytes))
+                    .map_err(OperatorError::Answer))
+            }
+        }
+    }
+}
+
+/// The bytes that an observation means. Base64 may be broken into lines.
+fn real_value(
+    observation: &str,
+    message: &MessageName,
+    value: Option<String>,
+    base64: bool,
+) -> Result<Option<Vec<u8>>, OperatorError> {
+    let Some(mut value) = value else {
+        return Ok(None);
+    };
+    if !base64 {
+        return Ok(Some(value.into_bytes()));
+    }
+    value.retain(|character| !character.is_ascii_whitespace());
+    let decoded = base64::engine::general_purpose::STANDARD.decode(&value);
+    decoded
+        .map(Some)
+        .map_err(|source| OperatorError::NotBase64 {
+            observation: observation.to_owned(),
+            message: message.clone(),
+            source,
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn base64_in_lines_means_the_bytes_and_anything_else_is_named() {
+        let value =
+            |text: &str, base64| real_value("kept", &"M1".into(), Some(text.to_owned()), base64);
+        assert_eq!(value("YWJj\nZA==\n", true).unwrap().unwrap(), b"abcd");
+        assert_eq!(value("YWJj", false).unwrap().unwrap(), b"YWJj");
+        assert!(
+            real_value("kept", &"M1".into(), None, true)
+                .unwrap()
+                .is_none()
+        );
+        let told = value("no!", true).unwrap_err().to_string();
+        assert!(told.starts_with("`kept` of M1 is no base64"), "{told}");
+    }
+}

@@ -1,0 +1,897 @@
+//! The processes of one rehearsal: each instance has a supervisor that starts it,
+//! puts taps of its own around it, sees it die, settles what it left, and starts it
+//! again.
+//!
+//! ```text
+//! gate closed ─▶ signal ─▶ reaped ─▶ held call dropped ─▶ taps drained ─▶ orphans
+//! expired ─▶ next incarnation
+//! ```
+
+mod injector;
+mod slot;
+
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use rehearsal_checker::history::{DeathCause, Event};
+use rehearsal_checker::model::Delivery;
+use rehearsal_core::ids::{Author, FaultId, Incarnation, RoleName};
+use rehearsal_manifest::Address;
+use rehearsal_manifest::Process;
+use rehearsal_manifest::Ready;
+use rehearsal_manifest::Restart;
+use rehearsal_manifest::protocol::Receiving;
+use rehearsal_process::Child;
+use rehearsal_process::ExitOutcome;
+use rehearsal_process::Logs;
+use rehearsal_process::Start;
+use rehearsal_process::readiness;
+use rehearsal_process::readiness::Cause;
+use rehearsal_process::readiness::Condition;
+use rehearsal_process::sockets;
+use rehearsal_process::{Driver, Placement};
+use rehearsal_proxy::dependency::Expiry;
+use rehearsal_proxy::tap::Tap;
+use tokio::sync::watch;
+
+use self::slot::Running;
+use self::slot::{Current, Now, Slot};
+use super::coordinator::{Coordinator, Injector as _};
+use super::dependencies::Dependencies;
+use super::overrides::Overrides;
+use super::process_error::ProcessError;
+use super::tracking::lifecycles::Lifecycle;
+use super::wiring::Wiring;
+
+/// All processes of one rehearsal.
+#[derive(Clone)]
+pub(super) struct Processes(Arc<ProcessesInner>);
+
+struct ProcessesInner {
+    coordinator: Coordinator,
+    dependencies: Arc<Dependencies>,
+    driver: Arc<dyn Driver>,
+    logs: PathBuf,
+    real_time: bool,
+    overrides: Overrides,
+    slots: Mutex<BTreeMap<(RoleName, u32), Arc<Slot>>>,
+}
+
+impl Processes {
+    /// Whether what only time would end is left to it.
+    pub(super) fn is_real_time(&self) -> bool {
+        self.0.real_time
+    }
+
+    pub(super) fn new(
+        coordinator: Coordinator,
+        dependencies: Arc<Dependencies>,
+        driver: Arc<dyn Driver>,
+        logs: PathBuf,
+        real_time: bool,
+        overrides: Overrides,
+    ) -> Self {
+        let slots = Mutex::default();
+        Self(Arc::new(ProcessesInner {
+            coordinator,
+            dependencies,
+            driver,
+            logs,
+            real_time,
+            overrides,
+            slots,
+        }))
+    }
+
+    /// Starts these instances side by side and waits until all are ready.
+    ///
+    /// # Errors
+    /// The first that cannot be run.
+    pub(super) async fn start_all(
+        &self,
+        instances: impl IntoIterator<Item = (RoleName, u32)>,
+    ) -> Result<(), ProcessError> {
+        let slots: Vec<Arc<Slot>> = instances
+            .into_iter()
+            .map(|(role, instance)| {
+                let slot = Arc::new(Slot {
+                    role: role.clone(),
+                    instance,
+                    wanted: watch::Sender::new(true),
+                    now: watch::Sender::new(Now::Starting),
+                    current: watch::Sender::new(None),
+                    placement: Mutex::default(),
+                });
+                locked(&self.0.slots).insert((role, instance), Arc::clone(&slot));
+                tokio::spawn(self.clone().supervise(Arc::clone(&slot)));
+                slot
+            })
+            .collect();
+        futures::future::try_join_all(slots.iter().map(|slot| slot.up()))
+            .await
+            .map(drop)
+    }
+
+    fn manifest_of(&self, role: &RoleName) -> Process {
+        self.0.coordinator.manifest().processes[role].clone()
+    }
+
+    fn slot(&self, role: &RoleName, instance: u32) -> Option<Arc<Slot>> {
+        locked(&self.0.slots)
+            .get(&(role.clone(), instance))
+            .cloned()
+    }
+
+    fn slots_of(&self, role: &RoleName) -> Vec<Arc<Slot>> {
+        locked(&self.0.slots)
+            .values()
+            .filter(|slot| slot.role == *role)
+            .cloned()
+            .collect()
+    }
+
+    /// An incarnation that runs; none if it is gone. One that calls before its driver has
+    /// told that it started is waited for.
+    async fn current(&self, incarnation: &Incarnation) -> Option<Current> {
+        let slot = self.slot(&incarnation.role, incarnation.instance)?;
+        let mut current = slot.current.subscribe();
+        let mut now = slot.now.subscribe();
+        loop {
+            now.borrow_and_update();
+            let seen = current.borrow_and_update().clone();
+            if let Some(seen) = seen.filter(|current| current.incarnation == *incarnation) {
+                return Some(seen);
+            }
+            if !self.0.coordinator.processes().is_registered(incarnation) {
+                return None;
+            }
+            tokio::select! {
+                _ = current.changed() => {}
+                _ = now.changed() => {}
+            }
+        }
+    }
+
+    /// Ends a process with a signal and returns once its end stands in the history.
+    async fn end(
+        &self,
+        current: &Current,
+        signal: Signal,
+        cause: DeathCause,
+    ) -> Result<String, String> {
+        if signal == Signal::SIGKILL {
+            self.0
+                .coordinator
+                .processes()
+                .set_lifecycle(&current.incarnation, Lifecycle::Ending);
+            current.gate.close().await;
+        }
+        current.signal_for(signal, cause)?;
+        let outcome = current.child.exited().await;
+        let mut ended = current.ended.clone();
+        // An error means that the supervisor is gone, which only the end of the
+        // rehearsal does.
+        let _ = ended.wait_for(|ended| *ended).await;
+        let (name, pid) = (current.child.name(), current.child.pid());
+        let evidence = format!("{name} (pid {pid}) {outcome}");
+        if signal == Signal::SIGKILL && !outcome.is_signal(Signal::SIGKILL) {
+            return Err(format!("{evidence} before the signal arrived"));
+        }
+        Ok(evidence)
+    }
+
+    /// Asks every instance of a role to stop (SIGTERM), kills it after its grace, and
+    /// keeps it down.
+    pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
+        let grace = self.manifest_of(role).stop_within;
+        for slot in self.slots_of(role) {
+            slot.wanted.send_replace(false);
+            if let Some(current) = slot.now() {
+                self.note_signal(&current.incarnation, Signal::SIGTERM, None);
+                let stopping = self.end(&current, Signal::SIGTERM, DeathCause::Ordered);
+                // What does not stop in its grace is killed below.
+                let _ = tokio::time::timeout(grace, stopping).await;
+            }
+            self.bring_down(&slot, DeathCause::Ordered).await;
+        }
+        Ok(())
+    }
+
+    /// Kills every instance of a role; its supervisor starts it again.
+    pub(super) async fn kill(&self, role: &RoleName) -> Result<(), ProcessError> {
+        for slot in self.slots_of(role) {
+            let Some(current) = slot.now() else {
+                return Err(ProcessError::NotRunning {
+                    process: slot.name(),
+                });
+            };
+            self.note_signal(&current.incarnation, Signal::SIGKILL, None);
+            // Dead of something else already is dead all the same; the history says so.
+            let _ = self
+                .end(&current, Signal::SIGKILL, DeathCause::Ordered)
+                .await;
+        }
+        Ok(())
+    }
+
+    /// Lets every instance of a role come up (again) and waits until it is ready.
+    pub(super) async fn start(&self, role: &RoleName) -> Result<(), ProcessError> {
+        if self.slots_of(role).is_empty() {
+            // None ran by default; the scenario wants one.
+            return self.start_all([(role.clone(), 1)]).await;
+        }
+        for slot in self.slots_of(role) {
+            slot.wanted.send_replace(true);
+            slot.up().await?;
+        }
+        Ok(())
+    }
+
+    /// Where clients of a role connect now: its first instance that is up.
+    pub(super) async fn front(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
+        for slot in self.slots_of(role) {
+            if *slot.wanted.borrow() {
+                self.settled_up(&slot).await?;
+            }
+            if let Some(front) = slot.now().and_then(|current| current.front) {
+                return Ok(front);
+            }
+        }
+        Err(ProcessError::NotRunning {
+            process: role.to_string(),
+        })
+    }
+
+    /// Where a role's first instance listens now, past every tap. Whoever asks before it
+    /// was ever up waits; none: it is down.
+    pub(super) async fn behind(&self, role: &RoleName) -> Option<SocketAddr> {
+        let slot = self.slots_of(role).into_iter().next()?;
+        let first = slot
+            .now()
+            .is_none_or(|current| current.incarnation.start == 1);
+        if first && *slot.wanted.borrow() {
+            slot.up().await.ok()?;
+        }
+        slot.now().and_then(|current| current.reached)
+    }
+
+    /// Resolves once an instance is up and not about to be replaced: of one that was
+    /// killed the next incarnation counts.
+    async fn settled_up(&self, slot: &Slot) -> Result<(), ProcessError> {
+        loop {
+            slot.up().await?;
+            let mut current = slot.current.subscribe();
+            let ending = current.borrow_and_update().as_ref().is_some_and(|current| {
+                self.0
+                    .coordinator
+                    .is_ending(&Author::Process(current.incarnation.clone()))
+            });
+            if !ending {
+                return Ok(());
+            }
+            // The supervisor outlives every incarnation.
+            let _ = current.changed().await;
+        }
+    }
+
+    /// The incarnations of a role that run now.
+    pub(super) fn running(&self, role: &RoleName, instance: Option<u32>) -> Vec<Incarnation> {
+        self.slots_of(role)
+            .into_iter()
+            .filter(|slot| instance.is_none_or(|instance| slot.instance == instance))
+            .filter_map(|slot| Some(slot.now()?.incarnation))
+            .collect()
+    }
+
+    /// Sends a signal by order of a step.
+    pub(super) async fn send(
+        &self,
+        incarnation: Incarnation,
+        signal: Signal,
+    ) -> Result<(), ProcessError> {
+        let process = incarnation.to_string();
+        match self.signal(incarnation, signal, None).await {
+            Ok(_) => Ok(()),
+            Err(reason) => Err(ProcessError::Signal {
+                process,
+                signal,
+                reason,
+            }),
+        }
+    }
+
+    /// Instances that are on their way up or down, or down though wanted.
+    pub(super) fn starting(&self) -> Vec<String> {
+        locked(&self.0.slots)
+            .values()
+            .filter(|slot| match *slot.now.borrow() {
+                Now::Ending => true,
+                Now::Starting | Now::Down => *slot.wanted.borrow(),
+                Now::Up | Now::Broken(_) => false,
+            })
+            .map(|slot| slot.name())
+            .collect()
+    }
+
+    /// Why something that should run cannot.
+    pub(super) fn broken(&self) -> Option<Arc<ProcessError>> {
+        locked(&self.0.slots)
+            .values()
+            .find_map(|slot| match &*slot.now.borrow() {
+                Now::Broken(error) => Some(Arc::clone(error)),
+                _ => None,
+            })
+    }
+
+    /// Ends everything: nothing is restarted, every process is killed and its
+    /// connections are closed.
+    pub(super) async fn shut_down(&self) {
+        let slots: Vec<Arc<Slot>> = locked(&self.0.slots).values().cloned().collect();
+        for slot in &slots {
+            slot.wanted.send_replace(false);
+        }
+        let ending = slots
+            .iter()
+            .map(|slot| self.bring_down(slot, DeathCause::Shutdown));
+        futures::future::join_all(ending).await;
+        for slot in &slots {
+            locked(&slot.placement).take();
+        }
+    }
+
+    /// Cuts every instance of a role off from everything.
+    pub(super) async fn cut_off(&self, role: &RoleName) -> Result<(), ProcessError> {
+        for slot in self.slots_of(role) {
+            let placement = locked(&slot.placement).clone();
+            let (Some(placement), Some(current)) = (placement, slot.now()) else {
+                let process = slot.name();
+                return Err(ProcessError::NotRunning { process });
+            };
+            self.cut_off_one(&*placement, &current.incarnation).await?;
+        }
+        Ok(())
+    }
+
+    /// A cut is a fault like any other: it is armed, and has to be seen.
+    async fn cut_off_one(
+        &self,
+        placement: &dyn Placement,
+        incarnation: &Incarnation,
+    ) -> Result<(), ProcessError> {
+        if placement.is_host() {
+            placement.cut_off().await?;
+        }
+        let fault = self.0.coordinator.faults().begin_cut(incarnation);
+        if let Err(error) = placement.cut_off().await {
+            self.0.coordinator.log().miss(fault, error.to_string());
+            return Err(error.into());
+        }
+        if placement.is_cut_off().await? {
+            self.0.coordinator.faults().cut(fault, incarnation);
+        } else {
+            let reason = format!("the engine still tells of a network of {incarnation}");
+            self.0.coordinator.log().miss(fault, reason);
+        }
+        Ok(())
+    }
+
+    /// Ends [`Processes::cut_off`].
+    pub(super) async fn join(&self, role: &RoleName) -> Result<(), ProcessError> {
+        for slot in self.slots_of(role) {
+            let placement = locked(&slot.placement).clone();
+            if let Some(placement) = placement {
+                placement.join().await?;
+                self.0
+                    .coordinator
+                    .faults()
+                    .reached(&slot.role, slot.instance);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops an incarnation that is never to go on; what it had in hand becomes visible.
+    pub(super) async fn leave_standing(
+        &self,
+        incarnation: Incarnation,
+    ) -> Result<(), ProcessError> {
+        self.send(incarnation.clone(), Signal::SIGSTOP).await?;
+        let orphans = self.0.coordinator.processes().leave_standing(&incarnation);
+        self.expire_all(orphans).await;
+        Ok(())
+    }
+
+    /// Kills an instance that is not wanted any more, also one that is just starting,
+    /// and returns once its death is settled.
+    async fn bring_down(&self, slot: &Slot, cause: DeathCause) {
+        let mut current = slot.current.subscribe();
+        let mut now = slot.now.subscribe();
+        loop {
+            if matches!(*now.borrow_and_update(), Now::Down | Now::Broken(_)) {
+                return;
+            }
+            let running = current.borrow_and_update().clone();
+            if let Some(running) = running {
+                self.note_signal(&running.incarnation, Signal::SIGKILL, None);
+                let _ = self.end(&running, Signal::SIGKILL, cause).await;
+            }
+            tokio::select! {
+                _ = current.changed() => {}
+                _ = now.changed() => {}
+            }
+        }
+    }
+
+    fn note_signal(&self, incarnation: &Incarnation, signal: Signal, fault: Option<FaultId>) {
+        self.0.coordinator.history().append(Event::Signalled {
+            incarnation: incarnation.clone(),
+            signal: signal.to_string(),
+            fault,
+        });
+    }
+
+    /// What single processes get that others do not.
+    pub(super) fn overrides(&self) -> &Overrides {
+        &self.0.overrides
+    }
+
+    /// The run's driver, for whatever else is started in this rehearsal.
+    pub(super) fn driver(&self) -> &Arc<dyn Driver> {
+        &self.0.driver
+    }
+
+    async fn supervise(self, slot: Arc<Slot>) {
+        let process = self.manifest_of(&slot.role);
+        let mut starts = 0;
+        let mut false_starts = 0;
+        loop {
+            let mut wanted = slot.wanted.subscribe();
+            if wanted.wait_for(|wanted| *wanted).await.is_err() {
+                return;
+            }
+            slot.now.send_replace(Now::Starting);
+            starts += 1;
+            let incarnation = Incarnation {
+                role: slot.role.clone(),
+                instance: slot.instance,
+                start: starts,
+            };
+            let running = match self.incarnate(&slot, &process, incarnation).await {
+                Ok(running) => running,
+                Err(error) => return self.give_up(&slot, error),
+            };
+            slot.current.send_replace(Some(running.current.clone()));
+            let child = running.current.child.clone();
+            let incarnation = running.current.incarnation.clone();
+            let ordered = Arc::clone(&running.current.cause);
+            let was_ready = match self.await_ready(&slot, &process, &running).await {
+                Ok(was_ready) => was_ready,
+                Err(error) => {
+                    self.settle(&slot, running).await;
+                    return self.give_up(&slot, error);
+                }
+            };
+            child.exited().await;
+            let outcome = self.settle(&slot, running).await;
+            let expected = self
+                .0
+                .coordinator
+                .processes()
+                .is_expected_to_die(&incarnation);
+            let worked = was_ready && self.0.coordinator.processes().has_called(&incarnation);
+            if worked {
+                false_starts = 0;
+            } else if locked(&ordered).is_none() {
+                false_starts += 1;
+            }
+            // One that never works stays down, if that is what the scenario expects.
+            let stays_down = expected && false_starts >= FALSE_STARTS;
+            if stays_down {
+                false_starts = 0;
+            }
+            if stays_down || process.restart == Restart::Never {
+                slot.wanted.send_replace(false);
+            }
+            slot.now.send_replace(Now::Down);
+            if false_starts >= FALSE_STARTS {
+                let process = slot.name();
+                let mut output = child.logs().last_lines(LAST_WORDS);
+                output.insert(0, String::new());
+                let crash_loop = ProcessError::CrashLoop {
+                    process,
+                    times: false_starts,
+                    outcome,
+                    log: log_of(&child),
+                    output: output.join("\n  "),
+                };
+                return self.give_up(&slot, crash_loop);
+            }
+            if let Restart::After(pause) = process.restart {
+                tokio::select! {
+                    _ = wanted.wait_for(|wanted| !*wanted) => {}
+                    () = tokio::time::sleep(pause) => {}
+                }
+            }
+        }
+    }
+
+    /// Whether an incarnation became ready before it died. With an error it is dead or killed, and
+    /// is not to be started again.
+    async fn await_ready(
+        &self,
+        slot: &Slot,
+        process: &Process,
+        running: &Running,
+    ) -> Result<bool, ProcessError> {
+        let Current {
+            incarnation,
+            child,
+            cause,
+            ..
+        } = &running.current;
+        let within = process.ready_within;
+        // A step waits for the first start.
+        let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
+        let at_most = readiness::at_most(within).min(step).max(within);
+        let condition = self.condition(process, running);
+        match readiness::ready(child, within, at_most, condition).await {
+            Ok(()) => {
+                self.0.coordinator.processes().ready(incarnation);
+                slot.now.send_replace(Now::Up);
+                Ok(true)
+            }
+            Err(error) if matches!(error.cause, Cause::Died(_)) => {
+                let expected = self
+                    .0
+                    .coordinator
+                    .processes()
+                    .is_expected_to_die(incarnation);
+                if incarnation.start == 1 && locked(cause).is_none() && !expected {
+                    return Err(error.into());
+                }
+                Ok(false)
+            }
+            Err(mut error) => {
+                error.seen = self.instead(process, incarnation, error.seen);
+                // Only the settling that follows, by this same task, tells the end: nothing here
+                // may wait for it.
+                locked(cause).get_or_insert(DeathCause::Shutdown);
+                let elsewhere = elsewhere(running);
+                let _ = child.signal(Signal::SIGKILL);
+                error.seen = elsewhere.or(error.seen);
+                Err(error.into())
+            }
+        }
+    }
+
+    /// What was seen of a process that is not ready. One that answered, if not as it should,
+    /// was found: what it connected to explains nothing.
+    fn instead(
+        &self,
+        process: &Process,
+        incarnation: &Incarnation,
+        seen: Option<String>,
+    ) -> Option<String> {
+        match (seen, self.untouched(process, incarnation)) {
+            (None, Some(untouched)) => Some(format!("that {untouched}")),
+            (Some(seen), Some(untouched)) if !seen.starts_with(readiness::ANSWERED) => {
+                Some(format!("{seen}, and {untouched}"))
+            }
+            (seen, _) => seen,
+        }
+    }
+
+    /// What its environment or its command gives it the address of, and it never connected
+    /// to: it goes round it, or never read it.
+    fn untouched(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
+        let mut given: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        let words = process
+            .command
+            .words
+            .iter()
+            .map(|word| ("its command", word));
+        let environment = process.command.environment.iter();
+        let environment = environment.map(|(name, value)| (name.as_str(), value));
+        for (name, template) in words.chain(environment) {
+            for placeholder in template.placeholders() {
+                let of = placeholder.split('.').next().unwrap_or_default();
+                given.entry(of).or_default().push(name);
+            }
+        }
+        let history = self.0.coordinator.history();
+        let touched: BTreeSet<String> = history.read(|entries| {
+            let connected = entries.iter().filter_map(|entry| match &entry.event {
+                Event::Connected {
+                    author, dependency, ..
+                } if author.incarnation() == Some(incarnation) => Some(dependency.to_string()),
+                _ => None,
+            });
+            connected.collect()
+        });
+        let dependencies = self.0.coordinator.manifest().dependencies.keys();
+        let untouched: Vec<String> = dependencies
+            .filter(|name| !touched.contains(name.as_str()))
+            .filter_map(|name| {
+                let names = given.get(name.as_str())?;
+                Some(format!("`{name}` ({})", names.join(", ")))
+            })
+            .collect();
+        (!untouched.is_empty()).then(|| {
+            format!(
+                "it never connected to {}: it goes round what it is given, never reads it, or has not come that far",
+                untouched.join(" and ")
+            )
+        })
+    }
+
+    fn give_up(&self, slot: &Slot, error: ProcessError) {
+        self.0.coordinator.history().append(Event::Trouble {
+            reason: error.to_string(),
+        });
+        slot.now.send_replace(Now::Broken(Arc::new(error)));
+    }
+
+    /// Opens the taps of a new incarnation and starts it.
+    async fn incarnate(
+        &self,
+        slot: &Slot,
+        process: &Process,
+        incarnation: Incarnation,
+    ) -> Result<Running, ProcessError> {
+        let coordinator = &self.0.coordinator;
+        let driver = &self.0.driver;
+        let kept = locked(&slot.placement).take();
+        let placement = match kept.filter(|_| process.container.address == Address::Kept) {
+            Some(placement) => placement,
+            None => driver.placement().await?,
+        };
+        *locked(&slot.placement) = Some(placement.clone());
+        let (mut around, reached) = Wiring::of_process(
+            coordinator,
+            &self.0.dependencies,
+            &incarnation,
+            process.listens,
+            &*placement,
+            driver.near_side(),
+        )
+        .await?;
+        around.give(&self.0.overrides, &incarnation);
+        let logs = Logs::together(self.0.logs.join(format!("{incarnation}.log")));
+        let start = Start {
+            memory: process.memory,
+            ..around.start(coordinator.manifest(), &incarnation, &process.command, logs)?
+        };
+        coordinator.processes().register(&incarnation, &around.gate);
+        let room = &process.container.room;
+        let child = match placement.start(start, room).await {
+            Ok(child) => child,
+            Err(error) => {
+                coordinator.processes().unregister(&incarnation);
+                return Err(error.into());
+            }
+        };
+        coordinator
+            .processes()
+            .started(&incarnation, child.pid().as_raw());
+        let (ended, watch_ended) = watch::channel(false);
+        let current = Current {
+            incarnation,
+            child,
+            gate: Arc::clone(&around.gate),
+            front: around.front.as_ref().map(Tap::address),
+            reached,
+            cause: Arc::default(),
+            ended: watch_ended,
+        };
+        Ok(Running {
+            current,
+            ended,
+            around,
+            placement,
+        })
+    }
+
+    fn condition(&self, process: &Process, running: &Running) -> Condition {
+        match (&process.ready, running.current.reached) {
+            (Ready::Http(path), Some(address)) => readiness::http(address, path),
+            (Ready::Listening, Some(address)) => readiness::listening(address),
+            (Ready::Output(text), _) => readiness::output(&running.current.child, text),
+            (
+                Ready::Call {
+                    pattern,
+                    dependency,
+                },
+                _,
+            ) => {
+                let coordinator = self.0.coordinator.clone();
+                let incarnation = running.current.incarnation.clone();
+                let known = coordinator.manifest().dependencies.get(dependency);
+                let receiving = known.and_then(|known| known.protocol.receiving());
+                let expected = match receiving { Some(Receiving::Claimed) if process.ready.is_first_receive(dependency) => {
+                        "that it asks its queue for work: a statement that names the table or one of \
+                         its `calls`, LISTEN, or the same statement twice"
+                            .to_owned()
+                    }
+                    Some(Receiving::Popped | Receiving::Pushed) if process.ready.is_first_receive(dependency) =>
+                    {
+                        "that it asks its queue for work".to_owned()
+                    }
+                    _ => format!("its first call of {}", pattern.describe()),
+                };
+                Condition::new(expected, |_| async move {
+                    coordinator.processes().first_call(&incarnation).await;
+                })
+            }
+            (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),
+        }
+    }
+
+    /// After a death: nothing of it reaches a dependency any more, its connections end
+    /// on both sides, and what it had in hand becomes visible.
+    async fn settle(&self, slot: &Slot, running: Running) -> ExitOutcome {
+        let Running {
+            current,
+            ended,
+            around,
+            placement,
+            ..
+        } = running;
+        let coordinator = &self.0.coordinator;
+        let outcome = current.child.exited().await;
+        // First: nobody may see it gone and think that nothing is under way.
+        slot.now.send_replace(Now::Ending);
+        current.gate.close().await;
+        let (code, signal) = match outcome {
+            ExitOutcome::Code(code) => (Some(code), None),
+            ExitOutcome::Signal(number) => (None, Some(signal_name(number))),
+            ExitOutcome::Unknown => (None, None),
+        };
+        let cause = *locked(&current.cause);
+        let cause = coordinator
+            .processes()
+            .exited(&current.incarnation, code, signal, cause);
+        if cause == DeathCause::Unexpected {
+            coordinator.history().append(Event::LastWords {
+                incarnation: current.incarnation.clone(),
+                lines: current.child.logs().last_lines(LAST_WORDS),
+                log: log_of(&current.child),
+            });
+        }
+        ended.send_replace(true);
+        slot.current.send_replace(None);
+        // Else nobody would hear of the end of its connections.
+        if let Err(reason) = placement.join().await {
+            let reason = reason.to_string();
+            coordinator.history().append(Event::Trouble { reason });
+        }
+        coordinator.outages().detach(&current.incarnation);
+        // A dependency that the harness keeps down sees no connection end before it is up.
+        coordinator.outages().all_usable().await;
+        if tokio::time::timeout(DRAIN, around.drain()).await.is_err() {
+            coordinator.history().append(Event::Trouble {
+                reason: format!(
+                    "the connections of {} had not ended {DRAIN:?} after its death",
+                    current.incarnation
+                ),
+            });
+        }
+        let orphans = coordinator.processes().drained(&current.incarnation);
+        self.expire_all(orphans).await;
+        outcome
+    }
+
+    /// What nobody has becomes visible at once, as the end of its visibility would make
+    /// it; in real time it is left to that.
+    async fn expire_all(&self, orphans: Vec<Delivery>) {
+        if !self.0.real_time {
+            self.reveal_all(orphans).await;
+        }
+    }
+
+    /// Ends the visibility of deliveries; how many of them became visible.
+    async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
+        let mut visible = 0;
+        for orphan in deliveries {
+            self.0
+                .coordinator
+                .outages()
+                .usable(&orphan.dependency)
+                .await;
+            let Delivery {
+                dependency,
+                queue,
+                receipt,
+                message_id,
+                message,
+                owner,
+                ..
+            } = orphan;
+            let allowed =
+                self.0
+                    .dependencies
+                    .hides(self.0.coordinator.manifest(), &dependency, &queue);
+            match self
+                .0
+                .dependencies
+                .expire(&dependency, &queue, &receipt)
+                .await
+            {
+                // The system itself finds it where it is.
+                Ok(Expiry::Stays) => {}
+                Ok(Expiry::Lost(call)) => {
+                    self.0.coordinator.history().append(Event::Deleted {
+                        call,
+                        author: Author::Process(owner),
+                        receipt: receipt.into(),
+                        message_id: Some(message_id.into()),
+                        message,
+                        kept: None,
+                    });
+                }
+                Ok(Expiry::Visible) => {
+                    visible += 1;
+                    self.0.coordinator.history().append(Event::Expired {
+                        receipt: receipt.into(),
+                        message_id: message_id.into(),
+                        message,
+                        owner,
+                        allowed,
+                    });
+                }
+                Err(reason) => {
+                    self.0.coordinator.history().append(Event::Trouble {
+                        reason: format!(
+                            "a delivery of {owner} could not be made visible: {reason}"
+                        ),
+                    });
+                }
+            }
+        }
+        visible
+    }
+}
+
+fn signal_name(number: i32) -> String {
+    Signal::try_from(number)
+        .map_or_else(|_| format!("signal {number}"), |signal| signal.to_string())
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// How long the dependencies may take to see the end of a dead process's connections.
+const DRAIN: Duration = Duration::from_secs(10);
+
+/// So many unordered deaths in a row, each before the process was ready or without a
+/// call of it, are a crash loop.
+const FALSE_STARTS: u32 = 5;
+
+/// How many of the last lines of its output are told of a process that died unasked.
+const LAST_WORDS: usize = 10;
+
+/// Where a process listens that is not reached where it was told to listen.
+fn elsewhere(running: &Running) -> Option<String> {
+    let told = running.current.reached?;
+    let found = sockets::listening(running.current.child.pid());
+    if found.is_empty() || found.iter().any(|it| it.port() == told.port()) {
+        return None;
+    }
+    let found: Vec<String> = found.iter().map(ToString::to_string).collect();
+    Some(format!(
+        "that it listens on {} and not where it is told to: give it `${{port}}` or `${{listen}}`",
+        found.join(" and ")
+    ))
+}
+
+fn log_of(child: &Child) -> String {
+    let mut paths = child.logs().paths();
+    paths
+        .next()
+        .map_or_else(String::new, |path| path.display().to_string())
+}

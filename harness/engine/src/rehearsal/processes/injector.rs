@@ -1,0 +1,137 @@
+//! What the coordinator has done to processes: signals, and the end of what they had in hand.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use nix::sys::signal::Signal;
+use rehearsal_checker::history::DeathCause;
+use rehearsal_checker::model::Delivery;
+use rehearsal_core::ids::{FaultId, Incarnation};
+use rehearsal_process::{Child, ProcessState};
+use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::tap::Call;
+
+use super::super::coordinator::Injector;
+use super::super::tracking::lifecycles::Lifecycle;
+use super::Processes;
+
+impl Injector for Processes {
+    fn signal(
+        &self,
+        incarnation: Incarnation,
+        signal: Signal,
+        fault: Option<FaultId>,
+    ) -> BoxFuture<'static, Result<String, String>> {
+        let processes = self.clone();
+        Box::pin(async move {
+            let Some(current) = processes.current(&incarnation).await else {
+                return Err(format!("{incarnation} was gone already"));
+            };
+            if signal == Signal::SIGKILL {
+                // No byte may pass between the decision and the signal.
+                processes
+                    .0
+                    .coordinator
+                    .processes()
+                    .set_lifecycle(&incarnation, Lifecycle::Ending);
+                current.gate.close().await;
+            }
+            processes.note_signal(&incarnation, signal, fault);
+            let pid = current.child.pid();
+            match signal {
+                Signal::SIGKILL => processes.end(&current, signal, DeathCause::Ordered).await,
+                Signal::SIGSTOP => {
+                    processes
+                        .0
+                        .coordinator
+                        .processes()
+                        .set_lifecycle(&incarnation, Lifecycle::Stopped);
+                    current
+                        .child
+                        .signal(signal)
+                        .map_err(|error| error.to_string())?;
+                    if current.child.stopped().await {
+                        Ok(format!("{incarnation} (pid {pid}) is stopped"))
+                    } else {
+                        Err(format!(
+                            "{incarnation} (pid {pid}) ended instead of stopping"
+                        ))
+                    }
+                }
+                Signal::SIGCONT => {
+                    current
+                        .child
+                        .signal(signal)
+                        .map_err(|error| error.to_string())?;
+                    if current.child.running().await {
+                        processes
+                            .0
+                            .coordinator
+                            .processes()
+                            .set_lifecycle(&incarnation, Lifecycle::Running);
+                        Ok(format!("{incarnation} (pid {pid}) goes on"))
+                    } else {
+                        Err(format!(
+                            "{incarnation} (pid {pid}) ended instead of going on"
+                        ))
+                    }
+                }
+                _ => {
+                    current.signal_for(signal, DeathCause::Ordered)?;
+                    Ok(match current.child.state() {
+                        ProcessState::Exited(outcome) => {
+                            format!("{incarnation} (pid {pid}) {outcome}")
+                        }
+                        ProcessState::Running | ProcessState::Stopped => {
+                            format!("{signal} was delivered to {incarnation} (pid {pid})")
+                        }
+                    })
+                }
+            }
+        })
+    }
+
+    fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()> {
+        let address = self.0.dependencies.address(&call.dependency);
+        Box::pin(async move {
+            let Some(request) = call.request.get::<HttpRequest>() else {
+                return;
+            };
+            tokio::time::sleep(later).await;
+            let query = request.query.as_ref();
+            let query = query.map_or(String::new(), |query| format!("?{query}"));
+            let url = format!("http://{address}{}{query}", request.path);
+            let client = reqwest::Client::builder().no_proxy().build();
+            let (Ok(client), Ok(method)) = (client, request.method.parse()) else {
+                return;
+            };
+            let mut again = client.request(method, url);
+            for (name, value) in request.headers.iter() {
+                // Those are of the connection, not of the request.
+                if !["host", "content-length", "connection", "transfer-encoding"]
+                    .contains(&name.as_str())
+                {
+                    again = again.header(name, value);
+                }
+            }
+            // Whoever is gone by then hears nothing: the deployment is over.
+            let _ = again.body(request.body.clone()).send().await;
+        })
+    }
+
+    fn process(&self, incarnation: Incarnation) -> BoxFuture<'static, Option<Child>> {
+        let processes = self.clone();
+        Box::pin(async move { Some(processes.current(&incarnation).await?.child) })
+    }
+
+    fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()> {
+        let processes = self.clone();
+        Box::pin(async move { processes.expire_all(orphans).await })
+    }
+
+    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
+        let processes = self.clone();
+        Box::pin(async move { processes.reveal_all(deliveries).await })
+    }
+}

@@ -1,0 +1,127 @@
+//! The connections, proxy listeners and servers of a rehearsal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, Incarnation};
+use rehearsal_process::Offspring;
+use rehearsal_process::sockets::Ends;
+use rehearsal_proxy::dependency::ManagedServer;
+use rehearsal_proxy::tap::{Gate, Line};
+
+use crate::fault::Calls;
+use crate::fault::armed::Faults;
+
+/// Allocates call and connection IDs, and tracks the network resources that faults act on.
+#[derive(Default)]
+pub(crate) struct Connections {
+    last_call: u64,
+    last_connection: u64,
+    /// The local ports of the proxies' own connections to each dependency.
+    proxy_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
+    /// The addresses and the gate of each open connection.
+    sockets: BTreeMap<ConnectionId, (Ends, Arc<Gate>)>,
+    /// Open connections that have carried a call.
+    used: BTreeSet<ConnectionId>,
+    /// The proxy listener between each running process and each dependency.
+    lines: BTreeMap<(Incarnation, DependencyName), (SocketAddr, Line)>,
+    /// Servers that no other rehearsal uses.
+    servers: BTreeMap<DependencyName, Arc<dyn ManagedServer>>,
+}
+
+impl Connections {
+    pub(crate) fn next_call(&mut self) -> CallId {
+        self.last_call += 1;
+        CallId(self.last_call)
+    }
+
+    pub(crate) fn next_connection(&mut self) -> ConnectionId {
+        self.last_connection += 1;
+        ConnectionId(self.last_connection)
+    }
+
+    pub(crate) fn open(&mut self, connection: ConnectionId, ends: Ends, gate: Arc<Gate>) {
+        self.sockets.insert(connection, (ends, gate));
+    }
+
+    pub(crate) fn close(&mut self, connection: ConnectionId) {
+        self.sockets.remove(&connection);
+        self.used.remove(&connection);
+    }
+
+    /// Returns the two addresses of a connection while it is open.
+    pub(crate) fn ends_of(&self, connection: ConnectionId) -> Option<Ends> {
+        self.sockets.get(&connection).map(|(ends, _)| *ends)
+    }
+
+    /// Notes that a connection carries a call. Returns whether this is its first call.
+    pub(crate) fn mark_used(&mut self, connection: ConnectionId) -> bool {
+        self.used.insert(connection)
+    }
+
+    /// Returns the open connections of a child process, and their gates.
+    pub(crate) fn of_child(&self, child: &Offspring) -> (Vec<ConnectionId>, Vec<Arc<Gate>>) {
+        self.sockets
+            .iter()
+            .filter(|(_, (ends, _))| child.connections.contains(ends))
+            .map(|(connection, (_, gate))| (*connection, Arc::clone(gate)))
+            .unzip()
+    }
+
+    pub(crate) fn add_proxy_port(&mut self, dependency: &DependencyName, port: u16) {
+        self.proxy_ports
+            .entry(dependency.clone())
+            .or_default()
+            .insert(port);
+    }
+
+    pub(crate) fn proxy_ports(&self, dependency: &DependencyName) -> BTreeSet<u16> {
+        self.proxy_ports
+            .get(dependency)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn add_server(&mut self, name: DependencyName, server: Arc<dyn ManagedServer>) {
+        self.servers.insert(name, server);
+    }
+
+    pub(crate) fn server(&self, name: &DependencyName) -> Option<Arc<dyn ManagedServer>> {
+        self.servers.get(name).cloned()
+    }
+
+    pub(crate) fn add_line(
+        &mut self,
+        from: &Incarnation,
+        to: &DependencyName,
+        address: SocketAddr,
+        line: Line,
+    ) {
+        self.lines
+            .insert((from.clone(), to.clone()), (address, line));
+    }
+
+    pub(crate) fn remove_lines(&mut self, from: &Incarnation) {
+        self.lines.retain(|(of, _), _| of != from);
+    }
+
+    /// Tells each listener whether it must refuse connections, and returns the same information.
+    pub(crate) fn set_refusals(&self, faults: &Faults) -> Vec<(Line, bool)> {
+        let lines = self.lines.iter().map(|((from, to), (_, line))| {
+            let refuses = faults.refuses(from, to);
+            line.want(refuses);
+            (line.clone(), refuses)
+        });
+        lines.collect()
+    }
+
+    /// Returns the listeners that carry the calls in the scope of an outage.
+    pub(crate) fn lines_of(&self, calls: &Calls) -> Vec<(SocketAddr, Line)> {
+        let lines = self.lines.iter();
+        lines
+            .filter(|((from, to), _)| calls.are_on(from, to))
+            .map(|(_, line)| line.clone())
+            .collect()
+    }
+}

@@ -1,0 +1,140 @@
+//! The calls that a fault is acting on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{Author, CallId, FaultId, RoleName};
+use rehearsal_proxy::tap::Call;
+
+use crate::fault::Effect;
+
+/// Per-call state of the faults that are in progress.
+#[derive(Default)]
+pub(crate) struct Interventions {
+    /// Calls that are forwarded twice, with the faults responsible and the number of replies.
+    duplicated: BTreeMap<CallId, (Vec<FaultId>, u32)>,
+    /// Calls that their proxy alters, with the faults responsible.
+    altered: BTreeMap<CallId, Vec<FaultId>>,
+    /// Calls whose reply an outage will act on.
+    reply_outages: BTreeMap<CallId, (FaultId, Effect)>,
+    /// Calls that never get a reply.
+    swallowed: BTreeSet<CallId>,
+    /// Calls that wait in a proxy, with their author and a description.
+    held: BTreeMap<CallId, (Author, String)>,
+    /// Calls that a fault holds at a stage. Removing a call releases it.
+    stage_holds: BTreeMap<CallId, Author>,
+    /// Delayed calls. They reach their dependency even if the client disconnects.
+    delayed: BTreeSet<CallId>,
+    /// Entries that were removed from a batch, with their error codes.
+    refused_entries: BTreeMap<CallId, Vec<(String, String)>>,
+}
+
+impl Interventions {
+    pub(crate) fn expect_two_replies(&mut self, call: CallId, fault: FaultId) {
+        self.duplicated.entry(call).or_default().0.push(fault);
+    }
+
+    /// Counts a reply to a duplicated call. Returns the faults responsible once both copies have a
+    /// reply or one of them is `broken`.
+    pub(crate) fn count_reply(&mut self, call: CallId, broken: bool) -> Option<Vec<FaultId>> {
+        let (_, replies) = self.duplicated.get_mut(&call)?;
+        *replies += 1;
+        if !broken && *replies < 2 {
+            return None;
+        }
+        self.duplicated.remove(&call).map(|(faults, _)| faults)
+    }
+
+    pub(crate) fn expect_alteration(&mut self, call: CallId, fault: FaultId) {
+        self.altered.entry(call).or_default().push(fault);
+    }
+
+    pub(crate) fn take_alterations(&mut self, call: CallId) -> Option<Vec<FaultId>> {
+        self.altered.remove(&call)
+    }
+
+    pub(crate) fn set_reply_outage(&mut self, call: CallId, outage: (FaultId, Effect)) {
+        self.reply_outages.insert(call, outage);
+    }
+
+    pub(crate) fn take_reply_outage(&mut self, call: CallId) -> Option<(FaultId, Effect)> {
+        self.reply_outages.remove(&call)
+    }
+
+    pub(crate) fn swallow(&mut self, call: CallId) {
+        self.swallowed.insert(call);
+    }
+
+    pub(crate) fn is_swallowed(&self, call: CallId) -> bool {
+        self.swallowed.contains(&call)
+    }
+
+    pub(crate) fn mark_held(&mut self, call: &Call, description: String) {
+        self.held
+            .insert(call.id, (call.author.clone(), description));
+    }
+
+    pub(crate) fn unmark_held(&mut self, call: CallId) {
+        self.held.remove(&call);
+    }
+
+    /// Returns the calls that wait in a proxy, with their author and a description.
+    pub(crate) fn held_calls(&self) -> impl Iterator<Item = (CallId, &Author, &str)> {
+        self.held
+            .iter()
+            .map(|(call, (author, what))| (*call, author, what.as_str()))
+    }
+
+    pub(crate) fn hold_at_stage(&mut self, call: &Call) {
+        self.stage_holds.insert(call.id, call.author.clone());
+    }
+
+    pub(crate) fn release(&mut self, call: CallId) {
+        self.stage_holds.remove(&call);
+    }
+
+    pub(crate) fn release_role(&mut self, role: &RoleName) {
+        self.stage_holds.retain(|_, author| !is_of(author, role));
+    }
+
+    pub(crate) fn holds_call(&self, call: CallId) -> bool {
+        self.stage_holds.contains_key(&call)
+    }
+
+    pub(crate) fn holds_role(&self, role: &RoleName) -> bool {
+        self.held_at_stages().any(|author| is_of(author, role))
+    }
+
+    pub(crate) fn held_at_stages(&self) -> impl Iterator<Item = &Author> {
+        self.stage_holds.values()
+    }
+
+    pub(crate) fn begin_delay(&mut self, call: CallId) {
+        self.delayed.insert(call);
+    }
+
+    pub(crate) fn end_delay(&mut self, call: CallId) {
+        self.delayed.remove(&call);
+    }
+
+    pub(crate) fn is_delayed(&self, call: CallId) -> bool {
+        self.delayed.contains(&call)
+    }
+
+    pub(crate) fn refused_entries(&self, call: CallId) -> Vec<(String, String)> {
+        self.refused_entries.get(&call).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn set_refused_entries(&mut self, call: CallId, entries: Vec<(String, String)>) {
+        self.refused_entries.insert(call, entries);
+    }
+
+    pub(crate) fn take_refused_entries(&mut self, call: CallId) -> Option<Vec<(String, String)>> {
+        self.refused_entries.remove(&call)
+    }
+}
+
+fn is_of(author: &Author, role: &RoleName) -> bool {
+    author
+        .incarnation()
+        .is_some_and(|incarnation| incarnation.role == *role)
+}

@@ -1,0 +1,333 @@
+//! Decides which hits of a terminal stage count as a durable end of a message.
+//!
+//! A database reports the number of written rows for some statements and nothing for others. A hit
+//! that cannot be confirmed becomes a doubt.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rehearsal_core::ids::{MessageName, StageName};
+use rehearsal_core::sql::{Found, Sql};
+use rehearsal_manifest::{Binding, Manifest, Pattern, Stage};
+use rehearsal_postgres::proxy::{PgReply, Statement};
+use rehearsal_proxy::call::{Effect, Subject};
+use rehearsal_proxy::tap::{Call, Reply};
+
+use super::journal::Journal;
+use crate::stage;
+
+/// The terminal stages that each message has reached.
+pub(crate) struct TerminalStages {
+    manifest: Arc<Manifest>,
+    journal: Journal,
+    ended: BTreeSet<(StageName, MessageName)>,
+    /// The value that the latest idempotent end of a message wrote, for each subscriber.
+    settled: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
+    /// Descriptions of ends that only a row count confirms.
+    uncertain: BTreeSet<String>,
+}
+
+impl TerminalStages {
+    pub(crate) fn new(manifest: Arc<Manifest>, journal: Journal) -> Self {
+        Self {
+            manifest,
+            journal,
+            ended: BTreeSet::new(),
+            settled: BTreeMap::new(),
+            uncertain: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn has_ended(&self, stage: &StageName, message: &MessageName) -> bool {
+        self.ended.contains(&(stage.clone(), message.clone()))
+    }
+
+    /// Notes that a message has reached a stage, if the stage is terminal.
+    pub(crate) fn note_hit(&mut self, stage: &StageName, message: &MessageName) {
+        if self.manifest.is_end(stage) {
+            self.ended.insert((stage.clone(), message.clone()));
+        }
+    }
+
+    pub(crate) fn uncertain(&self) -> impl Iterator<Item = &String> {
+        self.uncertain.iter()
+    }
+
+    /// Returns the messages of a hit for which the hit counts. Records a doubt if an end cannot be
+    /// confirmed.
+    pub(crate) fn written(
+        &mut self,
+        stage: &StageName,
+        subject: &Subject,
+        passing: Vec<Option<MessageName>>,
+    ) -> Vec<Option<MessageName>> {
+        let manifest = Arc::clone(&self.manifest);
+        if manifest.replay.as_ref() == Some(stage) {
+            for message in passing.iter().flatten() {
+                for end in manifest.terminal.values() {
+                    self.settled.remove(&(message.clone(), end.subscriber));
+                }
+                for end in manifest.stages.keys() {
+                    self.ended.remove(&(end.clone(), message.clone()));
+                }
+            }
+        }
+        let fleet = manifest.stages.get(stage).is_some_and(|it| it.fleet);
+        if fleet || !manifest.is_end(stage) {
+            return passing;
+        }
+        let names_nothing = subject.ids.is_empty() && subject.inherited.is_empty();
+        if names_nothing && passing.iter().all(Option::is_none) {
+            let how = manifest.how_to_recognise_at(stage);
+            self.journal.doubt_once(&format!(
+                "the stage `{stage}` ended a message that nothing in its call names: {how}"
+            ));
+        }
+        let passing = match &subject.effect {
+            Effect::Whole => passing,
+            Effect::Untold(sql) => {
+                if !manifest.is_backed(stage) {
+                    self.journal.doubt_once(&untold(stage, sql));
+                }
+                // If the row already existed the insert hit a conflict, or the claim will show a
+                // second row.
+                self.without(&passing, |end| end == stage)
+            }
+            Effect::Rows(rows) => self.fresh(stage, *rows, passing),
+        };
+        let messages = passing.iter().flatten();
+        let ended = messages.map(|message| (stage.clone(), message.clone()));
+        self.ended.extend(ended);
+        passing
+    }
+
+    /// Returns whether an end only repeats the value that the message's latest end wrote.
+    pub(crate) fn repeats(
+        &mut self,
+        stage: &StageName,
+        subject: &Subject,
+        message: Option<&MessageName>,
+    ) -> bool {
+        let Some(message) = message.filter(|_| self.manifest.is_end(stage)) else {
+            return false;
+        };
+        let whose = (message.clone(), self.manifest.subscriber_ending_at(stage));
+        let latest = match &subject.settles {
+            Some(made) => self.settled.insert(whose, (stage.clone(), made.clone())),
+            None => self.settled.remove(&whose),
+        };
+        latest.is_some_and(|(end, made)| end == *stage && subject.settles.as_ref() == Some(&made))
+    }
+
+    /// If a statement names more messages than it wrote rows, returns those that had not ended yet.
+    /// The others hit a conflict.
+    fn fresh(
+        &self,
+        stage: &StageName,
+        rows: u64,
+        passing: Vec<Option<MessageName>>,
+    ) -> Vec<Option<MessageName>> {
+        let few = |count: usize| u64::try_from(count).is_ok_and(|count| count <= rows);
+        if few(passing.len()) {
+            return passing;
+        }
+        let whose = |end: &StageName| self.manifest.subscriber_ending_at(end);
+        let own = whose(stage);
+        let fresh = self.without(&passing, |end| whose(end) == own);
+        if !few(fresh.len()) {
+            self.journal.doubt_once(&format!(
+                "a statement of the stage `{stage}` names {} messages and wrote {rows} rows: \
+                 which of them ended is not told; let it report the rows one by one, or write \
+                 one row a statement",
+                passing.len()
+            ));
+            return passing;
+        }
+        // Rows that were there may have been written once more.
+        if u64::try_from(fresh.len()).is_ok_and(|count| count == rows) {
+            fresh
+        } else {
+            passing
+        }
+    }
+
+    /// Returns the messages that have not reached a stage that matches `such`.
+    fn without(
+        &self,
+        passing: &[Option<MessageName>],
+        such: impl Fn(&StageName) -> bool,
+    ) -> Vec<Option<MessageName>> {
+        let ended = |message: &MessageName| {
+            let mut ends = self.manifest.stages.keys().filter(|end| such(end));
+            ends.any(|end| self.ended.contains(&(end.clone(), message.clone())))
+        };
+        passing
+            .iter()
+            .filter(|message| !message.as_ref().is_some_and(ended))
+            .cloned()
+            .collect()
+    }
+
+    /// Records a doubt if a `DO` block may have made an end that the protocol does not show. A
+    /// claim would count that end and cause a false failure.
+    pub(crate) fn doubt_hidden(&self, call: &Call, reply: &Reply) {
+        for stage in stage::hidden(&self.manifest, call, reply) {
+            if self.manifest.is_end(&stage) && self.manifest.is_backed(&stage) {
+                self.journal.doubt_once(&format!(
+                    "a DO block names what the stage `{stage}` waits for, and no wire tells \
+                     whether it did it: have the statement executed by itself, or bind the \
+                     stage to one that is"
+                ));
+            }
+        }
+    }
+
+    /// Records a doubt for ends that only the system could confirm, if the manifest does not ask
+    /// it: rows that are deleted again, rows that a condition selects, and rows in an unknown
+    /// schema.
+    pub(crate) fn doubt_unbacked(
+        &mut self,
+        reply: &Reply,
+        messages_of: impl Fn(&[String]) -> BTreeSet<MessageName>,
+    ) {
+        let Some(reply) = reply.get::<PgReply>().filter(|it| !it.durable.is_empty()) else {
+            return;
+        };
+        let manifest = &self.manifest;
+        for end in manifest.terminal.values().map(|end| &end.stage) {
+            let Some(stage) = manifest.stages.get(end) else {
+                continue;
+            };
+            if manifest.is_observed(end) {
+                continue;
+            }
+            let chosen = |statement: &&Statement| chooses_its_rows(stage, statement);
+            let chosen = reply.durable.iter().find(chosen);
+            if manifest.is_claimed(end) {
+                if let Some(statement) = chosen {
+                    let uncertain = counted_alone(end, &statement.sql);
+                    self.uncertain.insert(uncertain);
+                }
+                continue;
+            }
+            if let Some(statement) = chosen {
+                self.journal.doubt_once(&untold(end, &statement.sql));
+            }
+            let unqualified = |statement: &&Statement| {
+                statement.wrote.is_some_and(|rows| rows > 0)
+                    && text_of(stage).and_then(|text| statement.sql.find(text))
+                        == Some(Found::Unqualified)
+            };
+            if let Some(statement) = reply.durable.iter().find(unqualified) {
+                self.journal
+                    .doubt_once(&in_which_schema(end, &statement.sql));
+            }
+            let Some(deletion) = deletion_of(stage) else {
+                continue;
+            };
+            let deletes = |statement: &&Statement| {
+                statement.wrote != Some(0) && statement.sql.find(&deletion).is_some()
+            };
+            for statement in reply.durable.iter().filter(deletes) {
+                let ids = statement.values();
+                let gone = {
+                    let messages = messages_of(&ids);
+                    let ended = &self.ended;
+                    if messages.is_empty() {
+                        let first = ended.range((end.clone(), MessageName::from(""))..).next();
+                        first.filter(|(of, _)| of == end).map(|(_, it)| it.clone())
+                    } else {
+                        let mut messages = messages.into_iter();
+                        messages.find(|it| ended.contains(&(end.clone(), it.clone())))
+                    }
+                };
+                if let Some(message) = gone {
+                    self.journal.doubt_once(&format!(
+                        "what the stage `{end}` wrote, which ended {message}, was deleted again \
+                         (`{}`), and nothing tells whether the end still stands: put a \
+                         `claim` behind a total that counts the stage",
+                        deletion.trim()
+                    ));
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether an insert of this stage is conditional. Its values then do not show which rows
+/// it wrote.
+fn chooses_its_rows(stage: &Stage, statement: &Statement) -> bool {
+    let Some(text) = text_of(stage) else {
+        return false;
+    };
+    let is_conditional = || {
+        let written = statement.sql.to_ascii_lowercase();
+        written.trim_start().starts_with("insert") && written.contains(" where ")
+    };
+    statement.wrote.is_some_and(|rows| rows > 0)
+        && statement.sql.values().is_empty()
+        && !statement.sql.takes_lists_apart()
+        && statement.sql.find(text) == Some(Found::Main)
+        && is_conditional()
+}
+
+/// Returns the SQL text that identifies the statements of a stage.
+fn text_of(stage: &Stage) -> Option<&Sql> {
+    match &stage.binding {
+        Binding::Boundary {
+            pattern: Pattern::Statement(text) | Pattern::Transaction(text),
+            ..
+        } => Some(text),
+        _ => None,
+    }
+}
+
+/// Returns the statement that would undo an end of this stage.
+fn deletion_of(stage: &Stage) -> Option<Sql> {
+    let text = text_of(stage)?.to_string();
+    let words: Vec<&str> = text.split_whitespace().collect();
+    match words.as_slice() {
+        [insert, into, table, ..]
+            if insert.eq_ignore_ascii_case("insert") && into.eq_ignore_ascii_case("into") =>
+        {
+            let table = table.split('(').next()?;
+            Some(Sql::from(format!("delete from {table}")))
+        }
+        _ => None,
+    }
+}
+
+fn in_which_schema(stage: &StageName, sql: &str) -> String {
+    let shown = shortened(sql);
+    format!(
+        "the stage `{stage}` ends messages, and its session looks for the table of `{shown}` in a \
+         search_path of its own: name the table with its schema in the stage, or put a `claim` \
+         behind a total that counts the stage"
+    )
+}
+
+fn untold(stage: &StageName, sql: &str) -> String {
+    let shown = shortened(sql);
+    format!(
+        "the stage `{stage}` ends messages, and nothing tells which rows `{shown}` wrote, or \
+         whether it wrote any: name an `observation` of the end, put a `claim` behind a total \
+         that counts the stage, or bind it to a statement that writes by itself"
+    )
+}
+
+/// A matching row count does not show which messages the rows belong to.
+fn counted_alone(stage: &StageName, sql: &str) -> String {
+    let shown = shortened(sql);
+    format!(
+        "the stage `{stage}` ends messages, and a condition chooses which rows `{shown}` writes: \
+         a claim counts them and does not say whose they are; name an `observation` of the end"
+    )
+}
+
+fn shortened(sql: &str) -> String {
+    let mut shown: String = sql.chars().take(120).collect();
+    if shown.len() < sql.len() {
+        shown.push('…');
+    }
+    shown
+}

@@ -1,0 +1,265 @@
+//! The servers of one run, and which of them a rehearsal gets.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::redact::redactor;
+use rehearsal_manifest::Provide;
+use rehearsal_proxy::dependency::ProvideError;
+use rehearsal_proxy::dependency::container;
+use rehearsal_proxy::dependency::external::External;
+use rehearsal_proxy::dependency::server::{ManagedServer, Server};
+use rehearsal_proxy::dependency::stub::Stub;
+use rehearsal_proxy::dependency::{
+    AddressOnly, DatabaseTemplate, Means, Provider, Site, Tell, Tenancy,
+};
+use rehearsal_proxy::dependency::{Lease, Visitors};
+
+use super::encryption::Encryption;
+use crate::protocols::runtime;
+
+/// The servers that all rehearsals of a run share, and the means to start others.
+pub(crate) struct Supply {
+    pub(crate) means: Means,
+    pub(crate) encryption: Arc<Encryption>,
+    /// Of every server in a container of this run.
+    password: String,
+    providers: BTreeMap<DependencyName, Box<dyn Provider>>,
+    shared: BTreeMap<DependencyName, Arc<dyn Server>>,
+    /// Those of the shared servers that the run started, each once.
+    started: Vec<Arc<dyn ManagedServer>>,
+    /// The template databases that the run made on shared servers.
+    templates: Vec<Box<dyn DatabaseTemplate>>,
+}
+
+/// The rehearsal that asks for its dependencies.
+pub(crate) struct Tenant {
+    pub(crate) number: u32,
+    /// Values for `${setting.…}`, and the addresses of processes.
+    pub(crate) settings: BTreeMap<String, String>,
+    /// The dependencies whose server it wants for itself.
+    pub(crate) own: BTreeSet<DependencyName>,
+    pub(crate) stubs: BTreeMap<DependencyName, Arc<Stub>>,
+}
+
+/// One dependency of one rehearsal.
+pub(crate) struct Provided {
+    pub(crate) server: Arc<dyn Server>,
+    /// The same server, if it was started for this rehearsal alone.
+    pub(crate) own: Option<Arc<dyn ManagedServer>>,
+    shared: bool,
+    pub(crate) lease: Box<dyn Lease>,
+}
+
+impl Supply {
+    pub(crate) fn new(means: Means, encryption: Arc<Encryption>) -> Self {
+        let dependencies = means.manifest.dependencies.iter();
+        let providers = dependencies
+            .map(|(name, it)| (name.clone(), runtime(it.protocol).provider(&*it.config)));
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        redactor().add_password(&password);
+        Self {
+            providers: providers.collect(),
+            means,
+            encryption,
+            password,
+            shared: BTreeMap::new(),
+            started: Vec::new(),
+            templates: Vec::new(),
+        }
+    }
+
+    /// Starts the shared servers and makes their template databases, empty. If it fails,
+    /// [`Supply::close`] removes what there is by then.
+    pub(crate) async fn open(&mut self, tell: &Tell) -> Result<(), ProvideError> {
+        let manifest = Arc::clone(&self.means.manifest);
+        for (name, dependency) in &manifest.dependencies {
+            let server: Arc<dyn Server> = match &dependency.provide {
+                Provide::External { url } => {
+                    let address = self.encryption.address(name, url)?;
+                    Arc::new(External::of_url(address, url))
+                }
+                provide if !self.providers[name].shares(provide) => continue,
+                _ => match self.embedded_like(name) {
+                    Some(server) => server,
+                    None => self.start_shared(name, tell).await?,
+                },
+            };
+            self.shared.insert(name.clone(), server);
+        }
+        for (name, server) in &self.shared {
+            if let Some(template) = self.template(name, &**server) {
+                template.make().await?;
+                self.templates.push(template);
+            }
+        }
+        Ok(())
+    }
+
+    /// Dependencies of one protocol use one embedded server.
+    fn embedded_like(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
+        let kind = |name: &DependencyName| {
+            let dependency = &self.means.manifest.dependencies[name];
+            (dependency.provide == Provide::Embedded).then_some(dependency.protocol)
+        };
+        let wanted = kind(name)?;
+        let mut shared = self.shared.iter();
+        let (_, server) = shared.find(|(other, _)| kind(other) == Some(wanted))?;
+        Some(Arc::clone(server))
+    }
+
+    async fn start_shared(
+        &mut self,
+        name: &DependencyName,
+        tell: &Tell,
+    ) -> Result<Arc<dyn Server>, ProvideError> {
+        let site = Site {
+            tell: Arc::clone(tell),
+            ..self.site(name, None)
+        };
+        let server = self.start(&site).await?;
+        self.started.push(Arc::clone(&server));
+        Ok(server)
+    }
+
+    fn site<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> Site<'a> {
+        Site {
+            means: &self.means,
+            name,
+            rehearsal,
+            tell: Arc::new(|_| {}),
+        }
+    }
+
+    async fn start(&self, site: &Site<'_>) -> Result<Arc<dyn ManagedServer>, ProvideError> {
+        let provider = &self.providers[site.name];
+        if let Provide::Container { .. } = site.provide() {
+            container::start(site, provider.container(site, &self.password)).await
+        } else {
+            provider.embedded(site).await
+        }
+    }
+
+    /// The server of a dependency for a rehearsal, as yet without a lease.
+    pub(crate) async fn server_for(
+        &self,
+        name: &DependencyName,
+        tenant: &Tenant,
+    ) -> Result<Provided, ProvideError> {
+        let site = self.site(name, Some(tenant.number));
+        // An embedded server stands in for an external one, which must never be killed.
+        let wants_own =
+            tenant.own.contains(name) && self.providers[name].shares(&Provide::Embedded);
+        let shared = self.shared.get(name).filter(|_| !wants_own);
+        let mut own = None;
+        let server: Arc<dyn Server> = match (site.provide(), shared) {
+            (_, Some(server)) => Arc::clone(server),
+            (Provide::Stub, None) => Arc::clone(&tenant.stubs[name]) as _,
+            (Provide::Process { process }, None) => {
+                let door = tenant.settings[&format!("process.{process}.address")].parse();
+                Arc::new(External::at(door.expect("a door has an address")))
+            }
+            (_, None) => Arc::clone(own.insert(self.start(&site).await?)) as _,
+        };
+        Ok(Provided {
+            server,
+            own,
+            shared: shared.is_some(),
+            lease: Box::new(AddressOnly { scheme: "tcp" }),
+        })
+    }
+
+    /// Makes the rehearsal's part of its server.
+    pub(crate) async fn lease(
+        &self,
+        name: &DependencyName,
+        tenant: &Tenant,
+        provided: &mut Provided,
+    ) -> Result<(), ProvideError> {
+        let site = self.site(name, Some(tenant.number));
+        let tenancy = Tenancy {
+            server: &*provided.server,
+            shared: provided.shared,
+            tag: format!("{}-{}", self.means.registry.run(), tenant.number),
+            settings: &tenant.settings,
+        };
+        provided.lease = self.providers[name].lease(&site, tenancy).await?;
+        Ok(())
+    }
+
+    /// What the template database of a dependency is on a server, if it has one.
+    pub(crate) fn template(
+        &self,
+        name: &DependencyName,
+        server: &dyn Server,
+    ) -> Option<Box<dyn DatabaseTemplate>> {
+        self.providers[name].template(&self.site(name, None), server)
+    }
+
+    pub(crate) fn templates(&self) -> &[Box<dyn DatabaseTemplate>] {
+        &self.templates
+    }
+
+    pub(crate) fn versions(&self) -> impl Iterator<Item = (String, String)> {
+        self.started.iter().filter_map(|server| server.version())
+    }
+
+    /// Removes the templates and ends the servers that the run started. What stays of
+    /// those, the end of the run removes and tells.
+    pub(crate) async fn close(&self) {
+        for template in &self.templates {
+            let _ = template.remove().await;
+        }
+        futures::future::join_all(self.started.iter().map(|server| server.stop())).await;
+    }
+}
+
+impl Provided {
+    /// Its lease, if that is of this type.
+    pub(crate) fn lease_as<T: Lease>(&self) -> Option<&T> {
+        (&*self.lease as &dyn Any).downcast_ref()
+    }
+
+    /// The values of its placeholders for one who reaches it at `at`.
+    pub(crate) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
+        placeholders(name, at, self.lease.values(at))
+    }
+
+    pub(crate) async fn visitors(&self) -> Visitors {
+        self.lease.visitors(&*self.server).await
+    }
+
+    /// Removes the lease, and the server unless others use it; tells what could not be
+    /// removed.
+    pub(crate) async fn withdraw(&self, name: &DependencyName) -> Vec<String> {
+        let mut troubles = self.lease.release(name).await;
+        if let Some(own) = &self.own {
+            own.thaw();
+        }
+        if !self.shared
+            && let Err(reason) = self.server.stop().await
+        {
+            troubles.push(format!("`{name}`: cannot end its own server: {reason}"));
+        }
+        troubles
+    }
+}
+
+/// A dependency's placeholders by their whole names, with its host and its port.
+pub(crate) fn placeholders(
+    name: &DependencyName,
+    at: SocketAddr,
+    parts: Vec<(String, String)>,
+) -> Vec<(String, String)> {
+    let address = [
+        ("host".to_owned(), at.ip().to_string()),
+        ("port".to_owned(), at.port().to_string()),
+    ];
+    let parts = parts.into_iter().chain(address);
+    parts
+        .map(|(part, value)| (format!("{name}.{part}"), value))
+        .collect()
+}

@@ -1,0 +1,451 @@
+//! Runs a plan: scenarios side by side, each on a thread of its own, all events in one
+//! order.
+//!
+//! ```text
+//! scenario threads ──┐
+//! prepare, finish ───┼─ messages ─▶ the thread that called `rehearse` ─▶ reports
+//! signals ───────────┘              (starts scenarios, watches the clock)
+//! ```
+
+mod active;
+pub(crate) mod event;
+mod guard;
+mod idle;
+pub(crate) mod interrupt;
+pub(crate) mod outcome;
+pub(crate) mod plan;
+pub(crate) mod project;
+pub(crate) mod run_id;
+pub(crate) mod scheduler;
+mod thread;
+pub(crate) mod world;
+
+use std::num::NonZeroUsize;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rehearsal_core::private_dir::create_output_dir;
+
+use self::active::Active;
+use self::event::{Message, RunEvent, RunResult, ScenarioId};
+use self::interrupt::Interrupt;
+use self::outcome::{Evidence, ScenarioOutcome};
+use self::plan::Plan;
+use self::project::{Limits, Project, Shared};
+use self::scheduler::{Scheduler, TICK};
+use self::world::{Context, Notes, RunInfo};
+use crate::Exit;
+
+pub use self::guard::{claim_panic, keep_places_of_panics};
+
+/// Takes what happens in a run, in order.
+pub trait Listener {
+    /// Something happened.
+    fn event(&mut self, event: &RunEvent);
+
+    /// Time passed. Called some ten times a second.
+    fn tick(&mut self) {}
+}
+
+impl<F: FnMut(&RunEvent)> Listener for F {
+    fn event(&mut self, event: &RunEvent) {
+        self(event);
+    }
+}
+
+/// How a plan is run.
+#[derive(Clone, Copy, Debug)]
+pub struct RunOptions {
+    /// How many scenarios run side by side.
+    pub jobs: NonZeroUsize,
+    /// How many more may begin while a core is idle.
+    pub spare: usize,
+    /// After how many that did not pass no further one is started.
+    pub fail_fast: Option<NonZeroUsize>,
+    /// How long things may take.
+    pub limits: Limits,
+}
+
+impl RunOptions {
+    /// Exactly so many at a time; if nobody says, [the default](Self::default_jobs) and up to
+    /// four to spare. All scenarios run.
+    pub fn new(jobs: Option<NonZeroUsize>, limits: Limits) -> Self {
+        Self {
+            jobs: jobs.unwrap_or_else(Self::default_jobs),
+            spare: if jobs.is_some() { 0 } else { 4 },
+            fail_fast: None,
+            limits,
+        }
+    }
+
+    /// Two scenarios for each core: they wait for round trips and timers more than
+    /// they compute.
+    pub fn default_jobs() -> NonZeroUsize {
+        std::thread::available_parallelism()
+            .unwrap_or(NonZeroUsize::MIN)
+            .saturating_mul(NonZeroUsize::MIN.saturating_add(1))
+    }
+}
+
+/// Runs a plan and tells a listener all that happens.
+pub fn rehearse<P: Project>(
+    project: &Arc<P>,
+    plan: &Plan<P::World>,
+    run: &Arc<RunInfo>,
+    options: RunOptions,
+    interrupt: &Interrupt,
+    listener: &mut dyn Listener,
+) -> RunResult {
+    // The first report that cannot be written shows the error with its path.
+    let _ = create_output_dir(&run.directory);
+    let mut dispatcher = Dispatcher::new(options, interrupt, listener);
+    dispatcher.outcomes = vec![None; plan.scenarios.len()];
+    dispatcher.tell(&RunEvent::RunStarted {
+        run: Arc::clone(run),
+        scenarios: plan.infos().cloned().collect(),
+        jobs: options.jobs.get(),
+    });
+    dispatcher.with_shared(project, run, |dispatcher, shared| {
+        dispatcher.perform(plan, run, shared);
+        if !interrupt.is_raised() {
+            dispatcher.remarks = project.remarks(run, shared);
+        }
+    });
+    dispatcher.end(plan, run)
+}
+
+/// Prepares a project, calls `work` with the shared servers, and always finishes the project.
+///
+/// Returns the result of `work` and the first failure to prepare or finish. The result is `None`
+/// if preparing failed or was interrupted.
+pub fn with_shared<P: Project, T>(
+    project: &Arc<P>,
+    run: &Arc<RunInfo>,
+    interrupt: &Interrupt,
+    work: impl FnOnce(&Shared<P>) -> T,
+) -> (Option<T>, Option<Evidence>) {
+    let mut silent = |_: &RunEvent| {};
+    let options = RunOptions::new(None, project.limits());
+    let mut dispatcher = Dispatcher::new(options, interrupt, &mut silent);
+    let result = dispatcher.with_shared(project, run, |_, shared| work(shared));
+    (result, dispatcher.evidence.into_iter().next())
+}
+
+struct Dispatcher<'a> {
+    begun: Instant,
+    limits: Limits,
+    fail_fast: Option<NonZeroUsize>,
+    interrupt: Interrupt,
+    listener: &'a mut dyn Listener,
+    scheduler: Scheduler<ScenarioOutcome>,
+    told_interrupt: bool,
+    evidence: Vec<Evidence>,
+    remarks: Vec<String>,
+    outcomes: Vec<Option<Arc<ScenarioOutcome>>>,
+}
+
+impl<'a> Dispatcher<'a> {
+    fn new(options: RunOptions, interrupt: &Interrupt, listener: &'a mut dyn Listener) -> Self {
+        keep_places_of_panics();
+        Self {
+            begun: Instant::now(),
+            limits: options.limits,
+            fail_fast: options.fail_fast,
+            interrupt: interrupt.clone(),
+            listener,
+            scheduler: Scheduler::new(options.jobs, options.spare),
+            told_interrupt: false,
+            evidence: Vec::new(),
+            remarks: Vec::new(),
+            outcomes: Vec::new(),
+        }
+    }
+
+    fn with_shared<P: Project, T>(
+        &mut self,
+        project: &Arc<P>,
+        run: &Arc<RunInfo>,
+        work: impl FnOnce(&mut Self, &Arc<Shared<P>>) -> T,
+    ) -> Option<T> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build();
+        let runtime = match runtime {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                let message = format!("cannot start threads: {error}");
+                self.evidence.push(Evidence::new(Exit::Broken, message));
+                return None;
+            }
+        };
+        let result = self.prepare(&runtime, project, run).map(|shared| {
+            let shared = Arc::new(shared);
+            let result = work(self, &shared);
+            self.finish(&runtime, project, shared);
+            result
+        });
+        runtime.shutdown_timeout(self.limits.grace);
+        result
+    }
+
+    fn tell(&mut self, event: &RunEvent) {
+        let mut event = event.clone();
+        if let RunEvent::RunNote { text }
+        | RunEvent::ScenarioNote { text, .. }
+        | RunEvent::StepStarted { text, .. } = &mut event
+        {
+            outcome::sanitize(text);
+        }
+        self.listener.event(&event);
+    }
+
+    /// The next message, or nothing if none came for a moment.
+    fn next(&mut self, timeout: Duration) -> Option<Message> {
+        if self.interrupt.is_raised() && !self.told_interrupt {
+            self.told_interrupt = true;
+            self.tell(&RunEvent::Interrupted);
+        }
+        let message = self.scheduler.receive(timeout);
+        if message.is_none() {
+            self.listener.tick();
+        }
+        message
+    }
+
+    fn prepare<P: Project>(
+        &mut self,
+        runtime: &tokio::runtime::Runtime,
+        project: &Arc<P>,
+        run: &Arc<RunInfo>,
+    ) -> Option<Shared<P>> {
+        let (project, run) = (Arc::clone(project), Arc::clone(run));
+        let notes = Notes {
+            scenario: None,
+            to: self.scheduler.sender(),
+        };
+        let interrupt = self.interrupt.clone();
+        let prepared = self.aside(runtime, "prepare", None, async move {
+            tokio::select! {
+                result = project.prepare(&run, &notes, &interrupt) => Some(result),
+                () = guard::ended(&interrupt) => None,
+            }
+        });
+        match prepared.flatten()? {
+            Ok(shared) => Some(shared),
+            Err(error) => {
+                self.evidence.push(error.into());
+                None
+            }
+        }
+    }
+
+    fn finish<P: Project>(
+        &mut self,
+        runtime: &tokio::runtime::Runtime,
+        project: &Arc<P>,
+        shared: Arc<Shared<P>>,
+    ) {
+        let project = Arc::clone(project);
+        let interrupt = self.interrupt.clone();
+        let limit = self.limits.close;
+        let finished = self.aside(runtime, "finish", Some(limit), async move {
+            tokio::select! {
+                result = project.finish(shared) => Some(result),
+                () = interrupt.urgent() => None,
+            }
+        });
+        if let Some(Some(Err(error))) = finished {
+            self.evidence.push(error.into());
+        }
+    }
+
+    /// Awaits something on a thread aside, while events go on. Nothing comes back if it
+    /// panicked or took too long, which is recorded, or was left on an urgent interrupt.
+    fn aside<T: Send + 'static>(
+        &mut self,
+        runtime: &tokio::runtime::Runtime,
+        what: &str,
+        limit: Option<Duration>,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let handle = runtime.handle().clone();
+        let thread = std::thread::Builder::new()
+            .name(what.to_owned())
+            .spawn(move || {
+                guard::watching(|| {
+                    std::panic::catch_unwind(AssertUnwindSafe(|| handle.block_on(future)))
+                })
+            });
+        let thread = match thread {
+            Ok(thread) => thread,
+            Err(error) => {
+                let message = format!("cannot start a thread to {what}: {error}");
+                self.evidence.push(Evidence::new(Exit::Broken, message));
+                return None;
+            }
+        };
+        let begun = Instant::now();
+        let mut urgent_since = None;
+        while !thread.is_finished() {
+            // A short timeout, so that the end of the thread is noticed at once.
+            if let Some(Message::Event(event)) = self.next(Duration::from_millis(5)) {
+                self.tell(&event);
+            }
+            if limit.is_some_and(|limit| begun.elapsed() > limit + self.limits.grace) {
+                let limit = limit.unwrap_or_default();
+                let message = format!("the run's {what} did not end within {limit:?}");
+                self.evidence.push(Evidence::new(Exit::Broken, message));
+                return None;
+            }
+            if self.interrupt.is_urgent() {
+                let since = *urgent_since.get_or_insert_with(Instant::now);
+                if since.elapsed() > self.limits.grace {
+                    return None;
+                }
+            }
+        }
+        self.drain();
+        let (result, panics) = thread.join().ok()?;
+        match result {
+            Ok(value) => Some(value),
+            Err(panic) => {
+                let message = guard::describe(&*panic, &panics, what);
+                self.evidence.push(Evidence::new(Exit::Broken, message));
+                None
+            }
+        }
+    }
+
+    fn drain(&mut self) {
+        while let Some(message) = self.scheduler.receive(Duration::ZERO) {
+            if let Message::Event(event) = message {
+                self.tell(&event);
+            }
+        }
+    }
+
+    fn perform<W: self::world::World>(
+        &mut self,
+        plan: &Plan<W>,
+        run: &Arc<RunInfo>,
+        shared: &Arc<W::Shared>,
+    ) {
+        let mut waiting = plan.scenarios.iter();
+        let mut active = Active::new(self.limits);
+        loop {
+            while self.scheduler.has_room() && !self.interrupt.is_raised() && !self.is_enough() {
+                let Some(scenario) = waiting.next() else {
+                    break;
+                };
+                let context = Context {
+                    run: Arc::clone(run),
+                    shared: Arc::clone(shared),
+                    directory: run.directory.join(scenario.info.slug()),
+                    notes: Notes {
+                        scenario: Some(scenario.info.id),
+                        to: self.scheduler.sender(),
+                    },
+                    interrupt: self.interrupt.clone(),
+                };
+                self.tell(&RunEvent::ScenarioStarted {
+                    scenario: scenario.info.id,
+                });
+                let (planned, limits) = (Arc::clone(scenario), self.limits);
+                let info = &scenario.info;
+                let spawned = self
+                    .scheduler
+                    .spawn(info.id.0, info.selector(), move |slot| {
+                        thread::run(&planned, &context, limits, slot)
+                    });
+                match spawned {
+                    Ok(()) => active.enter(scenario),
+                    Err(error) => {
+                        let mut outcome = ScenarioOutcome::begun(thread::steps(scenario));
+                        outcome.add(Evidence::new(
+                            Exit::Broken,
+                            format!("cannot start a thread: {error}"),
+                        ));
+                        self.ended(scenario.info.id, outcome);
+                    }
+                }
+            }
+            if self.scheduler.is_empty() {
+                return;
+            }
+            match self.next(TICK) {
+                Some(Message::Event(event)) if active.follow(&event) => self.tell(&event),
+                Some(Message::Phase {
+                    scenario,
+                    what,
+                    within,
+                }) => active.phase(scenario, what, within),
+                Some(Message::Exited(id)) => {
+                    active.leave(ScenarioId(id));
+                    if let Some(outcome) = self.scheduler.join(id) {
+                        self.ended(ScenarioId(id), outcome);
+                    }
+                }
+                Some(Message::Event(_) | Message::Released(_)) | None => {}
+            }
+            for (scenario, outcome) in active.abandon_blocked(&self.interrupt) {
+                self.scheduler.abandon(scenario.0);
+                self.ended(scenario, outcome);
+            }
+        }
+    }
+
+    /// Whether so many did not pass that no further one is to start.
+    fn is_enough(&self) -> bool {
+        let ended = self.outcomes.iter().flatten();
+        let bad = ended
+            .filter(|outcome| outcome.verdict != Exit::Passed)
+            .count();
+        self.fail_fast.is_some_and(|most| bad >= most.get())
+    }
+
+    fn ended(&mut self, scenario: ScenarioId, mut outcome: ScenarioOutcome) {
+        outcome.sanitize();
+        let outcome = Arc::new(outcome);
+        self.outcomes[scenario.0] = Some(Arc::clone(&outcome));
+        self.tell(&RunEvent::ScenarioEnded { scenario, outcome });
+    }
+
+    fn end<W>(mut self, plan: &Plan<W>, run: &Arc<RunInfo>) -> RunResult {
+        for scenario in &plan.scenarios {
+            if self.outcomes[scenario.info.id.0].is_none() {
+                let mut outcome = ScenarioOutcome::begun(thread::steps(scenario));
+                outcome.ran = false;
+                outcome.verdict = Exit::Interrupted;
+                self.ended(scenario.info.id, outcome);
+            }
+        }
+        let outcomes = std::mem::take(&mut self.outcomes).into_iter().flatten();
+        let scenarios: Vec<_> = plan.infos().cloned().zip(outcomes).collect();
+        let verdicts = scenarios
+            .iter()
+            .filter(|(_, outcome)| outcome.ran)
+            .map(|(_, outcome)| outcome.verdict)
+            .chain(self.evidence.iter().map(|evidence| evidence.verdict));
+        let worst = verdicts.max().unwrap_or(Exit::Passed);
+        let exit = if self.interrupt.is_raised() {
+            Exit::Interrupted
+        } else {
+            worst
+        };
+        self.evidence.iter_mut().for_each(Evidence::sanitize);
+        self.remarks.iter_mut().for_each(outcome::sanitize);
+        let result = RunResult {
+            exit,
+            evidence: std::mem::take(&mut self.evidence),
+            remarks: std::mem::take(&mut self.remarks),
+            scenarios,
+            took: self.begun.elapsed(),
+            directory: run.directory.clone(),
+        };
+        self.tell(&RunEvent::RunEnded {
+            result: Arc::new(result.clone()),
+        });
+        result
+    }
+}

@@ -1,0 +1,117 @@
+//! The values of one step, and the types that its functions can take them as.
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+
+use super::parameter::{ProcessRef, Value};
+use super::phrase::Below;
+use super::signature::{ANY_NAME, Argument, Inputs};
+use crate::{DocString, Table};
+
+/// The values that stood in a step, in the order of its phrase's parameters.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Arguments {
+    values: Vec<Value>,
+    custom: bool,
+}
+
+impl Arguments {
+    pub(super) fn new(values: Vec<Value>) -> Self {
+        Self {
+            values,
+            custom: false,
+        }
+    }
+
+    pub(super) fn custom() -> Self {
+        Self {
+            values: Vec::new(),
+            custom: true,
+        }
+    }
+
+    /// Whether the step is a custom one. Its arguments and its effect are unknown before it runs.
+    pub fn is_custom(&self) -> bool {
+        self.custom
+    }
+
+    pub fn values(&self) -> &[Value] {
+        &self.values
+    }
+
+    /// The value at a position, from 0, for whoever looks at steps from outside.
+    ///
+    /// # Panics
+    /// When the phrase has no parameter of this type there.
+    #[track_caller]
+    pub fn get<A: Argument>(&self, position: usize) -> A {
+        let mut inputs = Inputs {
+            values: self.values[position..].iter(),
+            table: None,
+            text: None,
+            step: None,
+        };
+        inputs.argument()
+    }
+}
+
+macro_rules! arguments {
+    ($($type:ty: $($kind:expr),+; $value:pat => $made:expr;)*) => {$(
+        impl Argument for $type {
+            const KINDS: &[&str] = &[$($kind),+];
+
+            fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+                match inputs.value()? {
+                    $value => Some($made),
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+// An `{int}` is never negative.
+arguments! {
+    i64: "int"; Value::Int(number) => *number;
+    u64: "int"; Value::Int(number) => number.unsigned_abs();
+    usize: "int"; Value::Int(number) => usize::try_from(*number).unwrap_or(usize::MAX);
+    f64: "float"; Value::Float(number) => *number;
+    String: "word", "string", ANY_NAME; Value::Text(text) | Value::Name(text) => text.clone();
+    Duration: "duration"; Value::Duration(duration) => *duration;
+    Signal: "signal"; Value::Signal(signal) => *signal;
+    MessageName: "message"; Value::Messages(messages) => messages.first()?.clone();
+    Vec<MessageName>: "message", "messages"; Value::Messages(messages) => messages.clone();
+    ProcessRef: "process"; Value::Process(process) => process.clone();
+    RoleName: "process"; Value::Process(process) => process.role.clone();
+    StageName: "stage"; Value::Name(name) => StageName::new(name.as_str());
+    DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
+}
+
+/// No parameter: for a family of phrases of which only some have a value at some place.
+impl Argument for () {
+    const KINDS: &[&str] = &[];
+
+    fn take(_: &mut Inputs<'_>) -> Option<Self> {
+        Some(())
+    }
+}
+
+impl Argument for Option<Table> {
+    const KINDS: &[&str] = &[];
+    const BELOW: Option<Below> = Some(Below::Table);
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        Some(inputs.table.cloned())
+    }
+}
+
+impl Argument for Option<DocString> {
+    const KINDS: &[&str] = &[];
+    const BELOW: Option<Below> = Some(Below::Text);
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        Some(inputs.text.cloned())
+    }
+}

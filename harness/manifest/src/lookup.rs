@@ -1,0 +1,146 @@
+//! Where a job's id or a message's name stands in a call, looked up: in bodies and
+//! attributes, as they are or encoded.
+
+pub mod decoding;
+
+use serde_json::Value;
+
+pub use self::decoding::{form, unbase64, unpack};
+
+use crate::{PathStep, Place};
+
+/// What a JSON value holds at `path`: a string as it is, a number or a truth value as
+/// JSON writes it. Nothing for null, for objects and arrays, and where the path leads
+/// nowhere.
+pub fn lookup_body(body: &Value, path: &[PathStep]) -> Option<String> {
+    let found = decoding::lookup_all(body, path).into_iter().next();
+    found.and_then(decoding::scalar)
+}
+
+/// What a queue message holds at a place: in its body (`Body` of a received one,
+/// `MessageBody` of one that is sent) or in an attribute.
+pub fn lookup_message(place: &Place, message: &Value) -> Vec<String> {
+    match place {
+        Place::Body(pipeline) => message_body(message)
+            .map(|body| decoding::read(body.as_bytes(), pipeline))
+            .unwrap_or_default(),
+        Place::Attribute(name, pipeline) => attribute(message, name)
+            .map(|(value, binary)| {
+                if binary {
+                    decoding::read(&unbase64(value.as_bytes()).unwrap_or_default(), pipeline)
+                } else {
+                    decoding::read_text(value, pipeline)
+                }
+            })
+            .unwrap_or_default(),
+        Place::Header(..) | Place::Path(_) | Place::Key(_) => Vec::new(),
+    }
+}
+
+/// What a content holds for a place that is there by itself: an element of a list, the
+/// value of a field.
+pub fn lookup_content(place: &Place, content: &[u8]) -> Vec<String> {
+    match place {
+        Place::Attribute(_, pipeline) if pipeline.0.is_empty() => {
+            vec![String::from_utf8_lossy(content).into_owned()]
+        }
+        Place::Body(pipeline) | Place::Attribute(_, pipeline) => decoding::read(content, pipeline),
+        Place::Header(..) | Place::Path(_) | Place::Key(_) => Vec::new(),
+    }
+}
+
+/// The body of a queue message.
+pub fn message_body(message: &Value) -> Option<&str> {
+    let mut bodies = ["Body", "MessageBody"].iter();
+    bodies.find_map(|member| message.get(member)?.as_str())
+}
+
+/// All message attributes by name, as bytes.
+pub fn attributes(message: &Value) -> Vec<(&str, Vec<u8>)> {
+    let all = message.get("MessageAttributes").and_then(Value::as_object);
+    let names = all.into_iter().flat_map(|all| all.keys());
+    names
+        .filter_map(|name| {
+            let (value, binary) = attribute(message, name)?;
+            let bytes = if binary {
+                unbase64(value.as_bytes())?
+            } else {
+                value.as_bytes().to_vec()
+            };
+            Some((name.as_str(), bytes))
+        })
+        .collect()
+}
+
+/// An attribute's value, and whether it is base64 of bytes. The queue's own attributes
+/// (`MessageGroupId`) are found where no message attribute has the name.
+fn attribute<'m>(message: &'m Value, name: &str) -> Option<(&'m str, bool)> {
+    let own = message
+        .get("MessageAttributes")
+        .and_then(|all| all.get(name));
+    if let Some(own) = own {
+        let text = own.get("StringValue").and_then(Value::as_str);
+        let bytes = || own.get("BinaryValue").and_then(Value::as_str);
+        return text
+            .map(|text| (text, false))
+            .or_else(|| bytes().map(|bytes| (bytes, true)));
+    }
+    let system = message.get("Attributes").and_then(|all| all.get(name));
+    let sent = || message.get(name).filter(|_| name.starts_with("Message"));
+    let text = system.or_else(sent)?.as_str()?;
+    Some((text, false))
+}
+
+#[cfg(test)]
+mod tests {
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::{Pipeline, Reading};
+
+    fn member(name: &str) -> PathStep {
+        PathStep::Member(name.to_owned())
+    }
+
+    #[test]
+    fn a_json_path_finds_scalars_as_text() {
+        let body = json!({"job": {"ids": ["a", 12, true, null]}});
+        let at = |index| vec![member("job"), member("ids"), PathStep::Element(index)];
+        assert_eq!(lookup_body(&body, &at(0)).as_deref(), Some("a"));
+        assert_eq!(lookup_body(&body, &at(1)).as_deref(), Some("12"));
+        assert_eq!(lookup_body(&body, &at(2)).as_deref(), Some("true"));
+        assert_eq!(lookup_body(&body, &at(3)), None);
+        assert_eq!(lookup_body(&body, &at(4)), None);
+        assert_eq!(lookup_body(&body, &[member("job")]), None);
+        assert_eq!(lookup_body(&json!("whole"), &[]).as_deref(), Some("whole"));
+    }
+
+    #[test]
+    fn a_queue_message_holds_ids_in_its_body_and_in_its_attributes() {
+        let bytes = |text: &str| base64::Engine::encode(&base64::prelude::BASE64_STANDARD, text);
+        let message = json!({
+            "Body": r#"{"job": 7}"#,
+            "Attributes": {"MessageGroupId": "g"},
+            "MessageAttributes": {
+                "job": {"DataType": "String", "StringValue": "7"},
+                "raw": {"DataType": "Binary", "BinaryValue": bytes("8")},
+                "context": {"DataType": "String", "StringValue": r#"{"job": 9}"#},
+            },
+        });
+        let find = |name: &str, readings: &[Reading]| {
+            let pipeline = Pipeline(readings.to_vec());
+            lookup_message(&Place::Attribute(name.to_owned(), pipeline), &message)
+        };
+        assert_eq!(find("job", &[]), ["7"]);
+        assert_eq!(find("raw", &[]), ["8"]);
+        let within = [Reading::Json, Reading::Select(vec![member("job")])];
+        assert_eq!(find("context", &within), ["9"]);
+        assert_eq!(find("MessageGroupId", &[]), ["g"]);
+        assert!(find("other", &[]).is_empty());
+        let body = Place::Body(Pipeline(vec![Reading::Select(vec![member("job")])]));
+        assert_eq!(lookup_message(&body, &message), ["7"]);
+        let sent = json!({"MessageBody": r#"{"job": 7}"#, "MessageGroupId": "g"});
+        assert_eq!(lookup_message(&body, &sent), ["7"]);
+    }
+}

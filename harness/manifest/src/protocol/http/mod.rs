@@ -1,0 +1,115 @@
+//! How a manifest and a scenario describe HTTP.
+
+mod config;
+
+use std::sync::Arc;
+
+pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
+use crate::protocol::{Ability, Config, Grammar, Misdeed, NotAShape, Protocol, Wording};
+use crate::{Holder, Section};
+use rehearsal_core::shape::{Asked, Form, path};
+
+pub const HTTP: &dyn Protocol = &Http;
+
+struct Http;
+
+impl Protocol for Http {
+    fn key(&self) -> &'static str {
+        "http"
+    }
+
+    fn images(&self) -> &'static [&'static str] {
+        &[
+            "wiremock",
+            "mockserver",
+            "httpbin",
+            "nginx",
+            "mountebank",
+            "prism",
+            "caddy",
+        ]
+    }
+
+    fn wording(&self) -> Wording {
+        Wording {
+            title: "HTTP",
+            call: "a request",
+            nicknames: &[
+                "outside", "partner", "service", "party", "endpoint", "webhook", "upstream",
+            ],
+            passing_error: "503",
+            outage_error: "503",
+            deletion: None,
+        }
+    }
+
+    fn grammar(&self) -> Grammar {
+        Grammar {
+            provisions: &["stub", "process", "container", "external"],
+            keys: &[("routes", "a dependency with `protocol: http`")],
+            patterns: &["request"],
+            holder: Some(Holder::Request),
+            ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
+        }
+    }
+
+    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
+        Some(Arc::new(config::read(section)?))
+    }
+
+    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
+        match *written.split_whitespace().collect::<Vec<_>>() {
+            [method] if METHODS.contains(&method) => {
+                Some(Err(NotAShape::NoPath(method.to_owned())))
+            }
+            [method, path] if is_method(method) && (path.starts_with('/') || path == "*") => {
+                let path = if path == "*" {
+                    path.to_owned()
+                } else {
+                    path::without_ids(path, [])
+                };
+                Some(Ok(Form::Request(method.to_ascii_uppercase(), path)))
+            }
+            _ => None,
+        }
+    }
+
+    fn check_error(&self, code: &str) -> Result<(), &'static str> {
+        match code.parse::<u16>() {
+            Ok(200..600) => Ok(()),
+            _ => Err("no status code; write 200 to 599"),
+        }
+    }
+
+    fn abilities(&self) -> &'static [Ability] {
+        &[Ability::AnswerStatus, Ability::RepeatLater, Ability::Spoil]
+    }
+
+    fn is_service(&self) -> bool {
+        true
+    }
+
+    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
+        match asked {
+            Asked::Request { method, .. } if !reads(method) => &[
+                Misdeed::Twice,
+                Misdeed::Later,
+                Misdeed::Pretence,
+                Misdeed::Altered,
+            ],
+            _ => &[],
+        }
+    }
+}
+
+const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
+
+/// `*` means any method.
+fn is_method(word: &str) -> bool {
+    word == "*" || METHODS.contains(&word.to_ascii_uppercase().as_str())
+}
+
+/// Whether a request with this method only reads, by what HTTP says of it (RFC 9110, 9.2.1).
+pub fn reads(method: &str) -> bool {
+    matches!(method, "GET" | "HEAD" | "OPTIONS")
+}

@@ -1,0 +1,36 @@
+//! Parses the names of Redis commands in manifests and steps: `LPUSH jobs`, `HSET job:{}`.
+
+use rehearsal_core::shape::commands::without_ids;
+
+use super::commands::is_known;
+
+/// Between the commands of a transaction.
+const SEPARATOR: char = ';';
+
+/// Whether a text names commands of Redis, in capitals, with at most a few keys.
+pub fn are_commands(written: &str) -> bool {
+    written.split(SEPARATOR).all(|one| {
+        let words: Vec<&str> = one.split_whitespace().collect();
+        match words.as_slice() {
+            // `GET /parcels` is a request.
+            [_, key, ..] if key.starts_with('/') || *key == "*" => false,
+            // SQL has these words too, and goes on with more.
+            ["SET" | "COPY" | "MOVE" | "SELECT" | "EXISTS", rest @ ..] => {
+                is_known(words[0]) && rest.len() == 1 && words[0] != "SELECT"
+            }
+            ["GET"] | [] => false,
+            [name, ..] => is_known(name),
+        }
+    })
+}
+
+/// What a person wrote, ids taken out of keys.
+pub fn wanted(written: &str) -> Vec<String> {
+    let commands = written.split(SEPARATOR).map(|one| {
+        let mut words = one.split_whitespace();
+        let name = words.next().map(str::to_owned);
+        let keys = words.map(without_ids);
+        name.into_iter().chain(keys).collect::<Vec<_>>().join(" ")
+    });
+    commands.collect()
+}

@@ -1,0 +1,6 @@
+//! The PostgreSQL proxy, tables that serve as queues, and the embedded PostgreSQL server.
+
+pub mod provider;
+pub mod proxy;
+pub mod runtime;
+pub mod table;

@@ -1,0 +1,215 @@
+//! The database of one rehearsal.
+
+use std::collections::{BTreeSet, HashMap};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use indexmap::IndexMap;
+use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_process::Logs;
+use rehearsal_proxy::dependency::Expiry;
+use rehearsal_proxy::dependency::ProtocolRuntime;
+use rehearsal_proxy::dependency::server::read_log;
+use rehearsal_proxy::dependency::{
+    Lease, ProvideError, QueueCounts, QueueFailure, Queues, Server, Tenancy, VisitorLog, Visitors,
+};
+use rehearsal_proxy::tap::{Tap, TapContext};
+use sqlx::Connection as _;
+use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
+
+use super::template_database::{TemplateDatabase, own_session, quoted};
+use super::visitors::Visitor;
+use crate::provider::why_of_database;
+use crate::proxy::{PreparedTransactions, Shared, open_before};
+use crate::table::Watch;
+
+/// How long an engine may take to hand on what a server wrote.
+const LAG: Duration = Duration::from_secs(10);
+
+pub struct Database {
+    template: TemplateDatabase,
+    name: String,
+    /// Whether its server outlives the rehearsal.
+    on_shared_server: bool,
+    /// For the queries of the manifest. It has one connection: a pool takes a round trip to have
+    /// one back, and would begin a second session for the query that follows at once.
+    pub pool: PgPool,
+    /// For [`Self::watch`], whose looks go on beside those queries.
+    watching: PgPool,
+    /// Transactions that were prepared in it, whoever did.
+    prepared: PreparedTransactions,
+    /// What becomes of rows in its tables that are queues.
+    watch: Arc<Watch>,
+}
+
+impl Database {
+    /// A fresh copy of the template.
+    pub(super) async fn copy(
+        template: TemplateDatabase,
+        tenancy: &Tenancy<'_>,
+        queues: IndexMap<String, TableQueue>,
+        consumers: HashMap<String, BTreeSet<RoleName>>,
+    ) -> Result<Self, ProvideError> {
+        let name = format!("{}-{}", tenancy.tag, template.dependency);
+        let statement = format!(
+            "CREATE DATABASE {} TEMPLATE {} STRATEGY file_copy",
+            quoted(&name),
+            quoted(&template.name)
+        );
+        let what = "make the rehearsal's database";
+        template.administer(what, statement).await?;
+        let [pool, watching] = [1, 2].map(|connections| {
+            let pool = PgPoolOptions::new().max_connections(connections);
+            pool.connect_lazy_with(template.options(&name))
+        });
+        Ok(Self {
+            template,
+            name,
+            on_shared_server: tenancy.shared,
+            watch: Arc::new(Watch::new(queues, consumers, watching.clone())),
+            pool,
+            watching,
+            prepared: PreparedTransactions::default(),
+        })
+    }
+
+    /// What its taps share.
+    pub(crate) fn shared(&self) -> Shared {
+        Shared {
+            database: Some(self.name.clone()),
+            prepared: self.prepared.clone(),
+            watch: Arc::clone(&self.watch),
+        }
+    }
+
+    async fn disconnect(&self) {
+        tokio::join!(self.pool.close(), self.watching.close());
+    }
+
+    /// Rolls back what the system prepared and never ended: a database with such a
+    /// transaction cannot be dropped.
+    async fn forget_prepared(&self) -> Result<(), sqlx::Error> {
+        if self.prepared.is_empty() {
+            return Ok(());
+        }
+        let open = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()";
+        let gids: Vec<String> = sqlx::query_scalar(open).fetch_all(&self.pool).await?;
+        for gid in gids {
+            let rollback = format!("ROLLBACK PREPARED '{}'", gid.replace('\'', "''"));
+            let rollback = sqlx::raw_sql(sqlx::AssertSqlSafe(rollback));
+            rollback.execute(&self.pool).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a log that lags is whole: the harness comes as the last visitor, and
+    /// waits until its own visit stands there.
+    async fn catch_up(&self, logs: &Logs) -> Result<(), String> {
+        let sign = format!("rehearsal-{}", uuid::Uuid::new_v4().simple());
+        let options = self.template.options("postgres").application_name(&sign);
+        let visit = async { PgConnection::connect_with(&options).await?.close().await };
+        let looking = async {
+            visit.await.map_err(|error| error.to_string())?;
+            let found = logs.line_containing(&sign).await;
+            found.map(drop).map_err(|error| error.to_string())
+        };
+        let found = tokio::time::timeout(LAG, looking).await;
+        found.unwrap_or_else(|_| {
+            Err(format!(
+                "the log of its container says nothing of connections ({})",
+                logs.stdout.display()
+            ))
+        })
+    }
+}
+
+impl Lease for Database {
+    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+        self.template.values_of(&self.name, at)
+    }
+
+    fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+        Box::pin(async {
+            let log = match server.visitor_log() {
+                VisitorLog::File(log) => log,
+                VisitorLog::Relayed(logs) => {
+                    self.catch_up(&logs).await?;
+                    logs.stdout
+                }
+                VisitorLog::None | VisitorLog::Ports(_) => return Ok(None),
+            };
+            let all = Visitor::all(&read_log(&log)?, &self.name).into_iter();
+            let others = all.filter(|it| it.application.as_deref() != Some(own_session()));
+            Ok(Some(others.map(|visitor| visitor.port).collect()))
+        })
+    }
+
+    fn queues(&self) -> Option<&dyn Queues> {
+        Some(self)
+    }
+
+    fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            if !self.on_shared_server {
+                self.disconnect().await;
+                return Vec::new();
+            }
+            let forgotten = self.forget_prepared().await.map_err(|error| {
+                let why = why_of_database(&error);
+                format!("`{dependency}`: cannot roll back prepared transactions: {why}")
+            });
+            self.disconnect().await;
+            let statement = format!(
+                "DROP DATABASE IF EXISTS {} WITH (FORCE)",
+                quoted(&self.name)
+            );
+            let what = "drop the rehearsal's database";
+            let dropped = self.template.administer(what, statement).await;
+            let dropped = dropped.map_err(|error| error.to_string());
+            forgotten.err().into_iter().chain(dropped.err()).collect()
+        })
+    }
+
+    fn open_tap<'a>(
+        &'a self,
+        _: &dyn ProtocolRuntime,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        Box::pin(open_before(context, self.shared()))
+    }
+}
+
+impl Queues for Database {
+    fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
+        Box::pin(async {
+            let counted = self.watch.counts(queue).await;
+            counted.map(Into::into).map_err(QueueFailure::of("a count"))
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        queue: &'a str,
+        body: &'a str,
+    ) -> BoxFuture<'a, Result<String, QueueFailure>> {
+        Box::pin(async {
+            let put = self.watch.put(queue, body).await;
+            put.map_err(QueueFailure::of("`put` of the manifest"))
+        })
+    }
+
+    fn expire<'a>(
+        &'a self,
+        queue: &'a str,
+        receipt: &'a str,
+    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
+        Box::pin(async {
+            let expired = self.watch.expire(queue, receipt).await;
+            expired.map_err(QueueFailure::of("the end of a delivery"))
+        })
+    }
+}

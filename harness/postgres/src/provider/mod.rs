@@ -1,0 +1,40 @@
+//! A real Postgres server, started from whatever installation can be found.
+//!
+//! ```text
+//! Search ─▶ Installation ─▶ template data directory (made once per version)
+//!                                    │ copied
+//!                                    ▼
+//!                  PostgresServer: loopback, password, its own PID namespace where allowed
+//!                                    │ CREATE DATABASE … TEMPLATE
+//!                                    ▼
+//!                              one database per rehearsal
+//! ```
+
+mod account;
+mod copy;
+mod database;
+mod error;
+mod fetch;
+mod home;
+mod installation;
+mod provider;
+mod queries;
+mod search;
+mod server;
+mod settings;
+mod template;
+mod template_database;
+mod visitors;
+
+pub use database::Database;
+pub use error::DatabaseError;
+pub use error::why_of_database;
+pub use home::usual_bases;
+pub use installation::{Installation, Origin, Version};
+pub(crate) use provider::Databases;
+pub use queries::as_json;
+pub use search::Search;
+pub use server::{PostgresServer, ServerOptions};
+pub use template::remove_templates;
+pub use template_database::TemplateDatabase;
+pub use visitors::Visitor;

@@ -1,0 +1,144 @@
+//! PostgreSQL as a dependency: a warm server, and a copy of the template for each rehearsal.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use indexmap::IndexMap;
+use nix::unistd::Pid;
+use rehearsal_core::ids::RoleName;
+use rehearsal_manifest::Provide;
+use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_proxy::dependency::server::living;
+use rehearsal_proxy::dependency::{
+    ContainerSpec, DatabaseTemplate, Lease, Login, ManagedServer, OwnImage, ProvideError, Provider,
+    Server, Site, Tenancy, VisitorLog,
+};
+
+use super::database::Database;
+use super::search::Search;
+use super::server::{PostgresServer, ServerOptions};
+use super::template::USER;
+use super::template_database::TemplateDatabase;
+
+/// What a throw-away server in a container need not do (what it acknowledged survives its
+/// own death all the same), and where it says who connected, whatever the image sets.
+const IN_CONTAINER: [&str; 14] = [
+    "fsync=off",
+    "synchronous_commit=on",
+    "max_connections=300",
+    "max_prepared_transactions=50",
+    "autovacuum=off",
+    "jit=off",
+    "client_connection_check_interval=100ms",
+    "log_connections=on",
+    "log_destination=stderr",
+    "log_line_prefix=%m [%p] ",
+    "lc_messages=C",
+    "idle_in_transaction_session_timeout=60s",
+    "checkpoint_timeout=1h",
+    "logging_collector=off",
+];
+
+pub(crate) struct Databases {
+    /// Tables that serve as queues.
+    pub(crate) queues: IndexMap<String, TableQueue>,
+}
+
+impl Provider for Databases {
+    fn shares(&self, provide: &Provide) -> bool {
+        matches!(provide, Provide::Embedded | Provide::Container { .. })
+    }
+
+    fn embedded<'a>(
+        &'a self,
+        site: &'a Site<'a>,
+    ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
+        Box::pin(async {
+            (site.tell)("starting Postgres");
+            let search = Search::from_variables(site.means.registry.ambient());
+            let options = ServerOptions::new(search, site.log("postgres"));
+            let tell = Arc::clone(&site.tell);
+            let server = PostgresServer::start(options, &site.means.registry, tell).await?;
+            Ok(Arc::new(server) as _)
+        })
+    }
+
+    fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
+        let arguments = IN_CONTAINER.into_iter().flat_map(|setting| ["-c", setting]);
+        ContainerSpec {
+            files: Vec::new(),
+            image: OwnImage::Postgres,
+            arguments: arguments.map(str::to_owned).collect(),
+            variables: vec![("POSTGRES_PASSWORD".to_owned(), password.to_owned())],
+            login: Login::new("postgres", password),
+        }
+    }
+
+    fn template(&self, site: &Site<'_>, server: &dyn Server) -> Option<Box<dyn DatabaseTemplate>> {
+        Some(Box::new(TemplateDatabase::on(site, server)))
+    }
+
+    fn lease<'a>(
+        &'a self,
+        site: &'a Site<'a>,
+        tenancy: Tenancy<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
+        let mut consumers: HashMap<String, BTreeSet<RoleName>> = HashMap::new();
+        for (role, process) in &site.means.manifest.processes {
+            for (_, queue) in process.consumes.iter().filter(|(of, _)| of == site.name) {
+                let consumers = consumers.entry(queue.clone()).or_default();
+                consumers.insert(role.clone());
+            }
+        }
+        Box::pin(async move {
+            let template = TemplateDatabase::on(site, tenancy.server);
+            let copied = Database::copy(template, &tenancy, self.queues.clone(), consumers);
+            Ok(Box::new(copied.await?) as _)
+        })
+    }
+}
+
+impl Server for PostgresServer {
+    fn address(&self) -> SocketAddr {
+        self.address()
+    }
+
+    fn login(&self) -> Login {
+        Login::new(USER, self.password())
+    }
+
+    fn visitor_log(&self) -> VisitorLog {
+        VisitorLog::File(self.log().to_owned())
+    }
+
+    fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let stopped = self.stop().await;
+            stopped.map(drop).map_err(|error| error.to_string())
+        })
+    }
+}
+
+impl ManagedServer for PostgresServer {
+    fn title(&self) -> &'static str {
+        "the database server"
+    }
+
+    fn version(&self) -> Option<(String, String)> {
+        Some(("postgres".to_owned(), self.version().to_string()))
+    }
+
+    fn processes(&self) -> Vec<Pid> {
+        living(&self.child()).map_or_else(Vec::new, |_| self.processes())
+    }
+
+    fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(async { Ok(format!("{} {}", self.title(), self.kill().await)) })
+    }
+
+    fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.restart().await.map_err(|error| error.to_string()) })
+    }
+}

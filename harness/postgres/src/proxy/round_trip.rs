@@ -1,0 +1,327 @@
+//! One round trip: what a segment asks for, and how far its answer has come.
+
+mod answer;
+
+use std::collections::VecDeque;
+
+use bytes::{BufMut, BytesMut};
+use rehearsal_core::sql::{StatementKind, split};
+
+use super::call::ReturnedRow;
+use super::columns::Columns;
+use super::copied::RowReader;
+use super::frame::{self, Body, MalformedPg};
+use super::message::{Message, Target};
+use super::names::{Executed, SessionNames};
+use super::segment::{Segment, SegmentEnd};
+use super::shared::PreparedTransactions;
+use super::transaction::Transaction;
+use super::value;
+use super::{PgError, PgReply, PgRequest, Statement, Statements, TransactionStatus};
+use crate::table::{Returned, Seen};
+
+/// What one connection remembers from round trip to round trip.
+#[derive(Debug, Default)]
+pub(super) struct PgSession {
+    pub(super) names: SessionNames,
+    pub(super) transaction: Transaction,
+    /// The server skips everything up to the next Sync.
+    pub(super) skipping: bool,
+    /// Transactions that are prepared for a second phase.
+    pub(super) prepared: PreparedTransactions,
+    /// The database it is in, where that is not the declared one.
+    pub(super) elsewhere: Option<String>,
+    pub(super) rows: RowHandling,
+    /// `standard_conforming_strings` is off.
+    backslashes: bool,
+}
+
+/// What becomes of the rows of replies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum RowHandling {
+    #[default]
+    Passed,
+    /// Their values are read.
+    Read,
+    /// Each statement also keeps its own.
+    Kept,
+}
+
+impl PgSession {
+    /// Takes note of a `ParameterStatus`.
+    pub(super) fn parameter(&mut self, body: &[u8]) {
+        let mut body = Body::new(b'S', body);
+        if let (Ok(b"standard_conforming_strings"), Ok(value)) =
+            (body.text("the name"), body.text("the value"))
+        {
+            self.backslashes = value == b"off";
+        }
+    }
+}
+
+/// One message of a segment that the server answers.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Step {
+    Parse,
+    Bind,
+    Close,
+    DescribeStatement(Vec<u8>),
+    DescribePortal,
+    Execute(Executed),
+    /// A simple query with the statements that it executes.
+    Query(VecDeque<Executed>),
+    Function(Executed),
+    Sync,
+}
+
+impl Step {
+    /// The tag of the frame that completes it.
+    fn answer(&self) -> u8 {
+        match self {
+            Self::Parse => b'1',
+            Self::Bind => b'2',
+            Self::Close => b'3',
+            Self::DescribeStatement(_) => b't',
+            Self::DescribePortal => b'n',
+            Self::Execute(_) => b'C',
+            Self::Query(_) => b'Q',
+            Self::Function(_) => b'V',
+            Self::Sync => b'Z',
+        }
+    }
+}
+
+/// Whether more of an answer is to come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    More,
+    /// The server awaits the rows of a COPY from the client.
+    CopyIn,
+    Whole,
+}
+
+/// A segment on its way.
+#[derive(Debug)]
+pub(super) struct RoundTrip {
+    pub(super) end: SegmentEnd,
+    /// What is yet to be answered; the first is the step numbered `answered`.
+    steps: VecDeque<Step>,
+    answered: usize,
+    /// What its transaction executed before it.
+    earlier: Statements,
+    /// The tags that a successful answer would begin its parts with.
+    shape: Vec<u8>,
+    tags: Vec<String>,
+    error: Option<PgError>,
+    durable: Vec<Statement>,
+    status: Option<TransactionStatus>,
+    /// The rows of the COPY that is under way.
+    rows: Option<RowReader>,
+    /// What the rows that come consist of.
+    columns: Option<Columns>,
+    returned: Returned,
+    /// The rows of the statement that is being answered.
+    kept: Vec<ReturnedRow>,
+    whole: bool,
+}
+
+impl RoundTrip {
+    /// Resolves a segment's messages against the session.
+    pub(super) fn begin(segment: &Segment, session: &mut PgSession) -> Result<Self, MalformedPg> {
+        let earlier = session.transaction.statements();
+        let names = &mut session.names;
+        names.begin_segment();
+        let mut steps = VecDeque::new();
+        let mut shape = Vec::with_capacity(8);
+        for message in segment.messages() {
+            let message = message?;
+            if session.skipping && message != Message::Sync {
+                continue;
+            }
+            let step = steps.len();
+            steps.push_back(match message {
+                Message::Parse { name, sql, oids } => {
+                    names.parse(step, name, sql, oids);
+                    Step::Parse
+                }
+                Message::Bind {
+                    portal,
+                    statement,
+                    values,
+                    formats,
+                } => {
+                    names.bind(step, portal, statement, &values, formats);
+                    Step::Bind
+                }
+                Message::Close { target, name } => {
+                    names.close(step, target, name);
+                    Step::Close
+                }
+                Message::Describe {
+                    target: Target::Statement,
+                    name,
+                } => Step::DescribeStatement(name.to_vec()),
+                Message::Describe {
+                    target: Target::Portal,
+                    ..
+                } => Step::DescribePortal,
+                Message::Execute { portal } => Step::Execute(names.executed(portal)),
+                Message::Query { sql } => {
+                    let text = String::from_utf8_lossy(sql);
+                    let statements = split(&text, !session.backslashes);
+                    Step::Query(names.simple(statements.into_iter()))
+                }
+                Message::Function { oid, values } => {
+                    let binds = values.into_iter().map(|read| value::read(0, read));
+                    let what = format!("(function {oid})");
+                    Step::Function(Executed::unknown(what, binds.collect()))
+                }
+                Message::Sync => Step::Sync,
+                Message::Other => continue,
+            });
+            shape.extend(steps.back().map(Step::answer));
+        }
+        // A Terminate is never answered, nor is anything that the server skips.
+        let whole = steps.is_empty() || segment.end == SegmentEnd::Terminate;
+        Ok(Self {
+            end: segment.end,
+            steps,
+            answered: 0,
+            earlier,
+            shape,
+            tags: Vec::new(),
+            error: None,
+            durable: Vec::new(),
+            status: None,
+            rows: None,
+            columns: None,
+            returned: Returned::default(),
+            kept: Vec::new(),
+            whole,
+        })
+    }
+
+    /// An answer without rows that reports success with these command tags.
+    pub(super) fn success(&self, reply: &PgReply) -> BytesMut {
+        let mut answer = BytesMut::new();
+        let mut tags = reply.tags.iter().map(String::as_str);
+        let put_tag = |answer: &mut BytesMut, tag: &str| {
+            frame::put(answer, b'C', |body| frame::put_text(body, tag));
+        };
+        for part in &self.shape {
+            match part {
+                b't' => {
+                    frame::put(&mut answer, b't', |body| body.put_u16(0));
+                    frame::put(&mut answer, b'n', |_| {});
+                }
+                b'C' => put_tag(&mut answer, tags.next().unwrap_or_default()),
+                b'Q' => tags.by_ref().for_each(|tag| put_tag(&mut answer, tag)),
+                b'V' => frame::put(&mut answer, b'V', |body| body.put_i32(-1)),
+                b'Z' => {}
+                tag => frame::put(&mut answer, *tag, |_| {}),
+            }
+        }
+        if self.end != SegmentEnd::Flush {
+            frame::put_ready(&mut answer, reply.status);
+        }
+        answer
+    }
+
+    /// What a director is asked about, unless nothing is executed.
+    pub(super) fn request(&self, session: &PgSession) -> Option<PgRequest> {
+        let transaction = &session.transaction;
+        let ends = self.end != SegmentEnd::Flush;
+        let statements: Vec<_> = self.executed().map(|it| it.statement.clone()).collect();
+        let ends_implicit =
+            self.end == SegmentEnd::Sync && transaction.awaits_sync() && !session.skipping;
+        if (statements.is_empty() && !ends_implicit) || self.end == SegmentEnd::Terminate {
+            return None;
+        }
+        let second_phase = self.executed().filter_map(|it| match &it.kind {
+            StatementKind::CommitPrepared(name) => Some(session.prepared.get(name)),
+            _ => None,
+        });
+        let mut earlier = self.earlier.clone();
+        earlier.extend(second_phase.flatten());
+        Some(PgRequest {
+            statements,
+            transaction: earlier,
+            commits: transaction.commits(self.executed().map(|it| &it.kind), ends),
+            elsewhere: session.elsewhere.clone(),
+        })
+    }
+
+    /// It goes on up to a Sync, which was to be a round trip of its own.
+    pub(super) fn synced(&mut self) {
+        self.end = SegmentEnd::Sync;
+        self.steps.push_back(Step::Sync);
+    }
+
+    /// Rows of the COPY that is under way go by.
+    pub(super) fn copying(&mut self, rows: &[u8]) {
+        if let Some(reader) = &mut self.rows {
+            reader.push(rows);
+        }
+    }
+
+    /// What it executes, in order.
+    pub(super) fn executed(&self) -> impl Iterator<Item = &Executed> {
+        self.steps.iter().flat_map(|step| match step {
+            Step::Execute(executed) | Step::Function(executed) => {
+                std::slice::from_ref(executed).iter().chain(&[])
+            }
+            Step::Query(statements) => {
+                let (front, back) = statements.as_slices();
+                front.iter().chain(back)
+            }
+            _ => [].iter().chain(&[]),
+        })
+    }
+
+    /// The server is about to get it: a simple query takes the unnamed statement's place.
+    pub(super) fn forwarded(&self, session: &mut PgSession) {
+        if self.steps.iter().any(|step| matches!(step, Step::Query(_))) {
+            session.names.simple_query();
+        }
+    }
+
+    /// Whether no more of an answer is to come.
+    pub(super) fn is_whole(&self) -> bool {
+        self.whole
+    }
+
+    /// What a watch over tables is told of its end.
+    pub(super) fn seen(&mut self) -> Seen {
+        let status = self.status.unwrap_or(TransactionStatus::Open);
+        Seen {
+            ended: status != TransactionStatus::Open || !self.durable.is_empty(),
+            open: status == TransactionStatus::Open,
+            returned: std::mem::take(&mut self.returned),
+        }
+    }
+
+    /// The error that was reported, if one was.
+    pub(super) fn error(&self) -> Option<&PgError> {
+        self.error.as_ref()
+    }
+
+    /// What is told of the answer once it is whole. Between Flush and Sync no status is
+    /// reported: the transaction that Sync will end counts as open.
+    pub(super) fn reply(&self) -> PgReply {
+        let unreported = if self.error.is_some() {
+            TransactionStatus::Failed
+        } else {
+            TransactionStatus::Open
+        };
+        PgReply {
+            tags: self.tags.clone(),
+            error: self.error.clone(),
+            status: self.status.unwrap_or(unreported),
+            durable: self.durable.clone(),
+            effects: Vec::new(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

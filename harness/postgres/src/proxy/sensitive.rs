@@ -1,0 +1,169 @@
+//! Finds the values that a statement writes to, or compares with, a sensitive column.
+
+use rehearsal_core::sql::{Lexer, Token};
+
+use super::{Bind, Statement};
+
+/// Keywords that end the expression after `column =`.
+const CLAUSES: [&str; 7] = ["and", "or", "where", "from", "returning", "order", "limit"];
+
+/// The bind values and literals of `statement` that may belong to `column` (`table.column`, or
+/// `column` for any table). An insert without a list of columns returns all its values.
+pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
+    let mut parts = column.rsplit('.');
+    let (column, table) = (parts.next().unwrap_or_default(), parts.next());
+    let tokens: Vec<Token<'_>> = Lexer::new(statement.sql.written())
+        .map(|(token, _)| token)
+        .collect();
+    if table.is_some_and(|table| !tokens.iter().any(|token| is_name(*token, table))) {
+        return Vec::new();
+    }
+    let has = |keyword| tokens.iter().any(|token| token.is(keyword));
+    let updates_from_rows = has("set") && (has("from") || has("using"));
+    let mut found = Vec::new();
+    for (at, token) in tokens.iter().enumerate() {
+        let rest = &tokens[at + 1..];
+        if token.is("insert") {
+            found.extend(inserted(rest, column));
+        } else if let Some(source) = operand(&tokens[at..], column) {
+            let is_bound = source.iter().any(|it| matches!(it, Token::Parameter(_)));
+            // In `set pin = v.pin from (values ...) v`, the value is elsewhere in the statement.
+            let is_indirect = updates_from_rows && !source.is_empty() && !is_bound;
+            found.extend(if is_indirect { &tokens[..] } else { source });
+        }
+    }
+    let value = |token: &Token<'_>| match token {
+        Token::Parameter(number) => {
+            let index = number.parse::<usize>().ok()?.checked_sub(1)?;
+            match statement.binds.get(index)? {
+                Bind::Null => None,
+                Bind::Text(text) => Some(text.clone()),
+                // The same escapes as in the history.
+                Bind::Opaque { bytes, .. } => {
+                    let quoted = format!("{bytes:?}");
+                    Some(quoted[2..quoted.len() - 1].to_owned())
+                }
+            }
+        }
+        token => token.content().map(Into::into),
+    };
+    found.into_iter().filter_map(value).collect()
+}
+
+/// The other side of `column = ...`, `value = column` or `(a, column) = ...` at the start of
+/// `tokens`.
+fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
+    match tokens {
+        [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
+        [open, ..] if open.is_sign("(") => {
+            let mut rest = tokens;
+            let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
+            let position = list(&mut rest)?.iter().position(is_column)?;
+            let (operator, mut rest) = rest.split_first()?;
+            let whole = expression(rest);
+            let is_row = operator.is_sign("=") && !whole.iter().any(|it| it.is("select"));
+            let items = list(&mut rest).filter(|_| is_row);
+            let item = items.and_then(|items| items.get(position).copied());
+            (operator.is_sign("=") || operator.is("in")).then(|| item.unwrap_or(whole))
+        }
+        [Token::Parameter(_), equals, rest @ ..] if equals.is_sign("=") => {
+            let is_column = is_name(*expression(rest).last()?, column);
+            is_column.then_some(&tokens[..1])
+        }
+        _ => None,
+    }
+}
+
+fn is_name(token: Token<'_>, name: &str) -> bool {
+    token.name().is_some_and(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// The tokens up to the next comma, closing parenthesis or clause at the same depth.
+fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
+    let mut depth = 0_usize;
+    let end = tokens.iter().position(|token| {
+        match token {
+            Token::Sign("(" | "[") => depth += 1,
+            Token::Sign(")" | "]") if depth > 0 => depth -= 1,
+            Token::Sign(")" | "," | ";") => return depth == 0,
+            _ => return depth == 0 && CLAUSES.iter().any(|clause| token.is(clause)),
+        }
+        false
+    });
+    &tokens[..end.unwrap_or(tokens.len())]
+}
+
+/// Splits off the items of the parenthesized list at the start of `tokens`.
+fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
+    let mut items = Vec::new();
+    let mut separator = "(";
+    while tokens.first()?.is_sign(separator) {
+        let item = expression(&tokens[1..]);
+        items.push(item);
+        *tokens = &tokens[1 + item.len()..];
+        separator = ",";
+    }
+    let (close, rest) = tokens.split_first()?;
+    *tokens = rest;
+    close.is_sign(")").then_some(items)
+}
+
+/// The tokens that an insert puts into `column`, or all of them if that cannot be determined.
+fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>> {
+    let by_position = || {
+        let is_source = |token: &Token<'_>| token.is("values") || token.is("select");
+        let open = tokens
+            .iter()
+            .position(|it| it.is_sign("(") || is_source(it));
+        let mut rest = &tokens[open?..];
+        let names = list(&mut rest)?;
+        let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
+        let mut found = Vec::new();
+        let Some(position) = names.iter().position(is_column) else {
+            return Some(found);
+        };
+        rest.first()?.is("values").then_some(())?;
+        while rest
+            .first()
+            .is_some_and(|it| it.is("values") || it.is_sign(","))
+        {
+            rest = &rest[1..];
+            found.extend(*list(&mut rest)?.get(position)?);
+        }
+        Some(found)
+    };
+    by_position().unwrap_or_else(|| tokens.iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_matched_to_their_column() {
+        let cases: [(&str, &[&str]); 11] = [
+            ("update t set (id, pin) = ($1, $2)", &["b"]),
+            ("update t set (id, pin) = (select $1, $2)", &["a", "b"]),
+            (
+                "update t set pin = v.p from (values ($1, $2)) v (i, p)",
+                &["a", "b"],
+            ),
+            ("select 1 from t where $2 = t.pin and id = $1", &["b"]),
+            ("select 1 from t where lower(pin) = $2 and id = $1", &["b"]),
+            (
+                "insert into t (id, pin) values ($1, lower($2)), ('x', 'y')",
+                &["b", "y"],
+            ),
+            ("insert into t (id) values ($1)", &[]),
+            ("insert into t values ($1, $2)", &["a", "b"]),
+            ("update t set pin = $2 where id = $1", &["b"]),
+            ("select pin from t where id = $1", &[]),
+            ("update other set pin = $2", &[]),
+        ];
+        for (sql, expected) in cases {
+            let binds = ["a", "b"].map(|text| Bind::Text(text.to_owned()));
+            let statement = Statement::new(sql, binds.into());
+            assert_eq!(values(&statement, "t.pin"), expected, "{sql}");
+        }
+    }
+}

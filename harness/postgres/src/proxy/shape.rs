@@ -1,0 +1,30 @@
+//! Shapes of round trips: statements without their values.
+
+use rehearsal_core::shape;
+use rehearsal_core::shape::{Asked, statement};
+
+use super::{PgRequest, Statement};
+
+pub(super) fn of_round_trip(request: &PgRequest) -> Asked {
+    let own: Vec<String> = request.statements.iter().map(Statement::shape).collect();
+    let is_commit = matches!(own.as_slice(), [only] if statement::commits(only));
+    if !is_commit {
+        return Asked::Statements(own.join("; "));
+    }
+    let earlier = request.transaction.in_order().into_iter();
+    let mut written: Vec<String> = earlier.map(Statement::shape).collect();
+    written.retain(|shape| statement::may_write(shape));
+    written.dedup();
+    Asked::Commit(written.join("; "))
+}
+
+impl Statement {
+    pub fn shape(&self) -> String {
+        self.sql.shape(statement::shape).to_owned()
+    }
+
+    /// Whether it calls a function or procedure that may write: no command tag would tell.
+    pub(crate) fn calls_function(&self) -> bool {
+        shape::calls_function(self.sql.written())
+    }
+}

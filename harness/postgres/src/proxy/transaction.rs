@@ -1,0 +1,272 @@
+//! What the open transaction executed, and when it became durable.
+
+use rehearsal_core::sql::StatementKind;
+
+use super::names::Executed;
+use super::table_names::TableNames;
+use super::undoing;
+use super::{Statement, Statements, TransactionStatus};
+
+/// The transaction of one session.
+#[derive(Debug)]
+pub(super) struct Transaction {
+    /// As the last `ReadyForQuery` said.
+    status: TransactionStatus,
+    /// What was executed since the transaction opened and not rolled back, without the
+    /// statements that only mark a transaction.
+    executed: Vec<Executed>,
+    /// The first of them, as calls were given them.
+    shared: Statements,
+    /// The places of those whose portals may go on.
+    suspended: Vec<usize>,
+    savepoints: Vec<Savepoint>,
+    tables: TableNames,
+    /// What names meant before it opened.
+    before: TableNames,
+}
+
+/// An open savepoint, with what there was before.
+#[derive(Debug)]
+struct Savepoint {
+    name: String,
+    executed: usize,
+    tables: TableNames,
+}
+
+impl Default for Transaction {
+    fn default() -> Self {
+        Self {
+            status: TransactionStatus::Idle,
+            executed: Vec::new(),
+            shared: Statements::default(),
+            suspended: Vec::new(),
+            savepoints: Vec::new(),
+            tables: TableNames::default(),
+            before: TableNames::default(),
+        }
+    }
+}
+
+impl Transaction {
+    /// The session begins, and looks for tables in a schema of its own choice first.
+    pub(super) fn begin_session(&mut self, schema: Option<String>) {
+        self.tables.begin(schema);
+        self.before.clone_from(&self.tables);
+    }
+
+    pub(super) fn status(&self) -> TransactionStatus {
+        self.status
+    }
+
+    /// What it executed so far.
+    pub(super) fn statements(&mut self) -> Statements {
+        let new = &self.executed[self.shared.len()..];
+        self.shared
+            .extend(new.iter().map(|executed| executed.statement.clone()));
+        self.shared.clone()
+    }
+
+    /// Whether an implicit transaction has executed something that the next Sync ends.
+    pub(super) fn awaits_sync(&self) -> bool {
+        self.status == TransactionStatus::Idle && !self.executed.is_empty()
+    }
+
+    /// Whether a transaction ends durably with these statements if all goes well.
+    /// `ends` tells whether an implicit transaction ends with them.
+    pub(super) fn commits<'a>(
+        &self,
+        kinds: impl Iterator<Item = &'a StatementKind>,
+        ends: bool,
+    ) -> bool {
+        let mut block = self.status != TransactionStatus::Idle;
+        let mut failed = self.status == TransactionStatus::Failed;
+        let mut pending = self.awaits_sync();
+        let mut commits = false;
+        for kind in kinds {
+            match kind {
+                StatementKind::Begin => block = true,
+                StatementKind::Commit { chain } => {
+                    commits |= !failed;
+                    (block, failed, pending) = (*chain, false, false);
+                }
+                StatementKind::Rollback { chain } => {
+                    (block, failed, pending) = (*chain, false, false);
+                }
+                StatementKind::RollbackTo(_) => failed = false,
+                StatementKind::PrepareTransaction(_) => {
+                    (block, failed, pending) = (false, false, false);
+                }
+                StatementKind::RollbackPrepared(_) => {}
+                _ => pending |= !block,
+            }
+        }
+        commits || (ends && !block && pending)
+    }
+
+    /// The server completed a statement. What a COMMIT made durable is appended.
+    pub(super) fn completed(
+        &mut self,
+        executed: Executed,
+        tag: &str,
+        durable: &mut Vec<Statement>,
+    ) {
+        match executed.kind {
+            // The server completes COMMIT only after it committed, and answers ROLLBACK
+            // when the transaction had failed.
+            StatementKind::Commit { .. } => {
+                if tag == "COMMIT" {
+                    durable.extend(self.committed());
+                } else {
+                    self.rolled_back();
+                }
+            }
+            StatementKind::Rollback { .. } | StatementKind::PrepareTransaction(_) => {
+                self.rolled_back();
+            }
+            StatementKind::Savepoint(name) => self.savepoints.push(Savepoint {
+                name,
+                executed: self.executed.len(),
+                tables: self.tables.clone(),
+            }),
+            StatementKind::Release(name) => {
+                if let Some(at) = self.savepoint(&name) {
+                    self.savepoints.truncate(at);
+                }
+            }
+            StatementKind::RollbackTo(name) => {
+                if let Some(at) = self.savepoint(&name) {
+                    self.truncate(self.savepoints[at].executed);
+                    self.tables.clone_from(&self.savepoints[at].tables);
+                    self.savepoints.truncate(at + 1);
+                }
+            }
+            StatementKind::Begin => {}
+            _ => self.push(executed, tag),
+        }
+    }
+
+    /// A portal was executed in part: its effect took place, and its tag comes at the end.
+    pub(super) fn suspended(&mut self, executed: Executed) {
+        match self.begun(&executed) {
+            Some(begun) => {
+                begun.returned += executed.returned;
+                begun.statement.add_returned(&executed.statement);
+            }
+            None => self.push(executed, ""),
+        }
+    }
+
+    fn push(&mut self, mut executed: Executed, tag: &str) {
+        let wrote = rows_written(tag, &executed.kind);
+        if let Some(begun) = self.begun(&executed) {
+            begun.statement.wrote = wrote.map(|rows| rows + begun.returned);
+            begun.statement.add_returned(&executed.statement);
+            begun.portal = None;
+            let all = &self.executed;
+            self.suspended.retain(|&at| all[at].portal.is_some());
+            return;
+        }
+        match &executed.kind {
+            StatementKind::CreateTemporary { name, until_commit } => {
+                self.tables.create(name, *until_commit);
+            }
+            StatementKind::Drop(tables) => self.tables.drop(tables),
+            StatementKind::DiscardTemporary => self.tables.discard_temporary(),
+            StatementKind::DiscardAll => {
+                self.tables.discard_temporary();
+                self.tables.look_where_it_did_at_first();
+            }
+            StatementKind::SearchPath {
+                schema,
+                until_commit,
+            } => self.tables.look_in(schema.clone(), *until_commit),
+            StatementKind::ResetSearchPath => self.tables.look_where_it_did_at_first(),
+            _ => {}
+        }
+        executed.statement.wrote = wrote;
+        if let Some(meanings) = self.tables.meanings() {
+            executed.statement.sql = executed.statement.sql.in_session(meanings);
+        }
+        // Only a portal that was executed in part is executed again.
+        if !tag.is_empty() {
+            executed.portal = None;
+        }
+        if executed.portal.is_some() {
+            self.suspended.push(self.executed.len());
+        }
+        self.executed.push(executed);
+    }
+
+    /// The statement that this one goes on with.
+    fn begun(&mut self, executed: &Executed) -> Option<&mut Executed> {
+        let portal = executed.portal.as_ref()?;
+        let mut places = self.suspended.iter().copied();
+        let at = places.rfind(|&at| self.executed[at].portal.as_ref() == Some(portal))?;
+        self.shared.truncate(at);
+        self.executed.get_mut(at)
+    }
+
+    /// Forgets all but the first statements.
+    fn truncate(&mut self, len: usize) {
+        self.executed.truncate(len);
+        self.shared.truncate(len);
+        self.suspended.retain(|&at| at < len);
+    }
+
+    /// The round trip ended. What an implicit transaction made durable is appended.
+    pub(super) fn ready(
+        &mut self,
+        status: TransactionStatus,
+        failed: bool,
+        durable: &mut Vec<Statement>,
+    ) {
+        self.status = status;
+        if status == TransactionStatus::Idle {
+            if failed {
+                self.rolled_back();
+            } else {
+                durable.extend(self.committed());
+            }
+        }
+    }
+
+    /// What it executed, for a transaction that is prepared: it leaves the session.
+    pub(super) fn prepared(&mut self) -> Vec<Statement> {
+        self.committed().collect()
+    }
+
+    fn committed(&mut self) -> impl Iterator<Item = Statement> + use<> {
+        self.savepoints.clear();
+        self.tables.commit();
+        self.before.clone_from(&self.tables);
+        let mut executed = std::mem::take(&mut self.executed);
+        self.truncate(0);
+        undoing::apply(&mut executed);
+        executed.into_iter().map(|executed| executed.statement)
+    }
+
+    fn rolled_back(&mut self) {
+        self.truncate(0);
+        self.savepoints.clear();
+        self.tables.clone_from(&self.before);
+    }
+
+    fn savepoint(&self, name: &str) -> Option<usize> {
+        self.savepoints
+            .iter()
+            .rposition(|savepoint| savepoint.name == name)
+    }
+}
+
+/// The count in the command tag of a statement that writes: `INSERT 0 1`, `UPDATE 3`.
+fn rows_written(tag: &str, kind: &StatementKind) -> Option<u64> {
+    let (verb, counts) = tag.split_once(' ')?;
+    let copies = verb == "COPY" && matches!(kind, StatementKind::CopyIn(_));
+    let writes = copies || matches!(verb, "INSERT" | "UPDATE" | "DELETE" | "MERGE");
+    writes
+        .then(|| counts.rsplit(' ').next()?.parse().ok())
+        .flatten()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,411 @@
+//! Looks at the tables after each call, and says what became of their rows.
+
+mod look;
+mod own;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use rehearsal_core::ids::{Author, CallId, ConnectionId, RoleName};
+use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_proxy::call::QueueEffect;
+use rehearsal_proxy::tap::{Call, Director};
+use sqlx::PgPool;
+
+use super::change::{self, Suspects};
+use super::evidence::{Evidence, Returned, may_write};
+use super::fleeting::{Fleeting, Mention};
+use super::mirror::Mirror;
+use super::state::{Row, RowAt, RowCopy, Rows};
+use crate::proxy::PgRequest;
+
+/// How long the tables may take to answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// What was done, and by which call.
+pub(crate) type Told = Vec<(Arc<Call>, Vec<QueueEffect>)>;
+
+/// The queues of one database, row by row. All taps of a rehearsal share one.
+#[derive(Debug, Default)]
+pub(crate) struct Watch {
+    queues: IndexMap<String, TableQueue>,
+    /// Who is said to consume which queue.
+    consumers: HashMap<String, BTreeSet<RoleName>>,
+    pool: Option<PgPool>,
+    /// Calls that were forwarded and not looked at since.
+    flying: Mutex<HashSet<CallId>>,
+    /// Which process of the server serves a connection.
+    served: Mutex<HashMap<ConnectionId, i32>>,
+    /// Rows that no queue's `where` takes in, seen since this was last told.
+    nobodys: Mutex<Vec<String>>,
+    state: tokio::sync::Mutex<WatchState>,
+}
+
+#[derive(Debug, Default)]
+struct WatchState {
+    /// What was told of the rows of each queue, and what its table holds.
+    queues: HashMap<String, (Rows, Mirror)>,
+    open: HashMap<ConnectionId, Evidence>,
+    /// Calls after which the tables could not be read.
+    late: Vec<(Arc<Call>, Evidence)>,
+    /// Changes of which it is not known yet whose they are.
+    unclear: BTreeMap<(String, String), Unclear>,
+    fleeting: Fleeting,
+}
+
+impl WatchState {
+    fn of(&mut self, queue: &str) -> &mut (Rows, Mirror) {
+        self.queues.entry(queue.to_owned()).or_default()
+    }
+}
+
+/// A change that one of several calls made.
+#[derive(Debug, Default)]
+struct Unclear {
+    /// Calls that were under way when it was seen first, and are still.
+    suspects: HashSet<CallId>,
+    /// Whose calls had ended by then that may have made it, too.
+    others: Vec<Author>,
+}
+
+/// What a tap saw of the end of a call.
+#[derive(Debug, Default)]
+pub(crate) struct Seen {
+    /// Whether a transaction ended with it, well or not.
+    pub(crate) ended: bool,
+    /// Whether one is open after it.
+    pub(crate) open: bool,
+    pub(crate) returned: Returned,
+}
+
+/// A call that may have changed rows, with what its transaction said and was told.
+type Candidate<'a> = (&'a Arc<Call>, &'a Evidence);
+
+impl Watch {
+    pub(crate) fn new(
+        queues: IndexMap<String, TableQueue>,
+        consumers: HashMap<String, BTreeSet<RoleName>>,
+        pool: PgPool,
+    ) -> Self {
+        Self {
+            queues,
+            consumers,
+            pool: Some(pool),
+            ..Self::default()
+        }
+    }
+
+    /// Whether there is anything to look at.
+    pub(crate) fn is_needed(&self) -> bool {
+        !self.queues.is_empty()
+    }
+
+    fn flying(&self) -> MutexGuard<'_, HashSet<CallId>> {
+        self.flying.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn served(&self) -> MutexGuard<'_, HashMap<ConnectionId, i32>> {
+        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn nobodys(&self) -> MutexGuard<'_, Vec<String>> {
+        self.nobodys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells of rows that belong to no queue. The lock makes every other reply wait for that.
+    pub(crate) fn tell_nobodys(&self, director: &dyn Director) {
+        for row in self.nobodys().drain(..) {
+            director.nobodys(row);
+        }
+    }
+
+    /// A connection is served by this process of the server.
+    pub(crate) fn serves(&self, connection: ConnectionId, pid: i32) {
+        if self.is_needed() {
+            self.served().insert(connection, pid);
+        }
+    }
+
+    /// A call is about to be forwarded.
+    pub(crate) fn sending(&self, call: &Call) {
+        if self.is_needed() && requested(call).is_some_and(concerns_tables) {
+            self.flying().insert(call.id);
+        }
+    }
+
+    /// It never reached the dependency, or nothing more will be known of it.
+    pub(crate) fn forget(&self, call: CallId) {
+        self.flying().remove(&call);
+    }
+
+    /// A call was answered: what it, and others, did to the queues.
+    pub(crate) async fn answered(&self, call: &Arc<Call>, seen: Seen) -> Told {
+        let Some(request) = requested(call).filter(|_| self.is_needed()) else {
+            return Vec::new();
+        };
+        if !concerns_tables(request) {
+            return Vec::new();
+        }
+        let mut state = self.state.lock().await;
+        let looked = self.look(&mut state).await;
+        self.forget(call.id);
+        let mut evidence = self.evidence(&mut state, call.connection);
+        evidence.add(&request.statements, &seen.returned);
+        if looked.is_err() {
+            state.late.push((Arc::clone(call), evidence));
+            return Vec::new();
+        }
+        let mut told = self.compare(&mut state, call, &evidence, seen.ended);
+        self.read_left(&mut told).await;
+        if seen.open {
+            let taken = self.taken(&mut state, call, &evidence);
+            told.push((Arc::clone(call), taken));
+            state.open.insert(call.connection, evidence);
+        }
+        told.retain(|(_, effects)| !effects.is_empty());
+        told
+    }
+
+    /// A connection ended on both sides: what its last transaction took is given back, unless
+    /// the call that was under way got through.
+    pub(crate) async fn closed(&self, connection: ConnectionId, last: Option<&Arc<Call>>) -> Told {
+        if !self.is_needed() {
+            return Vec::new();
+        }
+        self.served().remove(&connection);
+        let mut told = Vec::new();
+        let mut state = self.state.lock().await;
+        if let Some(call) = last.filter(|call| self.flying().remove(&call.id)) {
+            let mut evidence = self.evidence(&mut state, connection);
+            if let Some(request) = requested(call) {
+                evidence.add(&request.statements, &Returned::default());
+            }
+            match self.look(&mut state).await {
+                Ok(()) => {
+                    told = self.compare(&mut state, call, &evidence, true);
+                    self.read_left(&mut told).await;
+                }
+                Err(_) => state.late.push((Arc::clone(call), evidence)),
+            }
+        }
+        state.open.remove(&connection);
+        for (rows, mirror) in state.queues.values_mut() {
+            for id in mirror.unsettled() {
+                if let Some(copy) = rows.copies.get_mut(id)
+                    && copy.is_taken_on(connection)
+                    && let RowAt::Taken(_, call) = copy.at.clone()
+                {
+                    told.push((call, vec![copy.release()]));
+                }
+            }
+        }
+        told.retain(|(_, effects)| !effects.is_empty());
+        told
+    }
+
+    /// Takes out what the open transaction of a connection said and was told.
+    fn evidence(&self, state: &mut WatchState, connection: ConnectionId) -> Evidence {
+        let open = state.open.remove(&connection);
+        open.unwrap_or_else(|| Evidence::new(self.queues.values()))
+    }
+
+    /// Rows that the open transaction of a call took.
+    fn taken(
+        &self,
+        state: &mut WatchState,
+        call: &Arc<Call>,
+        evidence: &Evidence,
+    ) -> Vec<QueueEffect> {
+        let mut effects = Vec::new();
+        let holder = self.served().get(&call.connection).copied();
+        let Some(holder) = holder else {
+            return effects;
+        };
+        for (name, queue) in &self.queues {
+            let (rows, mirror) = state.of(name);
+            let mut taken = Vec::new();
+            for id in mirror.held_by(holder) {
+                if let Some(copy) = rows.copies.get_mut(id)
+                    && matches!(copy.at, RowAt::Waiting)
+                    && evidence.brought(queue, id)
+                {
+                    let at = RowAt::Taken(call.connection, Arc::clone(call));
+                    effects.push(copy.deliver(name, &call.author, at));
+                    taken.push(id.clone());
+                }
+            }
+            for id in taken {
+                mirror.unsettle(id);
+            }
+        }
+        effects
+    }
+
+    /// What became of each row, and whose doing it was.
+    fn compare(
+        &self,
+        state: &mut WatchState,
+        call: &Arc<Call>,
+        evidence: &Evidence,
+        ended: bool,
+    ) -> Told {
+        let late = std::mem::take(&mut state.late);
+        let late = late.iter().map(|(call, evidence)| (call, evidence));
+        let candidates: Vec<Candidate<'_>> =
+            late.chain(ended.then_some((call, evidence))).collect();
+        let flying = Arc::new(self.flying().clone());
+        let mut told: Told = Vec::new();
+        for (name, queue) in &self.queues {
+            let (rows, mirror) = state.queues.entry(name.clone()).or_default();
+            for id in mirror.unsettled() {
+                let row = mirror.get(id);
+                let author = |(call, evidence): &Candidate<'_>| {
+                    let by = by(call, evidence);
+                    change::is_changed(queue, rows.copies.get(id), row, &by)
+                };
+                let mut able: Vec<Candidate<'_>> =
+                    candidates.iter().copied().filter(author).collect();
+                // Nobody who could have done it was answered yet.
+                if able.is_empty() {
+                    continue;
+                }
+                let place = (name.clone(), id.clone());
+                let told_by_wire = told_by_wire(&able, queue, id, rows.copies.get(id), row);
+                let mut others: Vec<Author> = Vec::new();
+                let doer = if let Some(at) = told_by_wire {
+                    able.swap_remove(at)
+                } else {
+                    let unclear = state.unclear.entry(place.clone());
+                    let unclear = unclear.or_insert_with(|| Unclear {
+                        suspects: flying.iter().copied().collect(),
+                        others: Vec::new(),
+                    });
+                    unclear.suspects.retain(|suspect| flying.contains(suspect));
+                    let authors = able.iter().map(|(call, _)| call.author.clone());
+                    unclear.others.extend(authors);
+                    if !unclear.suspects.is_empty() {
+                        continue;
+                    }
+                    others = std::mem::take(&mut unclear.others);
+                    able.swap_remove(0)
+                };
+                state.unclear.remove(&place);
+                let alone = flying.is_empty() && able.is_empty();
+                let may_claim = alone || self.may_claim((name, queue), doer);
+                let mut effects = change::apply(
+                    (name, queue),
+                    rows,
+                    (id, row),
+                    &by(doer.0, doer.1),
+                    may_claim,
+                );
+                // Nothing tells whose it was, and it makes a difference.
+                if others.iter().any(|other| *other != doer.0.author) {
+                    effects.push(QueueEffect::Unseen {
+                        queue: name.clone(),
+                        command: format!("one of several calls at once ({})", doer.0.id),
+                    });
+                }
+                told.push((Arc::clone(doer.0), effects));
+            }
+        }
+        for candidate in candidates {
+            told.extend(self.fleeting(state, candidate, &flying));
+        }
+        state.fleeting.keep_for(&flying);
+        in_order(told)
+    }
+
+    /// What became of rows that a call's replies name and that no look has shown.
+    fn fleeting(
+        &self,
+        state: &mut WatchState,
+        by: Candidate<'_>,
+        flying: &Arc<HashSet<CallId>>,
+    ) -> Told {
+        let mut told = Vec::new();
+        // Under a `where` nobody can tell whether such a row was the queue's.
+        for (name, queue) in self.queues.iter().filter(|(_, it)| it.only.is_none()) {
+            let by_consumer = self.may_claim((name, queue), by);
+            for row in by.1.mentioned(queue, by_consumer) {
+                let mut queues = state.queues.values();
+                if queues.any(|(rows, mirror)| mirror.get(row).is_some() || rows.ever_had(row)) {
+                    continue;
+                }
+                let mention = Mention {
+                    queue: name.clone(),
+                    row: row.to_owned(),
+                    call: Arc::clone(by.0),
+                    by_consumer,
+                    beside: Arc::clone(flying),
+                };
+                let (rows, _) = state.queues.entry(name.clone()).or_default();
+                told.extend(state.fleeting.note(mention, rows));
+            }
+        }
+        told
+    }
+
+    /// Whether a call may be one that claims rows, rather than one that puts them there.
+    fn may_claim(
+        &self,
+        (name, queue): (&str, &TableQueue),
+        (call, evidence): Candidate<'_>,
+    ) -> bool {
+        let said = self.consumers.get(name);
+        let consumes = match (&call.author, said) {
+            (Author::Process(incarnation), Some(said)) => said.contains(&incarnation.role),
+            (Author::Process(_), None) => true,
+            _ => false,
+        };
+        consumes && !evidence.only_inserts(queue)
+    }
+}
+
+/// Which of these calls the wire shows to have changed a row: it names the row, or its author had
+/// the row in hand and has no longer.
+fn told_by_wire(
+    able: &[Candidate<'_>],
+    queue: &TableQueue,
+    id: &str,
+    copy: Option<&RowCopy>,
+    row: Option<&Row>,
+) -> Option<usize> {
+    let owner = copy.and_then(|copy| copy.owner.as_ref());
+    let leaves = row.is_none_or(|row| !row.in_hand);
+    let named = able
+        .iter()
+        .position(|(_, evidence)| evidence.brought(queue, id) || evidence.names(queue, id));
+    named.or_else(|| {
+        let by_owner = able
+            .iter()
+            .position(|(call, _)| Some(&call.author) == owner);
+        by_owner.filter(|_| leaves)
+    })
+}
+
+fn by<'a>(call: &'a Call, evidence: &'a Evidence) -> Suspects<'a> {
+    Suspects {
+        author: &call.author,
+        connection: call.connection,
+        evidence,
+    }
+}
+
+fn requested(call: &Call) -> Option<&PgRequest> {
+    let request = call.request.get::<PgRequest>();
+    request.filter(|request| request.elsewhere.is_none())
+}
+
+/// Whether a call may have changed a row, or ends what did.
+fn concerns_tables(request: &PgRequest) -> bool {
+    request.commits || request.statements.iter().any(may_write)
+}
+
+/// What moves from one queue to another came there before it left.
+fn in_order(mut told: Told) -> Told {
+    told.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
+    told
+}

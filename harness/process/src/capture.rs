@@ -1,0 +1,144 @@
+//! Copies a process's output into its log, with secrets masked.
+
+use std::fs::File;
+use std::io::{self, PipeReader, Read as _, Write};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread;
+
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use rehearsal_core::redact::redactor;
+
+/// The largest size to which an unprivileged process can grow a pipe.
+const MAX_PIPE_SIZE: usize = 1 << 20;
+
+/// The open pipes, so that a reader that only knows the path of a log can flush them.
+static PIPES: Mutex<Vec<Weak<LogPipe>>> = Mutex::new(Vec::new());
+
+/// An unmasked copy of a process's output, in memory.
+pub(crate) type RawOutput = Arc<Mutex<Vec<u8>>>;
+
+/// Appends to a log. Bytes that may be the start of a secret are held back until the next
+/// write, or until the writer is dropped.
+#[derive(Debug)]
+pub(crate) struct LogWriter {
+    file: File,
+    pending: Vec<u8>,
+    raw: Option<RawOutput>,
+}
+
+impl LogWriter {
+    pub(crate) fn new(file: File, raw: Option<RawOutput>) -> Self {
+        Self {
+            file,
+            pending: Vec::new(),
+            raw,
+        }
+    }
+
+    fn write_pending(&mut self, finished: bool) -> io::Result<()> {
+        let masked = redactor().drain(&mut self.pending, finished);
+        self.file.write_all(&masked)
+    }
+}
+
+impl Write for LogWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(raw) = &self.raw {
+            lock(raw).extend_from_slice(bytes);
+        }
+        self.pending.extend_from_slice(bytes);
+        self.write_pending(false).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Drop for LogWriter {
+    fn drop(&mut self) {
+        let _ = self.write_pending(true);
+    }
+}
+
+/// A pipe from a host process to its log. A thread empties it until all writers have exited.
+#[derive(Debug)]
+pub(crate) struct LogPipe {
+    path: PathBuf,
+    reader: PipeReader,
+    writer: Mutex<LogWriter>,
+}
+
+impl LogPipe {
+    /// Returns the pipe and the end that the process writes to.
+    pub(crate) fn open(path: &Path, writer: LogWriter) -> io::Result<(Arc<Self>, File)> {
+        let (reader, input) = io::pipe()?;
+        fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        let pipe = Arc::new(Self {
+            path: path.to_owned(),
+            reader,
+            writer: Mutex::new(writer),
+        });
+        let pumped = Arc::clone(&pipe);
+        thread::Builder::new()
+            .name("log".to_owned())
+            .stack_size(256 * 1024)
+            .spawn(move || pumped.pump())?;
+        let mut pipes = lock(&PIPES);
+        pipes.retain(|pipe| pipe.strong_count() > 0);
+        pipes.push(Arc::downgrade(&pipe));
+        Ok((pipe, OwnedFd::from(input).into()))
+    }
+
+    /// Writes the rest of the output after the process has exited.
+    pub(crate) fn finish(&self) {
+        self.copy();
+        let _ = lock(&self.writer).write_pending(true);
+    }
+
+    fn pump(&self) {
+        loop {
+            let mut readable = [PollFd::new(self.reader.as_fd(), PollFlags::POLLIN)];
+            let polled = poll(&mut readable, PollTimeout::NONE);
+            if !matches!(polled, Ok(_) | Err(Errno::EINTR)) || !self.copy() {
+                return;
+            }
+        }
+    }
+
+    /// Copies the bytes that are in the pipe now. Returns whether more can arrive.
+    fn copy(&self) -> bool {
+        let mut writer = lock(&self.writer);
+        let mut buffer = [0; 16 * 1024];
+        let mut copied = 0;
+        while copied < MAX_PIPE_SIZE {
+            match (&self.reader).read(&mut buffer) {
+                Ok(0) => return false,
+                Ok(count) => {
+                    // A full disk loses the output. It must not block the process.
+                    let _ = writer.write_all(&buffer[..count]);
+                    copied += count;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return error.kind() == io::ErrorKind::WouldBlock,
+            }
+        }
+        true
+    }
+}
+
+/// Brings a log up to date with everything that host processes have written so far.
+pub fn flush_log(path: &Path) {
+    let pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
+    for pipe in pipes.iter().filter(|pipe| pipe.path == path) {
+        pipe.copy();
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,84 @@
+//! The end of processes that are not our children.
+
+use std::os::fd::AsFd as _;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::procfs;
+use crate::kernel;
+
+/// How long one wait takes at most: somebody may have been born meanwhile.
+const RELOOK: Duration = Duration::from_millis(50);
+/// Between two looks where the kernel has no handles for processes (before Linux 5.3).
+const TICK: Duration = Duration::from_millis(1);
+
+/// Kills all that this is true of, and waits until none of them is alive, or for so long;
+/// `strike` comes before each look. Blocks.
+pub(crate) fn end_all(within: Duration, is_meant: impl Fn(Pid) -> bool, mut strike: impl FnMut()) {
+    let begun = Instant::now();
+    loop {
+        strike();
+        let mut alive = procfs::pids();
+        alive.retain(|pid| is_meant(*pid) && procfs::stat(*pid).is_some_and(|it| !it.is_dead()));
+        if alive.is_empty() || begun.elapsed() > within {
+            return;
+        }
+        for pid in &alive {
+            let _ = kill(*pid, Signal::SIGKILL);
+        }
+        wait(&alive);
+    }
+}
+
+/// Waits until all of these are dead, reaped or not, or it is time to look again.
+pub(crate) fn wait(pids: &[Pid]) {
+    let begun = Instant::now();
+    let mut handles = 0;
+    for pid in pids {
+        let handle = match kernel::open_process(*pid) {
+            Ok(handle) => handle,
+            // Dead and reaped.
+            Err(nix::errno::Errno::ESRCH) => {
+                handles += 1;
+                continue;
+            }
+            Err(_) => continue,
+        };
+        handles += 1;
+        let left = RELOOK.saturating_sub(begun.elapsed());
+        let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
+        // Readable once it is dead. An interrupted wait is only a shorter one.
+        let _ = poll(
+            &mut [PollFd::new(handle.as_fd(), PollFlags::POLLIN)],
+            timeout,
+        );
+    }
+    if handles == 0 {
+        thread::sleep(TICK);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn it_ends_with_the_death_or_to_look_again() {
+        let mut child = Command::new("sleep").arg("1000").spawn().unwrap();
+        let pid = Pid::from_raw(child.id().cast_signed());
+        wait(&[pid]);
+        assert!(procfs::stat(pid).is_some_and(|stat| !stat.is_dead()));
+        child.kill().unwrap();
+        while procfs::stat(pid).is_some_and(|stat| !stat.is_dead()) {
+            wait(&[pid]);
+        }
+        child.wait().unwrap();
+        wait(&[pid]);
+    }
+}

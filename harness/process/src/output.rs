@@ -1,0 +1,164 @@
+//! The log files of a process. Secrets are masked before they are written.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rehearsal_core::private_dir::create_output_dir;
+use rehearsal_core::redact::redactor;
+
+use super::capture::{LogWriter, RawOutput, flush_log, lock};
+
+/// How much of a log's end is searched for its last lines.
+const TAIL: u64 = 16 * 1024;
+/// Between two looks at a log that is waited on. Telling of changes (inotify) would
+/// take one of the user's few instances per wait.
+const TICK: Duration = Duration::from_millis(5);
+
+/// Where one incarnation's output goes.
+#[derive(Clone, Debug)]
+pub struct Logs {
+    /// Standard output.
+    pub stdout: PathBuf,
+    /// Standard error; may be the same file.
+    pub stderr: PathBuf,
+    raw_stdout: Option<RawOutput>,
+}
+
+impl Logs {
+    /// Both into one file.
+    pub fn together(path: impl Into<PathBuf>) -> Self {
+        let stdout = path.into();
+        Self {
+            stderr: stdout.clone(),
+            stdout,
+            raw_stdout: None,
+        }
+    }
+
+    /// Logs `<base>.out` and `<base>.err` for a command whose output is its result.
+    pub fn capturing(base: &Path) -> Self {
+        Self {
+            stdout: base.with_extension("out"),
+            stderr: base.with_extension("err"),
+            raw_stdout: Some(RawOutput::default()),
+        }
+    }
+
+    /// The unmasked standard output so far. Empty unless created by [`Logs::capturing`].
+    pub fn captured(&self) -> Vec<u8> {
+        flush_log(&self.stdout);
+        let raw = self.raw_stdout.as_ref();
+        raw.map(|raw| lock(raw).clone()).unwrap_or_default()
+    }
+
+    /// The files, each once.
+    pub fn paths(&self) -> impl Iterator<Item = &Path> {
+        let other = (self.stderr != self.stdout).then_some(self.stderr.as_path());
+        std::iter::once(self.stdout.as_path()).chain(other)
+    }
+
+    pub(crate) fn open(&self) -> Result<(LogWriter, LogWriter), (PathBuf, io::Error)> {
+        let open = |path: &Path| {
+            if let Some(parent) = path.parent() {
+                create_output_dir(parent)?;
+            }
+            OpenOptions::new().create(true).append(true).open(path)
+        };
+        let open = |path: &Path| open(path).map_err(|error| (path.to_owned(), error));
+        Ok((
+            LogWriter::new(open(&self.stdout)?, self.raw_stdout.clone()),
+            LogWriter::new(open(&self.stderr)?, None),
+        ))
+    }
+
+    /// The last `count` lines of either file, standard output's first.
+    pub fn last_lines(&self, count: usize) -> Vec<String> {
+        self.paths()
+            .flat_map(|path| last_lines(path, count).unwrap_or_default())
+            .collect()
+    }
+
+    /// Resolves with the first whole line, in either file, that contains `text`.
+    ///
+    /// # Errors
+    /// When a log cannot be read.
+    pub async fn line_containing(&self, text: &str) -> io::Result<String> {
+        let text = &*redactor().text(text);
+        if self.stdout == self.stderr {
+            return line_containing(&self.stdout, text).await;
+        }
+        tokio::select! {
+            line = line_containing(&self.stdout, text) => line,
+            line = line_containing(&self.stderr, text) => line,
+        }
+    }
+}
+
+fn last_lines(path: &Path, count: usize) -> io::Result<Vec<String>> {
+    flush_log(path);
+    let mut file = File::open(path)?;
+    let length = file.metadata()?.len();
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL)))?;
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let lines: Vec<&str> = text.lines().collect();
+    Ok(lines[lines.len().saturating_sub(count)..]
+        .iter()
+        .map(|line| (*line).to_owned())
+        .collect())
+}
+
+async fn line_containing(path: &Path, text: &str) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    let mut unfinished = Vec::new();
+    loop {
+        file.read_to_end(&mut unfinished)?;
+        while let Some(end) = unfinished.iter().position(|byte| *byte == b'\n') {
+            let line: Vec<u8> = unfinished.drain(..=end).collect();
+            let line = String::from_utf8_lossy(&line[..end]);
+            if line.contains(text) {
+                return Ok(line.trim_end_matches('\r').to_owned());
+            }
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_line_counts_once_it_is_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let logs = Logs::together(directory.path().join("log"));
+        let (mut file, _) = logs.open().unwrap();
+        file.write_all(b"nothing\nserver is rea").unwrap();
+        let waiting = tokio::spawn({
+            let logs = logs.clone();
+            async move { logs.line_containing("is ready").await.unwrap() }
+        });
+        tokio::task::yield_now().await;
+        file.write_all(b"dy now").unwrap();
+        tokio::task::yield_now().await;
+        assert!(!waiting.is_finished());
+        file.write_all(b"\n").unwrap();
+        assert_eq!(waiting.await.unwrap(), "server is ready now");
+    }
+
+    #[test]
+    fn the_last_lines_are_the_last() {
+        let directory = tempfile::tempdir().unwrap();
+        let logs = Logs::together(directory.path().join("log"));
+        let (mut file, _) = logs.open().unwrap();
+        file.write_all("a line that is long enough\n".repeat(2000).as_bytes())
+            .unwrap();
+        file.write_all(b"one\ntwo").unwrap();
+        assert_eq!(logs.last_lines(2), ["one", "two"]);
+    }
+}

@@ -1,0 +1,48 @@
+//! The driver `processes`: processes of this machine, each in its own group.
+
+mod launch;
+pub(crate) mod mark;
+pub(crate) mod spawn;
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use rehearsal_core::driver::Room;
+
+use super::{
+    Child, Driver, Opened, Opening, Placement, Port, Registry, Start, StartError, free_port,
+};
+
+/// This machine: the driver, and each of its placements.
+#[derive(Clone, Debug)]
+struct Host(Registry);
+
+pub(crate) fn open(opening: Opening<'_>) -> Opened<'_> {
+    Box::pin(async move { Ok(Arc::new(Host(opening.registry.clone())) as _) })
+}
+
+impl Driver for Host {
+    fn near_side(&self) -> IpAddr {
+        Ipv4Addr::LOCALHOST.into()
+    }
+
+    fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>> {
+        Box::pin(async { Ok(Arc::new(self.clone()) as _) })
+    }
+}
+
+impl Placement for Host {
+    fn start<'a>(&'a self, start: Start, _: &'a Room) -> BoxFuture<'a, Result<Child, StartError>> {
+        Box::pin(Child::start(start, &self.0))
+    }
+
+    fn port(&self) -> io::Result<Port> {
+        let free = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
+        Ok(Port {
+            listen: free,
+            reached: free,
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! Where a process listens and which connections it holds, read from `/proc`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use nix::unistd::{Pid, Uid};
+
+use super::procfs;
+
+/// `TCP_LISTEN` of the kernel.
+const LISTENS: &str = "0A";
+
+/// A TCP connection as its client sees it: its own address, then its peer's.
+pub type Ends = (SocketAddr, SocketAddr);
+
+/// A line of the kernel's table of sockets.
+struct Socket {
+    ends: Ends,
+    listens: bool,
+    owner: u32,
+    inode: u64,
+}
+
+/// The addresses on which a process or its offspring takes TCP connections.
+pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
+    let own: BTreeSet<u64> = procfs::tree(root).into_iter().flat_map(held_by).collect();
+    table(root)
+        .filter(|socket| socket.listens && own.contains(&socket.inode))
+        .map(|socket| socket.ends.0)
+        .collect()
+}
+
+/// The connections in the network namespace of a process, each with its inode.
+pub(crate) fn connections(pid: Pid) -> BTreeMap<Ends, u64> {
+    // The kernel gives its table out in pieces, and may skip a line if it changes in between.
+    table(pid)
+        .chain(table(pid))
+        .filter(|socket| !socket.listens && socket.inode != 0)
+        .map(|socket| ((plain(socket.ends.0), plain(socket.ends.1)), socket.inode))
+        .collect()
+}
+
+/// Whether a client belongs to the current user, to a descendant of this process, or to a
+/// container. Blocks.
+pub fn is_trusted(client: Ends) -> bool {
+    // An address that cannot be bound here is in the network namespace of a container.
+    let bound = UdpSocket::bind((client.0.ip(), 0));
+    if bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable) {
+        return true;
+    }
+    let this = Pid::this();
+    // The kernel may skip a line of its table. A closed socket has no inode and no owner.
+    let mut sockets = (0..3).flat_map(|_| table(this));
+    let found = sockets.find(|it| it.inode != 0 && (plain(it.ends.0), plain(it.ends.1)) == client);
+    found.is_some_and(|socket| {
+        let holds = |pid| held_by(pid).contains(&socket.inode);
+        socket.owner == Uid::effective().as_raw() || procfs::tree(this).into_iter().any(holds)
+    })
+}
+
+/// Applies [`is_trusted`] to a connection that was accepted at `local`, without blocking.
+pub(crate) async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAddr) -> bool {
+    let Ok(peer) = peer else { return false };
+    let trusted = tokio::task::spawn_blocking(move || is_trusted((peer, local)));
+    trusted.await.unwrap_or(false)
+}
+
+/// An IPv6 socket may carry IPv4.
+fn plain(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+/// The inodes of the sockets that a process has open.
+pub(crate) fn held_by(pid: Pid) -> BTreeSet<u64> {
+    let open = fs::read_dir(format!("/proc/{pid}/fd"))
+        .into_iter()
+        .flatten();
+    open.filter_map(|entry| {
+        let target = fs::read_link(entry.ok()?.path()).ok()?;
+        let inode = target.to_str()?.strip_prefix("socket:[")?;
+        inode.strip_suffix(']')?.parse().ok()
+    })
+    .collect()
+}
+
+/// The TCP sockets in the network namespace of a process.
+fn table(pid: Pid) -> impl Iterator<Item = Socket> {
+    ["tcp", "tcp6"].into_iter().flat_map(move |table| {
+        let text = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
+        text.lines().skip(1).filter_map(socket).collect::<Vec<_>>()
+    })
+}
+
+fn socket(line: &str) -> Option<Socket> {
+    let address = |text: &str| {
+        let (ip, port) = text.split_once(':')?;
+        let port = u16::from_str_radix(port, 16).ok()?;
+        Some(SocketAddr::new(ip_of(ip)?, port))
+    };
+    let mut fields = line.split_whitespace().skip(1);
+    Some(Socket {
+        ends: (address(fields.next()?)?, address(fields.next()?)?),
+        listens: fields.next()? == LISTENS,
+        owner: fields.nth(3)?.parse().ok()?,
+        inode: fields.nth(1)?.parse().ok()?,
+    })
+}
+
+/// The kernel writes each word of an address in the byte order of the machine.
+fn ip_of(text: &str) -> Option<IpAddr> {
+    let word = |at: usize| u32::from_str_radix(text.get(at..at + 8)?, 16).ok();
+    if text.len() == 8 {
+        return Some(IpAddr::V4(Ipv4Addr::from(word(0)?.to_ne_bytes())));
+    }
+    let mut bytes = [0; 16];
+    for (part, at) in bytes.chunks_exact_mut(4).zip([0, 8, 16, 24]) {
+        part.copy_from_slice(&word(at)?.to_ne_bytes());
+    }
+    Some(IpAddr::V6(Ipv6Addr::from(bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_process_is_found_to_listen_where_it_does() {
+        let four = TcpListener::bind("127.0.0.1:0").unwrap();
+        let found = listening(Pid::this());
+        assert!(found.contains(&four.local_addr().unwrap()), "{found:?}");
+        if let Ok(six) = TcpListener::bind("[::1]:0") {
+            let found = listening(Pid::this());
+            assert!(found.contains(&six.local_addr().unwrap()), "{found:?}");
+        }
+    }
+}

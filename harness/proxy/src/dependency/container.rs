@@ -1,0 +1,176 @@
+//! Servers in containers.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::error::ProvideError;
+use super::provider::Site;
+use super::server::{Login, ManagedServer};
+
+/// What the container of a dependency is started with, beyond what the manifest says.
+#[derive(Default)]
+pub struct ContainerSpec {
+    /// The image, if the manifest names none.
+    pub image: OwnImage,
+    /// Arguments for the image's entry point.
+    pub arguments: Vec<String>,
+    /// Files to copy into the container before it starts, as path and content.
+    pub files: Vec<(String, String)>,
+    pub variables: Vec<(String, String)>,
+    /// The account that these variables make.
+    pub login: Login,
+}
+
+/// The images of servers that the harness builds.
+#[derive(Default)]
+pub enum OwnImage {
+    #[default]
+    None,
+    Postgres,
+    /// The embedded queue, served by this program.
+    Queue(PathBuf),
+}
+
+/// Starts the container of a dependency that the manifest provides in one.
+#[cfg(feature = "containers")]
+pub async fn start(
+    site: &Site<'_>,
+    spec: ContainerSpec,
+) -> Result<Arc<dyn ManagedServer>, ProvideError> {
+    let engine = site.means.engine.as_ref();
+    let engine = engine.expect("a run with containers has an engine");
+    Ok(Arc::new(
+        server::Contained::start(engine, site, spec).await?,
+    ))
+}
+
+#[cfg(not(feature = "containers"))]
+pub(super) async fn start(
+    _: &Site<'_>,
+    _: ContainerSpec,
+) -> Result<Arc<dyn ManagedServer>, ProvideError> {
+    Err(rehearsal_process::container::EngineError.into())
+}
+
+#[cfg(feature = "containers")]
+mod server {
+    use std::net::SocketAddr;
+
+    use futures::future::BoxFuture;
+    use nix::unistd::Pid;
+
+    use super::{ContainerSpec, OwnImage};
+    use crate::dependency::provider::Site;
+    use crate::dependency::server::{CONTAINER_START, Login, ManagedServer, Server, VisitorLog};
+    use rehearsal_manifest::Provide;
+    use rehearsal_process::Logs;
+    use rehearsal_process::container::{
+        ContainerOptions, DependencyContainer, Engine, EngineError, Image,
+    };
+
+    pub(super) struct Contained {
+        container: DependencyContainer,
+        login: Login,
+    }
+
+    impl Contained {
+        pub(super) async fn start(
+            engine: &Engine,
+            site: &Site<'_>,
+            spec: ContainerSpec,
+        ) -> Result<Self, EngineError> {
+            let Provide::Container {
+                image,
+                port,
+                environment,
+            } = site.provide()
+            else {
+                unreachable!("only what is provided in a container is started in one");
+            };
+            let image = match (image, spec.image) {
+                (Some(name), _) => Image::Named(name.clone()),
+                (None, OwnImage::None) => Image::Process,
+                (None, OwnImage::Postgres) => Image::Postgres,
+                (None, OwnImage::Queue(program)) => Image::queue(&program),
+            };
+            let log = format!("{}-{}.log", site.name, site.label());
+            let options = ContainerOptions {
+                name: site.label(),
+                image,
+                port: *port,
+                environment: environment
+                    .clone()
+                    .into_iter()
+                    .chain(spec.variables)
+                    .collect(),
+                arguments: spec.arguments,
+                files: spec.files,
+                logs: Logs::together(site.means.logs.join(log)),
+            };
+            let started = DependencyContainer::start(engine, options, CONTAINER_START, &*site.tell);
+            Ok(Self {
+                container: started.await?,
+                login: spec.login,
+            })
+        }
+    }
+
+    impl Server for Contained {
+        fn address(&self) -> SocketAddr {
+            self.container.address()
+        }
+
+        fn login(&self) -> Login {
+            self.login.clone()
+        }
+
+        fn visitor_log(&self) -> VisitorLog {
+            VisitorLog::Relayed(self.container.logs().clone())
+        }
+
+        fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+            Box::pin(async {
+                self.container.remove().await;
+                Ok(())
+            })
+        }
+    }
+
+    impl ManagedServer for Contained {
+        fn title(&self) -> &'static str {
+            "the server in its container"
+        }
+
+        /// None: the engine freezes and thaws them.
+        fn processes(&self) -> Vec<Pid> {
+            Vec::new()
+        }
+
+        fn freeze(&self) -> BoxFuture<'_, Result<String, String>> {
+            Box::pin(async {
+                let paused = self.container.pause().await;
+                paused.map_err(|error| error.to_string())?;
+                Ok("the container stands still".to_owned())
+            })
+        }
+
+        fn thaw(&self) {
+            self.container.unpause();
+        }
+
+        fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
+            Box::pin(async {
+                let killed = self.container.kill().await;
+                killed.map_err(|error| error.to_string())?;
+                Ok("the server was killed in its container".to_owned())
+            })
+        }
+
+        fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
+            Box::pin(async {
+                let restarted = self.container.restart(CONTAINER_START).await;
+                restarted.map_err(|error| error.to_string())
+            })
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Servers that the harness neither starts nor ends: somebody else's, and processes of the
+//! system.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::url::decode;
+use rehearsal_manifest::protocol;
+
+use super::error::ProvideError;
+use super::server::{Login, Server};
+
+pub struct External {
+    address: SocketAddr,
+    login: Login,
+}
+
+impl External {
+    pub fn at(address: SocketAddr) -> Self {
+        let login = Login::default();
+        Self { address, login }
+    }
+
+    /// One that is logged in to as its URL says.
+    pub fn of_url(address: SocketAddr, url: &str) -> Self {
+        let given = |part: &&str| !part.is_empty();
+        let login = reqwest::Url::parse(url).map(|url| Login {
+            user: Some(url.username()).filter(given).map(decode),
+            password: url.password().filter(given).map(decode),
+            path: Some(url.path().trim_start_matches('/'))
+                .filter(given)
+                .map(str::to_owned),
+        });
+        let login = login.unwrap_or_default();
+        Self { address, login }
+    }
+}
+
+impl Server for External {
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn login(&self) -> Login {
+        self.login.clone()
+    }
+}
+
+pub fn address_of(dependency: &DependencyName, url: &str) -> Result<SocketAddr, ProvideError> {
+    let failed = |reason: String| {
+        let mut shown = url.to_owned();
+        if let Ok(mut parsed) = reqwest::Url::parse(url) {
+            let _ = parsed.set_password(None);
+            shown = parsed.to_string();
+        }
+        ProvideError::Address {
+            dependency: dependency.clone(),
+            url: shown,
+            reason,
+        }
+    };
+    let parsed = reqwest::Url::parse(url).map_err(|error| failed(error.to_string()))?;
+    let host = parsed.host_str().unwrap_or_default();
+    let default = protocol::all()
+        .flat_map(|protocol| protocol.grammar().default_ports)
+        .find(|(scheme, _)| *scheme == parsed.scheme())
+        .map_or(80, |(_, port)| *port);
+    let port = parsed.port_or_known_default().unwrap_or(default);
+    (host, port)
+        .to_socket_addrs()
+        .map_err(|error| failed(error.to_string()))?
+        .find(SocketAddr::is_ipv4)
+        .ok_or_else(|| failed("it has no IPv4 address".to_owned()))
+}

@@ -1,0 +1,228 @@
+//! The headers of a message, with their names as written, in their order.
+
+use std::fmt;
+use std::ops::{Deref, Range};
+use std::sync::OnceLock;
+
+const COLON: &[u8] = b": ";
+const LINE_END: &[u8] = b"\r\n";
+
+/// Headers that never pass from one connection to the other.
+const HOP_BY_HOP: [&str; 10] = [
+    "connection",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "http2-settings",
+    "expect",
+    "content-length",
+];
+
+/// All stand in one buffer, as they are written to a wire: a message costs two allocations, not
+/// two a header.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Headers {
+    text: Vec<u8>,
+    places: Vec<(Range<usize>, Range<usize>)>,
+    /// The marks of all names that were added: most that are asked for are not there.
+    marks: u64,
+}
+
+/// One bit, the same for a name in any case.
+fn mark(name: &str) -> u64 {
+    let first = name.bytes().next().unwrap_or_default().to_ascii_lowercase();
+    1 << ((name.len() + 5 * usize::from(first)) % 64)
+}
+
+impl Headers {
+    /// Those of a head that is `length` bytes long.
+    pub(super) fn parsed(parsed: &[httparse::Header<'_>], length: usize) -> Self {
+        let mut headers = Self {
+            text: Vec::with_capacity(length),
+            places: Vec::with_capacity(parsed.len()),
+            marks: 0,
+        };
+        for header in parsed {
+            headers.push(header.name, header.value);
+        }
+        headers
+    }
+
+    pub(super) fn from_recorded(recorded: &[(String, String)]) -> Self {
+        let mut headers = Self::default();
+        for (name, value) in recorded {
+            headers.push(name, value);
+        }
+        headers
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let places = self.places.iter().cloned();
+        places.map(|(name, value)| (&self.text[name], &self.text[value]))
+    }
+
+    fn may_have(&self, name: &str) -> bool {
+        self.marks & mark(name) != 0
+    }
+
+    /// The values under a name, of any case.
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+        let places: &[_] = if self.may_have(name) {
+            &self.places
+        } else {
+            &[]
+        };
+        places
+            .iter()
+            .filter(move |(known, _)| {
+                self.text[known.clone()].eq_ignore_ascii_case(name.as_bytes())
+            })
+            .map(|(_, value)| &self.text[value.clone()])
+    }
+
+    /// The first value under a name, if it is text.
+    pub fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        self.all(name)
+            .next()
+            .and_then(|value| std::str::from_utf8(value).ok())
+    }
+
+    /// The comma-separated words under a name.
+    pub fn words<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+        self.all(name)
+            .flat_map(|value| value.split(|&byte| byte == b','))
+            .map(<[u8]>::trim_ascii)
+            .filter(|word| !word.is_empty())
+    }
+
+    /// Whether a word stands under a name, both of any case.
+    pub(super) fn says(&self, name: &str, word: impl AsRef<[u8]>) -> bool {
+        let is_it = |said: &[u8]| said.eq_ignore_ascii_case(word.as_ref());
+        self.may_have(name) && self.words(name).any(is_it)
+    }
+
+    /// Takes all under a name out.
+    pub fn remove(&mut self, name: &str) {
+        let Self { text, places, .. } = self;
+        places.retain(|(known, _)| !text[known.clone()].eq_ignore_ascii_case(name.as_bytes()));
+    }
+
+    /// Adds one.
+    pub fn push(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        let start = self.text.len();
+        let colon = start + name.len();
+        write_header(&mut self.text, name, value.as_ref());
+        let value = colon + COLON.len()..self.text.len() - LINE_END.len();
+        self.places.push((start..colon, value));
+        self.marks |= mark(name);
+    }
+
+    /// As calls record them.
+    pub fn recorded(&self) -> Vec<(String, String)> {
+        let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+            Ok(text) => text.to_owned(),
+            Err(_) => String::from_utf8_lossy(bytes).into_owned(),
+        };
+        let recorded = |(name, value)| {
+            let mut name = text(name);
+            name.make_ascii_lowercase();
+            (name, text(value))
+        };
+        self.iter().map(recorded).collect()
+    }
+
+    /// Writes all that may pass on to the other connection.
+    pub(super) fn write_end_to_end(&self, wire: &mut Vec<u8>) {
+        let named: Vec<&[u8]> = self.words("connection").collect();
+        // Lines that follow each other are copied at once.
+        let mut lines = 0..0;
+        for (name, value) in &self.places {
+            let is = |other: &[u8]| other.eq_ignore_ascii_case(&self.text[name.clone()]);
+            if HOP_BY_HOP.iter().any(|it| is(it.as_bytes())) || named.iter().any(|it| is(it)) {
+                continue;
+            }
+            if name.start != lines.end {
+                wire.extend_from_slice(&self.text[lines.clone()]);
+                lines.start = name.start;
+            }
+            lines.end = value.end + LINE_END.len();
+        }
+        wire.extend_from_slice(&self.text[lines]);
+    }
+}
+
+/// The headers of a call or of its reply: names in lower case and values, in the order sent.
+/// Those of most calls nobody reads, so they become texts only when somebody does.
+#[derive(Clone, Default)]
+pub struct HeaderList {
+    sent: Headers,
+    texts: OnceLock<Vec<(String, String)>>,
+}
+
+impl HeaderList {
+    pub(super) fn of(sent: &Headers) -> Self {
+        Self {
+            sent: sent.clone(),
+            texts: OnceLock::new(),
+        }
+    }
+}
+
+impl From<Vec<(String, String)>> for HeaderList {
+    fn from(texts: Vec<(String, String)>) -> Self {
+        Self {
+            sent: Headers::default(),
+            texts: texts.into(),
+        }
+    }
+}
+
+impl Deref for HeaderList {
+    type Target = [(String, String)];
+
+    fn deref(&self) -> &Self::Target {
+        self.texts.get_or_init(|| self.sent.recorded())
+    }
+}
+
+impl fmt::Debug for HeaderList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
+    }
+}
+
+pub(super) fn write_header(wire: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
+    wire.extend_from_slice(name.as_ref());
+    wire.extend_from_slice(COLON);
+    wire.extend_from_slice(value);
+    wire.extend_from_slice(LINE_END);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_taken_out_is_neither_found_nor_written_nor_recorded() {
+        let mut headers = Headers::default();
+        for (name, value) in [("Host", "a"), ("X-A", ""), ("x-b", "1, 2"), ("X-Gone", "3")] {
+            headers.push(name, value);
+        }
+        headers.remove("host");
+        headers.remove("x-gone");
+        headers.push("HOST", "b");
+        assert_eq!(headers.get("host"), Some("b"));
+        assert_eq!(headers.get("x-a"), Some(""));
+        assert_eq!(headers.get("x-gone"), None);
+        assert!(headers.says("X-B", "2"));
+        let mut wire = Vec::new();
+        headers.write_end_to_end(&mut wire);
+        assert_eq!(wire, b"X-A: \r\nx-b: 1, 2\r\nHOST: b\r\n");
+        let recorded = [("x-a", ""), ("x-b", "1, 2"), ("host", "b")];
+        let recorded = recorded.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(*HeaderList::of(&headers), recorded);
+    }
+}

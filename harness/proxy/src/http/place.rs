@@ -1,0 +1,85 @@
+//! What a request holds at a place of the manifest.
+
+use rehearsal_core::url::match_path;
+use rehearsal_manifest::Place;
+use rehearsal_manifest::lookup::decoding;
+
+use super::HttpRequest;
+
+/// The first header with this name (in lower case, as calls record them).
+pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    headers
+        .iter()
+        .find(|(known, _)| known == name)
+        .map(|(_, value)| value.as_str())
+}
+
+/// What an HTTP request holds at a place; a list holds several values.
+///
+/// A [`Place::Path`] is either a pattern of its own (`/files/{job}`), which then names
+/// one segment, or the name of a segment (`message`) in the first of `patterns` that
+/// takes the request's path and names it: the routes of the dependency, say.
+pub fn lookup<'a>(
+    place: &Place,
+    request: &HttpRequest,
+    patterns: impl IntoIterator<Item = &'a str>,
+) -> Vec<String> {
+    match place {
+        Place::Body(pipeline) => decoding::read(&request.body, pipeline),
+        Place::Header(name, pipeline) => lookup_header(&request.headers, name)
+            .map(|value| decoding::read_text(value, pipeline))
+            .unwrap_or_default(),
+        Place::Attribute(..) | Place::Key(_) => Vec::new(),
+        Place::Path(pattern) if pattern.starts_with('/') => {
+            let captures = match_path(pattern, &request.path);
+            let named = captures
+                .as_ref()
+                .and_then(|captures| captures.get("job").or_else(|| captures.get("message")));
+            named.map(str::to_owned).into_iter().collect()
+        }
+        Place::Path(name) => patterns
+            .into_iter()
+            .filter_map(|pattern| match_path(pattern, &request.path))
+            .find_map(|captures| captures.get(name).map(str::to_owned))
+            .into_iter()
+            .collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use rehearsal_manifest::{PathStep, Pipeline, Reading};
+
+    fn member(name: &str) -> PathStep {
+        PathStep::Member(name.to_owned())
+    }
+
+    fn request(path: &str) -> HttpRequest {
+        HttpRequest {
+            method: "GET".to_owned(),
+            path: path.to_owned(),
+            query: None,
+            headers: vec![("x-job".to_owned(), "7".to_owned())].into(),
+            body: Bytes::from_static(br#"{"job":{"ids":["a",12]}}"#),
+            is_cut: false,
+        }
+    }
+
+    #[test]
+    fn every_kind_of_place_is_found_in_a_request() {
+        let request = request("/files/M3");
+        let find = |place| lookup(&place, &request, ["/other/{message}", "/files/{message}"]);
+        let path = vec![member("job"), member("ids"), PathStep::Element(0)];
+        let body = Pipeline(vec![Reading::Select(path)]);
+        let header = |name: &str| Place::Header(name.to_owned(), Pipeline::default());
+        assert_eq!(find(Place::Body(body)), ["a"]);
+        assert_eq!(find(header("x-job")), ["7"]);
+        assert!(find(header("x-other")).is_empty());
+        assert_eq!(find(Place::Path("/files/{job}".to_owned())), ["M3"]);
+        assert_eq!(find(Place::Path("message".to_owned())), ["M3"]);
+        assert!(find(Place::Path("job".to_owned())).is_empty());
+    }
+}

@@ -1,0 +1,37 @@
+//! TLS on both sides of a tap.
+//!
+//! ```text
+//! process ── TLS, trusting the run's Authority ──▶ tap ── TLS, verified ──▶ Remote
+//! ```
+//!
+//! The two sides are independent. Protocols read and write a [`Stream`], encrypted or not.
+
+mod authority;
+mod remote;
+mod session;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod verifier;
+
+use std::sync::Arc;
+
+pub use self::authority::Authority;
+pub use self::remote::Remote;
+pub(crate) use self::session::is_refusal;
+pub use self::stream::Stream;
+pub(crate) use self::stream::{ReadHalf, WriteHalf};
+pub use rehearsal_manifest::Verification;
+
+/// Which sides of a tap speak TLS. By default neither does.
+#[derive(Clone, Default)]
+pub struct Tls {
+    /// Serves the clients that ask for TLS.
+    pub authority: Option<Arc<Authority>>,
+    /// The dependency, if it is reached over TLS.
+    pub remote: Option<Arc<Remote>>,
+}
+
+fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}

@@ -1,0 +1,250 @@
+//! A connection that may be encrypted.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::{Buf, BytesMut};
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, recv};
+use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+use super::session::{RECORD, Session};
+
+/// The content type of the record that begins a handshake.
+const HANDSHAKE: u8 = 0x16;
+
+/// A connection, in the clear or under TLS. One read and one write may be under way at once.
+#[derive(Debug)]
+pub struct Stream {
+    socket: TcpStream,
+    session: Option<Session>,
+}
+
+impl From<TcpStream> for Stream {
+    fn from(socket: TcpStream) -> Self {
+        Self {
+            socket,
+            session: None,
+        }
+    }
+}
+
+impl Stream {
+    pub(super) async fn encrypt(&mut self, connection: rustls::Connection) -> io::Result<()> {
+        self.session = Some(Session::handshake(connection, &self.socket).await?);
+        Ok(())
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// Waits for the peer's first byte, and tells whether it begins a TLS handshake.
+    pub(crate) async fn begins_handshake(&self) -> bool {
+        let mut first = [0];
+        self.socket.peek(&mut first).await.is_ok() && first == [HANDSHAKE]
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.peer_addr()
+    }
+
+    /// Turns the close that follows into a reset.
+    pub fn set_zero_linger(&self) -> io::Result<()> {
+        self.socket.set_zero_linger()
+    }
+
+    /// Reads what is there, and waits if nothing is. Zero at the end of the stream.
+    /// Dropping the future loses nothing.
+    ///
+    /// # Errors
+    /// When the connection is lost.
+    pub async fn read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
+        if let Some(session) = &self.session {
+            let mut take = |plain: &[u8]| buffer.extend_from_slice(plain);
+            return poll_fn(|cx| session.poll_read(cx, &self.socket, RECORD, &mut take)).await;
+        }
+        loop {
+            self.socket.readable().await?;
+            buffer.reserve(Self::READ);
+            match read_plain(&self.socket, buffer) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                read => return read,
+            }
+        }
+    }
+
+    /// Room that is made for one read.
+    pub(crate) const READ: usize = 32 * 1024;
+
+    /// Writes all of `bytes`. Nothing is sent after the future was dropped.
+    ///
+    /// # Errors
+    /// When the connection is lost.
+    pub async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
+        match &self.session {
+            Some(session) => session.write(&self.socket, &mut bytes).await,
+            None => write_plain(&self.socket, bytes).await,
+        }
+    }
+
+    /// Writes all of `plain`, behind what an earlier call left in `unsent`. Dropping the future
+    /// loses nothing, so this is not for writes through a gate.
+    pub async fn write_buffered(
+        &self,
+        plain: &mut BytesMut,
+        unsent: &mut BytesMut,
+    ) -> io::Result<()> {
+        match &self.session {
+            Some(session) => session.seal(plain, unsent)?,
+            None => unsent.extend_from_slice(plain),
+        }
+        plain.clear();
+        while !unsent.is_empty() {
+            match self.socket.try_write(unsent) {
+                Ok(count) => unsent.advance(count),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    self.socket.writable().await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells the peer that nothing more comes.
+    pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
+        if let Some(session) = &self.session {
+            session.finish(&self.socket);
+        }
+        self.socket.shutdown().await
+    }
+
+    pub(crate) fn into_split(self) -> (ReadHalf, WriteHalf) {
+        let (reading, writing) = self.socket.into_split();
+        let reader = ReadHalf {
+            half: reading,
+            session: self.session.clone(),
+        };
+        let writer = WriteHalf {
+            half: writing,
+            session: self.session,
+        };
+        (reader, writer)
+    }
+}
+
+pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match socket.try_write(bytes) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(count) => bytes = &bytes[count..],
+            Err(error) if error.kind() == ErrorKind::WouldBlock => socket.writable().await?,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// A read that leaves room has emptied the socket: the next one waits for the runtime's word,
+/// and spares a system call that would find nothing.
+fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
+    let room = buffer.capacity() - buffer.len();
+    let mut short = None;
+    let read = socket.try_io(Interest::READABLE, || {
+        match socket.try_read_buf(buffer)? {
+            count if (1..room).contains(&count) => {
+                short = Some(count);
+                Err(ErrorKind::WouldBlock.into())
+            }
+            count => Ok(count),
+        }
+    });
+    short.map_or(read, Ok)
+}
+
+/// The reading half of a [`Stream`].
+pub(crate) struct ReadHalf {
+    half: OwnedReadHalf,
+    session: Option<Session>,
+}
+
+impl ReadHalf {
+    /// Whether the peer has neither sent data nor ended the connection. Asks the socket itself:
+    /// the runtime may not know yet.
+    pub(crate) fn is_idle(&self) -> bool {
+        let socket = self.half.as_ref();
+        if let Some(session) = &self.session {
+            return session.is_idle(socket);
+        }
+        let look = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
+        recv(socket.as_raw_fd(), &mut [0], look) == Err(Errno::EAGAIN)
+    }
+}
+
+impl AsyncRead for ReadHalf {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Self { half, session } = self.get_mut();
+        let Some(session) = session else {
+            return Pin::new(half).poll_read(cx, into);
+        };
+        let most = into.remaining();
+        let read = session.poll_read(cx, half.as_ref(), most, |plain| into.put_slice(plain));
+        read.map_ok(|_| ())
+    }
+}
+
+/// The writing half of a [`Stream`].
+pub(crate) struct WriteHalf {
+    half: OwnedWriteHalf,
+    session: Option<Session>,
+}
+
+impl WriteHalf {
+    /// Writes all of `bytes`. If the future is dropped, what remains in it never arrives.
+    pub(crate) async fn write_all_buf(&mut self, bytes: &mut impl Buf) -> io::Result<()> {
+        match &self.session {
+            Some(session) => session.write(self.half.as_ref(), bytes).await,
+            // One piece goes by `send`, which spares it the checks that `writev` makes for files.
+            None if bytes.chunk().len() == bytes.remaining() => {
+                while bytes.has_remaining() {
+                    match self.half.write(bytes.chunk()).await? {
+                        0 => return Err(ErrorKind::WriteZero.into()),
+                        count => bytes.advance(count),
+                    }
+                }
+                Ok(())
+            }
+            None => self.half.write_all_buf(bytes).await,
+        }
+    }
+
+    /// Tells the peer that nothing more comes.
+    pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
+        if let Some(session) = &self.session {
+            session.finish(self.half.as_ref());
+        }
+        self.half.shutdown().await
+    }
+
+    /// Resets the connection as soon as the other half is dropped too.
+    pub(crate) fn reset(self) {
+        let _ = self.half.as_ref().set_zero_linger();
+        // Dropping this half in the usual way would send a FIN first.
+        self.half.forget();
+    }
+}

@@ -1,0 +1,278 @@
+//! A Redis server that the harness starts. It keeps what it acknowledged across a kill.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use nix::unistd::Pid;
+use rehearsal_core::redact::redactor;
+use rehearsal_process::readiness;
+use rehearsal_process::readiness::NotReady;
+use rehearsal_process::{
+    Child, Logs, Registry, RegistryError, Start, StartError, Variables, free_port,
+};
+use rehearsal_proxy::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
+
+/// Programs that serve, the preferred first.
+const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
+/// Where distributions keep them, also where `PATH` does not lead there.
+const PLACES: [&str; 4] = [
+    "/usr/bin",
+    "/usr/sbin",
+    "/usr/local/bin",
+    "/opt/homebrew/bin",
+];
+const CONFIG: &str = "redis.conf";
+pub(super) const CONTAINER_CONFIG: &str = "/rehearse-redis.conf";
+/// How long it may take to start, with what it kept.
+const START: Duration = Duration::from_secs(30);
+/// What it says once it serves.
+const SERVES: &str = "eady to accept connections";
+/// What it says of each connection.
+const ACCEPTED: &str = "Accepted ";
+
+/// No server of the harness's own.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ServerError {
+    /// There is no program.
+    #[error(
+        "no {} is on this machine: install the Debian package `redis-server` (or `valkey-server`), or write `provide: container` or `provide: external`",
+        PROGRAMS.join(" and no ")
+    )]
+    NoProgram,
+    /// No port can be had.
+    #[error("no port for it: {0}")]
+    Port(#[source] std::io::Error),
+    /// Its directory cannot be created.
+    #[error(transparent)]
+    Directory(#[from] RegistryError),
+    /// Its configuration cannot be written.
+    #[error("cannot write its configuration: {0}")]
+    Config(#[source] std::io::Error),
+    /// It cannot be started.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// It did not come up.
+    #[error(transparent)]
+    NotReady(#[from] Box<NotReady>),
+}
+
+pub(super) struct RedisServer {
+    program: PathBuf,
+    /// Holds the log.
+    directory: PathBuf,
+    /// Holds the configuration and the data, which must stay out of the reports.
+    data: PathBuf,
+    password: String,
+    registry: Registry,
+    port: u16,
+    child: Mutex<Child>,
+}
+
+impl RedisServer {
+    /// Starts one in a directory of its own.
+    pub(super) async fn start(
+        path: Option<&OsStr>,
+        directory: PathBuf,
+        registry: Registry,
+    ) -> Result<Self, ServerError> {
+        let program = find(path).ok_or(ServerError::NoProgram)?;
+        let port = free_port().map_err(ServerError::Port)?;
+        let label = format!("redis-{}", uuid::Uuid::new_v4().simple());
+        let data = registry.make_directory(registry.directory(), &label)?;
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        redactor().add_password(&password);
+        std::fs::write(data.join(CONFIG), config(&password)).map_err(ServerError::Config)?;
+        let child = launch(&program, &directory, &data, &registry, port).await?;
+        Ok(Self {
+            program,
+            directory,
+            data,
+            password,
+            registry,
+            port,
+            child: Mutex::new(child),
+        })
+    }
+
+    fn child(&self) -> Child {
+        self.child
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+impl Server for RedisServer {
+    fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.port).into()
+    }
+
+    fn login(&self) -> Login {
+        Login {
+            password: Some(self.password.clone()),
+            ..Login::default()
+        }
+    }
+
+    fn visitor_log(&self) -> VisitorLog {
+        VisitorLog::File(self.child().logs().stdout.clone())
+    }
+
+    fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            self.child().kill().await;
+            let _ = std::fs::remove_dir_all(&self.data);
+            Ok(())
+        })
+    }
+}
+
+impl ManagedServer for RedisServer {
+    fn title(&self) -> &'static str {
+        "the Redis server"
+    }
+
+    fn processes(&self) -> Vec<Pid> {
+        living(&self.child()).into_iter().collect()
+    }
+
+    fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(async { Ok(format!("{} {}", self.title(), self.child().kill().await)) })
+    }
+
+    fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            let again = launch(
+                &self.program,
+                &self.directory,
+                &self.data,
+                &self.registry,
+                self.port,
+            )
+            .await;
+            let again = again.map_err(|error| error.to_string())?;
+            *self.child.lock().unwrap_or_else(PoisonError::into_inner) = again;
+            Ok(())
+        })
+    }
+}
+
+/// The ports that a server's log says it accepted connections from.
+pub(super) fn accepted(log: &str) -> BTreeSet<u16> {
+    let ports = log.lines().filter_map(|line| {
+        let (_, address) = line.split_once(ACCEPTED)?;
+        address.trim().rsplit_once(':')?.1.parse().ok()
+    });
+    ports.collect()
+}
+
+fn find(path: Option<&OsStr>) -> Option<PathBuf> {
+    let directories = path.into_iter().flat_map(std::env::split_paths);
+    let directories: Vec<PathBuf> = directories.chain(PLACES.map(PathBuf::from)).collect();
+    let mut programs = PROGRAMS.iter().flat_map(|program| {
+        let places = directories.iter();
+        places.map(move |directory| directory.join(program))
+    });
+    programs.find(|program| program.is_file())
+}
+
+async fn launch(
+    program: &Path,
+    directory: &Path,
+    data: &Path,
+    registry: &Registry,
+    port: u16,
+) -> Result<Child, ServerError> {
+    let start = Start {
+        name: "Redis".to_owned(),
+        program: program.to_owned(),
+        arguments: arguments(port),
+        environment: Variables::default(),
+        directory: data.to_owned(),
+        logs: Logs::together(directory.join("redis.log")),
+        account: None,
+        memory: None,
+        namespace: false,
+    };
+    let child = Child::start(start, registry).await?;
+    let serves = readiness::output(&child, SERVES);
+    readiness::ready(&child, START, readiness::at_most(START), serves)
+        .await
+        .map_err(Box::new)?;
+    Ok(child)
+}
+
+fn arguments(port: u16) -> Vec<OsString> {
+    let port = port.to_string();
+    let settings: [(&str, &OsStr); 9] = [
+        ("--port", port.as_ref()),
+        ("--bind", "127.0.0.1".as_ref()),
+        // It is started there.
+        ("--dir", ".".as_ref()),
+        // Written before it answers: what it acknowledged outlives its own death, if not
+        // that of the machine.
+        ("--appendonly", "yes".as_ref()),
+        ("--appendfsync", "no".as_ref()),
+        ("--save", "".as_ref()),
+        ("--daemonize", "no".as_ref()),
+        // It then says who connected.
+        ("--loglevel", "verbose".as_ref()),
+        ("--logfile", "".as_ref()),
+    ];
+    let words = settings
+        .iter()
+        .flat_map(|(name, value)| [OsStr::new(name), value]);
+    std::iter::once(OsStr::new(CONFIG))
+        .chain(words)
+        .map(OsStr::to_owned)
+        .collect()
+}
+
+/// The password goes into a file, because other users can read command-line arguments.
+pub(super) fn config(password: &str) -> String {
+    format!("requirepass {password}\n")
+}
+
+/// What an image of Redis or Valkey is started with.
+pub(super) fn container_arguments() -> Vec<String> {
+    [
+        "--appendonly",
+        "yes",
+        "--appendfsync",
+        "no",
+        "--save",
+        "",
+        "--loglevel",
+        "verbose",
+        // Taps come from outside the container.
+        "--protected-mode",
+        "no",
+        "--include",
+        CONTAINER_CONFIG,
+    ]
+    .map(str::to_owned)
+    .to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn its_log_says_who_came() {
+        let log = "1:M 01 Dec 2026 - Accepted 127.0.0.1:41324\n\
+            1:M 01 Dec 2026 - DB 0: 1 keys\n1:M - Accepted 127.0.0.1:7\n";
+        assert_eq!(accepted(log), BTreeSet::from([7, 41324]));
+    }
+
+    #[test]
+    fn a_machine_without_a_server_is_told_what_to_install() {
+        let told = ServerError::NoProgram.to_string();
+        assert!(told.contains("Debian package `redis-server`"), "{told}");
+    }
+}

@@ -1,0 +1,278 @@
+//! Commands: how a client writes them, which keys they name, and what they do.
+
+use bytes::Bytes;
+use rehearsal_core::timeless::timeless;
+use rehearsal_manifest::protocol::redis::commands::{
+    KeyPositions, NOUGHT_IS_NOTHING, READS, SETTLING, is_receive, keys_of,
+};
+use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
+
+use super::value::{MalformedResp, RespValue, Scanner};
+
+/// How long a command in one line may be, as the server has it.
+const LONGEST_INLINE: usize = 64 * 1024;
+
+/// One command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command {
+    /// In upper case: `LPUSH`.
+    pub name: String,
+    /// What follows the name.
+    pub arguments: Vec<Bytes>,
+}
+
+/// Finds commands in what a client sends.
+#[derive(Debug, Default)]
+pub(super) struct Commands {
+    scanner: Scanner,
+}
+
+/// What a client sent: its bytes, and the command; none where it asks for nothing.
+pub(super) type Sent = (Bytes, Option<Command>);
+
+impl Commands {
+    /// Takes the first whole command off the buffer.
+    pub(super) fn next(
+        &mut self,
+        buffer: &mut bytes::BytesMut,
+    ) -> Result<Option<Sent>, MalformedResp> {
+        match buffer.first() {
+            None => Ok(None),
+            Some(b'*') => {
+                let Some(length) = self.scanner.frame(buffer)? else {
+                    return Ok(None);
+                };
+                let bytes = buffer.split_to(length).freeze();
+                let words: Option<Vec<Bytes>> = match RespValue::read(&bytes)? {
+                    RespValue::List(items) => items.into_iter().map(RespValue::into_text).collect(),
+                    _ => Some(Vec::new()),
+                };
+                let command = Command::of(words.ok_or(MalformedResp::Command)?);
+                Ok(Some((bytes, command)))
+            }
+            Some(0x16) => Err(MalformedResp::Tls),
+            Some(_) => {
+                let Some(end) = buffer.iter().position(|byte| *byte == b'\n') else {
+                    let long = buffer.len() > LONGEST_INLINE;
+                    return if long {
+                        Err(MalformedResp::Line)
+                    } else {
+                        Ok(None)
+                    };
+                };
+                let bytes = buffer.split_to(end + 1).freeze();
+                let command = Command::of(words(&bytes)?);
+                Ok(Some((bytes, command)))
+            }
+        }
+    }
+}
+
+/// The words of a command in one line.
+fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
+    let mut words = Vec::new();
+    let mut bytes = line.iter().copied().peekable();
+    while let Some(&first) = bytes.peek() {
+        if first.is_ascii_whitespace() {
+            bytes.next();
+            continue;
+        }
+        let (mut word, mut quote) = (Vec::new(), None);
+        loop {
+            match (quote, bytes.next()) {
+                (None, None) => break,
+                (None, Some(byte)) if byte.is_ascii_whitespace() => break,
+                (None, Some(byte @ (b'"' | b'\''))) => quote = Some(byte),
+                (Some(open), Some(byte)) if byte == open => quote = None,
+                (Some(b'"'), Some(b'\\')) => word.extend(bytes.next()),
+                (_, Some(byte)) => word.push(byte),
+                (Some(_), None) => return Err(MalformedResp::Quotes),
+            }
+        }
+        words.push(Bytes::from(word));
+    }
+    Ok(words)
+}
+
+/// Scripts that name a queue may take from it.
+const SCRIPTS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
+/// So many may come where no limit is asked for.
+const MANY: u32 = 1_000;
+
+impl Command {
+    /// Returns the maximum number of elements that it requests from a queue, if it requests any.
+    pub fn asks(&self, queue: &RedisQueue) -> Option<u32> {
+        let named = self.reaches(queue.key());
+        let asks = match &queue.kind {
+            KeyKind::List { .. } => self.is_receive() || self.is_script(),
+            KeyKind::Stream { group, .. } => {
+                self.is_receive() && self.group().is_some_and(|asked| asked == group)
+            }
+            KeyKind::Sorted { .. } => {
+                self.is_receive() || self.name.starts_with("ZRANGE") || self.is_script()
+            }
+        };
+        (named && asks).then(|| self.at_most())
+    }
+
+    /// Whether it runs a script that may write.
+    pub(super) fn is_script(&self) -> bool {
+        SCRIPTS.contains(&self.name.as_str())
+    }
+
+    /// Whether it names a key. A script may name only a namespace, and make its keys of that.
+    pub(super) fn reaches(&self, key: &str) -> bool {
+        self.keys().into_iter().any(|named| {
+            key.as_bytes()
+                .strip_prefix(named.as_ref())
+                .is_some_and(|rest| {
+                    let is_below = rest.starts_with(b":") || named.ends_with(b":");
+                    rest.is_empty() || (is_below && self.is_script())
+                })
+        })
+    }
+
+    /// How many elements it asks for at most.
+    fn at_most(&self) -> u32 {
+        let after = |option: &str| self.option(option).map(|at| at + 1);
+        let count = match self.name.as_str() {
+            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => after("COUNT"),
+            "LPOP" | "RPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" => Some(1),
+            _ if self.name.starts_with("ZRANGE") => after("LIMIT").map(|at| at + 1),
+            _ => None,
+        };
+        let count = count.and_then(|at| number(self.arguments.get(at)?));
+        let unbounded = self.name == "XREADGROUP" || self.name.starts_with("ZRANGE");
+        let most = if unbounded { MANY } else { 1 };
+        count.map_or(most, |count| u32::try_from(count).unwrap_or(u32::MAX))
+    }
+
+    fn of(words: Vec<Bytes>) -> Option<Self> {
+        let mut words = words.into_iter();
+        let name = words.next()?;
+        Some(Self {
+            name: String::from_utf8_lossy(&name).to_ascii_uppercase(),
+            arguments: words.collect(),
+        })
+    }
+
+    /// A command of the harness's own, or of a test.
+    pub fn new(words: &[&[u8]]) -> Self {
+        let words = words.iter().map(|word| Bytes::copy_from_slice(word));
+        Self::of(words.collect()).expect("a command has a name")
+    }
+
+    /// An argument in upper case: an option or a subcommand.
+    pub(super) fn word(&self, place: usize) -> Option<String> {
+        let argument = self.arguments.get(place)?;
+        Some(String::from_utf8_lossy(argument).to_ascii_uppercase())
+    }
+
+    /// Where the argument stands that is this option.
+    pub(super) fn option(&self, option: &str) -> Option<usize> {
+        let is = |argument: &Bytes| argument.eq_ignore_ascii_case(option.as_bytes());
+        self.arguments.iter().position(is)
+    }
+
+    /// Where it names the group for which it takes or acknowledges entries of a stream.
+    pub(super) fn group_place(&self) -> Option<usize> {
+        match self.name.as_str() {
+            "XREADGROUP" => self.option("GROUP").map(|at| at + 1),
+            "XCLAIM" | "XAUTOCLAIM" | "XACK" => Some(1),
+            _ => None,
+        }
+    }
+
+    pub(super) fn group(&self) -> Option<&Bytes> {
+        self.arguments.get(self.group_place()?)
+    }
+
+    /// In ascending order.
+    fn key_places(&self) -> Vec<usize> {
+        let count = self.arguments.len();
+        let counted = |at: usize| {
+            let number = self.arguments.get(at).and_then(|text| number(text));
+            let number = number.unwrap_or(0).min(count.saturating_sub(at + 1));
+            at + 1..at + 1 + number
+        };
+        let places: Vec<usize> = match keys_of(&self.name) {
+            KeyPositions::None => Vec::new(),
+            KeyPositions::First => vec![0],
+            KeyPositions::Second => vec![1],
+            KeyPositions::FirstTwo => vec![0, 1],
+            KeyPositions::All => (0..count).collect(),
+            KeyPositions::AllButLast => (0..count.saturating_sub(1)).collect(),
+            KeyPositions::Pairs => (0..count).step_by(2).collect(),
+            KeyPositions::Counted(at) => counted(at).collect(),
+            KeyPositions::Stored => std::iter::once(0).chain(counted(1)).collect(),
+            KeyPositions::Streams => {
+                let from = self.option("STREAMS").map_or(count, |at| at + 1);
+                (from..from + count.saturating_sub(from) / 2).collect()
+            }
+        };
+        places.into_iter().filter(|at| *at < count).collect()
+    }
+
+    /// The keys that it names.
+    pub fn keys(&self) -> Vec<&Bytes> {
+        let places = self.key_places().into_iter();
+        places.map(|at| &self.arguments[at]).collect()
+    }
+
+    /// What it carries beside its keys.
+    pub fn values(&self) -> Vec<&Bytes> {
+        let keys = self.key_places();
+        let arguments = self.arguments.iter().enumerate();
+        arguments
+            .filter(|(at, _)| keys.binary_search(at).is_err())
+            .map(|(_, argument)| argument)
+            .collect()
+    }
+
+    /// Whether it changes nothing, whatever it answers.
+    pub fn is_read(&self) -> bool {
+        READS.contains(&self.name.as_str())
+    }
+
+    /// Whether it takes elements: what it is about stands in its answer.
+    pub fn is_receive(&self) -> bool {
+        is_receive(&self.name)
+    }
+
+    /// Whether it did something, or told something, by its answer.
+    pub fn took_effect(&self, answer: &RespValue) -> bool {
+        match answer {
+            RespValue::Error(_) => false,
+            answer if answer.is_nothing() => self.is_read(),
+            RespValue::Integer(0) => !NOUGHT_IS_NOTHING.contains(&self.name.as_str()),
+            _ => true,
+        }
+    }
+
+    /// What it makes of its keys, whatever was there before: the same again changes nothing.
+    pub(crate) fn settles(&self) -> Option<String> {
+        let adds = self
+            .arguments
+            .iter()
+            .any(|one| one.eq_ignore_ascii_case(b"INCR"));
+        let is_so = SETTLING.contains(&self.name.as_str()) && !(self.name == "ZADD" && adds);
+        is_so.then(|| {
+            let written = self.arguments.iter();
+            let written = written.map(|text| String::from_utf8_lossy(text));
+            let words: Vec<String> = written.map(|text| timeless(&text).into_owned()).collect();
+            format!("{} {words:?}", self.name)
+        })
+    }
+
+    /// Whether it changed something for good.
+    pub fn wrote(&self, answer: &RespValue) -> bool {
+        !self.is_read() && self.took_effect(answer)
+    }
+}
+
+pub(super) fn number(text: &[u8]) -> Option<usize> {
+    std::str::from_utf8(text).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests;

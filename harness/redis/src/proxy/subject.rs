@@ -1,0 +1,399 @@
+//! Whom calls concern: which stages they pass, with which ids.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::shape::Asked;
+use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::protocol::redis::KeyPattern;
+use rehearsal_manifest::protocol::redis::RedisConfig;
+use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
+use rehearsal_manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
+use rehearsal_proxy::call::{Concerns, IdCandidate, Subject, Wire};
+use rehearsal_proxy::tap::Reply;
+
+use super::call::{RedisReply, RedisRequest};
+use super::command::Command;
+use super::elements::Part;
+use super::value::RespValue;
+use super::view::Item;
+
+impl Concerns for RedisRequest {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
+        ids(manifest, dependency, self)
+    }
+
+    fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
+        let subjects = subjects(manifest, dependency, self, None).into_iter();
+        subjects
+            .map(|subject| IdCandidate::exact_values(subject.ids))
+            .collect()
+    }
+
+    fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
+        subjects(manifest, dependency, self, None)
+    }
+
+    fn concerned_after(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Option<Vec<Subject>> {
+        let Some(reply) = reply.get::<RedisReply>() else {
+            return Some(self.concerned(manifest, dependency));
+        };
+        self.effective(reply).next()?;
+        Some(subjects(manifest, dependency, self, Some(reply)))
+    }
+
+    fn durable_ids(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Vec<IdCandidate> {
+        match reply.get::<RedisReply>() {
+            Some(reply) => effective_ids(manifest, dependency, self, reply),
+            _ => self.ids(manifest, dependency),
+        }
+    }
+
+    fn matches(&self, wire: Wire<'_>, pattern: &Pattern) -> bool {
+        match pattern {
+            // The first receive of a consumer.
+            Pattern::Action { queue, .. } => {
+                let mut meant = wire.queues.iter().filter(|((dependency, name), _)| {
+                    let wanted = queue.as_ref().is_none_or(|queue| queue == name);
+                    dependency == wire.dependency && wanted
+                });
+                meant.any(|(_, name)| asks_of(name, self))
+            }
+            Pattern::Command { command, key } => {
+                let mut commands = self.commands.iter();
+                commands.any(|one| is(one, command, key.as_ref()))
+            }
+            _ => false,
+        }
+    }
+
+    fn passes_before(
+        &self,
+        wire: Wire<'_>,
+        stage: &Stage,
+        pattern: &Pattern,
+    ) -> Option<Vec<Subject>> {
+        match pattern {
+            Pattern::Command { command, key } if !(stage.is_nobodys() && pattern.is_receive()) => {
+                passed(wire, stage, (command, key.as_ref()), self, None)
+            }
+            _ => self
+                .matches(wire, pattern)
+                .then(|| vec![Subject::default()]),
+        }
+    }
+
+    fn passes_after(
+        &self,
+        wire: Wire<'_>,
+        stage: &Stage,
+        pattern: &Pattern,
+        reply: &Reply,
+    ) -> Option<Vec<Subject>> {
+        let (Pattern::Command { command, key }, Some(reply)) = (pattern, reply.get::<RedisReply>())
+        else {
+            let matches = self.matches(wire, pattern);
+            return matches.then(|| self.subjects(wire, stage));
+        };
+        let passed = passed(wire, stage, (command, key.as_ref()), self, Some(reply));
+        if stage.is_nobodys() && pattern.is_receive() {
+            return passed.map(|subjects| vec![Subject::of_nobody(subjects)]);
+        }
+        passed
+    }
+
+    fn ids_in_item(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        item: &Item,
+    ) -> Vec<IdCandidate> {
+        ids_in_item(manifest, dependency, item)
+    }
+
+    fn asked(&self, _: Wire<'_>) -> Asked {
+        Asked::Commands(super::shape::shapes(self))
+    }
+
+    fn wants(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<(String, u32)> {
+        asks(manifest, dependency, self)
+    }
+}
+
+/// Which commands a pattern means.
+pub(crate) fn is(command: &Command, name: &str, key: Option<&KeyPattern>) -> bool {
+    command.name == name
+        && key.is_none_or(|pattern| {
+            let mut keys = command.keys().into_iter();
+            keys.any(|key| pattern.matches(&String::from_utf8_lossy(key)).is_some())
+        })
+}
+
+/// The ids of everything that a request names.
+pub(crate) fn ids(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    request: &RedisRequest,
+) -> Vec<IdCandidate> {
+    let parts = request.commands.iter().flat_map(Command::parts);
+    parts
+        .flat_map(|part| part_ids(manifest, dependency, &part))
+        .collect()
+}
+
+/// The ids of what took effect.
+pub(crate) fn effective_ids(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    request: &RedisRequest,
+    reply: &RedisReply,
+) -> Vec<IdCandidate> {
+    let parts = request
+        .effective(reply)
+        .flat_map(|(command, answer)| answered(command, answer));
+    parts
+        .flat_map(|part| part_ids(manifest, dependency, &part))
+        .collect()
+}
+
+/// What a command was about, now that it was answered.
+fn answered(command: &Command, answer: &RespValue) -> Vec<Part> {
+    if !command.is_receive() {
+        return command.parts();
+    }
+    let received = command.received(answer).into_iter();
+    received.map(|element| element.into_part(command)).collect()
+}
+
+/// One subject for each message that a request may be about.
+pub(crate) fn subjects(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    request: &RedisRequest,
+    reply: Option<&RedisReply>,
+) -> Vec<Subject> {
+    let parts: Vec<Part> = match reply {
+        None => request.commands.iter().flat_map(Command::parts).collect(),
+        Some(reply) => request
+            .effective(reply)
+            .flat_map(|(command, answer)| answered(command, answer))
+            .collect(),
+    };
+    parts
+        .iter()
+        .map(|part| Subject {
+            ids: part_ids(manifest, dependency, part),
+            ..Subject::default()
+        })
+        .collect()
+}
+
+/// The subjects of the commands that a stage is bound to, if there are any, and if one took
+/// effect where an answer is there.
+fn passed(
+    wire: Wire<'_>,
+    stage: &Stage,
+    (name, key): (&str, Option<&KeyPattern>),
+    request: &RedisRequest,
+    reply: Option<&RedisReply>,
+) -> Option<Vec<Subject>> {
+    let matching: Vec<(&Command, Vec<Part>)> = match reply {
+        None => {
+            let matching = request.commands.iter().filter(|it| is(it, name, key));
+            matching.map(|it| (it, it.parts())).collect()
+        }
+        Some(reply) => {
+            let matching = request.effective(reply).filter(|(it, _)| is(it, name, key));
+            matching
+                .map(|(command, answer)| (command, answered(command, answer)))
+                .collect()
+        }
+    };
+    if matching.is_empty() {
+        return None;
+    }
+    let (manifest, dependency) = (wire.manifest, wire.dependency);
+    // A transaction is about the messages of all its commands where the matching name none.
+    let inherited: Arc<[IdCandidate]> = if request.transaction {
+        ids(manifest, dependency, request).into()
+    } else {
+        Arc::default()
+    };
+    let mut subjects = Vec::new();
+    for (command, parts) in matching {
+        let settles = command.settles().map(Arc::<str>::from);
+        for part in parts {
+            let mut ids = part_ids(manifest, dependency, &part);
+            // Of a key pattern that names the id only the keys that match are meant.
+            if let Some(pattern) = key.filter(|pattern| pattern.has_id()) {
+                let keys = part.keys.iter().map(|key| String::from_utf8_lossy(key));
+                ids.extend(
+                    keys.filter_map(|key| pattern.matches(&key).flatten())
+                        .map(IdCandidate::Exact),
+                );
+            }
+            subjects.push(Subject {
+                ids,
+                inherited: Arc::clone(&inherited),
+                captured: captured(stage, &part),
+                settles: settles.clone(),
+                ..Subject::default()
+            });
+        }
+    }
+    if subjects.is_empty() && reply.is_none() {
+        subjects.push(Subject::default());
+    }
+    Some(subjects)
+}
+
+fn captured(stage: &Stage, part: &Part) -> BTreeMap<String, String> {
+    let captures = stage.capture.iter();
+    captures
+        .filter_map(|(name, place)| match place {
+            CapturePlace::Place(place) => {
+                let found = at_place(part, place).into_iter().next()?;
+                Some((name.clone(), found))
+            }
+            CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
+        })
+        .collect()
+}
+
+/// The ids that stand in one part of a command.
+pub(crate) fn part_ids(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    part: &Part,
+) -> Vec<IdCandidate> {
+    let mut ids: Vec<IdCandidate> = match manifest.messages.recognise.get(dependency) {
+        Some(Recognise::AnyValue) => {
+            let fields = part.fields.iter().flat_map(|(name, value)| [name, value]);
+            let all = part.keys.iter().chain(&part.texts).chain(fields);
+            all.map(|text| IdCandidate::text(text)).collect()
+        }
+        Some(Recognise::Places(places)) => places
+            .iter()
+            .flat_map(|place| at_place(part, place))
+            .map(IdCandidate::Exact)
+            .collect(),
+        Some(Recognise::Binds(_) | Recognise::AnyBind) | None => Vec::new(),
+    };
+    ids.extend(copy_named(manifest, dependency, part).map(IdCandidate::Exact));
+    ids
+}
+
+/// The copy of the entry that a part names. Where its group has none, any other tells as well
+/// whose entry it is.
+fn copy_named(manifest: &Manifest, dependency: &DependencyName, part: &Part) -> Option<String> {
+    let (entry, stream) = (part.entry.as_ref()?, part.keys.first()?);
+    let known = manifest.dependencies.get(dependency);
+    let config = known.and_then(|known| known.config.get::<RedisConfig>());
+    let queues = config.into_iter().flat_map(|config| config.queues.values());
+    let mut groups = queues.filter(|queue| queue.key().as_bytes() == stream);
+    let own = groups.clone().find(|queue| {
+        matches!((&queue.kind, &part.group), (KeyKind::Stream { group, .. }, Some(own)) if own == group)
+    });
+    let queue = own.or_else(|| groups.next());
+    let name = queue.map_or_else(
+        || String::from_utf8_lossy(stream).into_owned(),
+        RedisQueue::name,
+    );
+    Some(entry_id(&name, entry))
+}
+
+/// The ids in an element of a queue.
+pub(crate) fn ids_in_item(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    item: &Item,
+) -> Vec<IdCandidate> {
+    let part = Part {
+        texts: if item.entry.is_none() {
+            vec![item.text.clone()]
+        } else {
+            Vec::new()
+        },
+        fields: item.fields.clone(),
+        ..Part::default()
+    };
+    part_ids(manifest, dependency, &part)
+}
+
+/// The queues that a request asks for elements, as they are called at their dependency, and
+/// for how many at most.
+fn asks(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    request: &RedisRequest,
+) -> Vec<(String, u32)> {
+    let known = manifest.dependencies.get(dependency);
+    let Some(RedisConfig { queues }) = known.and_then(|known| known.config.get()) else {
+        return Vec::new();
+    };
+    let commands = request.commands.iter();
+    commands
+        .flat_map(|command| {
+            let asked = queues.values();
+            asked.filter_map(|queue| Some((queue.name(), command.asks(queue)?)))
+        })
+        .collect()
+}
+
+/// Whether a request asks the queue of this name at its dependency for elements.
+pub(crate) fn asks_of(name: &str, request: &RedisRequest) -> bool {
+    request.commands.iter().any(|command| {
+        let keys = command.keys().into_iter();
+        let mut keys = keys.map(|key| String::from_utf8_lossy(key));
+        let takes = command.is_receive() || command.name.starts_with("ZRANGE");
+        let names_group = |key: &str| {
+            let group = name
+                .strip_prefix(key)
+                .and_then(|rest| rest.strip_prefix('/'));
+            group.is_some_and(|group| match command.group() {
+                Some(own) => own == group,
+                None => command.option(group).is_some(),
+            })
+        };
+        (takes || command.is_script())
+            && (command.reaches(name) || keys.any(|key| names_group(&key)))
+    })
+}
+
+/// What a queue's copy of an entry is called. The entry's own id is one of its stream alone, and
+/// the same for all groups.
+pub(super) fn entry_id(queue: &str, entry: &[u8]) -> String {
+    format!("{queue}/{}", String::from_utf8_lossy(entry))
+}
+
+fn at_place(part: &Part, wanted: &Place) -> Vec<String> {
+    let read = |content: &Bytes| place::lookup_content(wanted, content);
+    match wanted {
+        Place::Body(_) => part.texts.iter().flat_map(read).collect(),
+        Place::Attribute(name, _) => {
+            let named = part
+                .fields
+                .iter()
+                .filter(|(field, _)| field == name.as_bytes());
+            named.flat_map(|(_, value)| read(value)).collect()
+        }
+        Place::Key(pattern) => {
+            let keys = part.keys.iter().map(|key| String::from_utf8_lossy(key));
+            keys.filter_map(|key| pattern.matches(&key).flatten())
+                .collect()
+        }
+        Place::Header(..) | Place::Path(_) => Vec::new(),
+    }
+}

@@ -1,0 +1,79 @@
+//! What a request takes away by name. If it pushes that too, the element is the same.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use rehearsal_manifest::protocol::redis::RedisQueue;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::super::call::RedisRequest;
+use super::copies::{Copies, Mark};
+use super::removals;
+use super::texts::{Texts, stands_in};
+
+/// It holds while the request's pushes are noted: nothing else changes copies meanwhile.
+#[derive(Default)]
+pub(super) struct Removed {
+    names: FxHashSet<Bytes>,
+    /// Of all queues, if anything is taken away.
+    queues: Vec<String>,
+    /// The copies that are worked on where it takes something away, by their texts.
+    by_text: FxHashMap<Bytes, VecDeque<u64>>,
+    /// The names of those that are kept by something else than their text, and whose each is.
+    aliases: Texts,
+    aliased: FxHashMap<u64, u64>,
+}
+
+impl Removed {
+    pub(super) fn by<'q>(
+        request: &RedisRequest,
+        queues: impl Iterator<Item = &'q RedisQueue>,
+        copies: &Copies,
+    ) -> Self {
+        let places: FxHashSet<_> = request.commands.iter().flat_map(removals).collect();
+        let mut removed = Self::default();
+        if !places.is_empty() {
+            removed.queues = queues.map(RedisQueue::name).collect();
+        }
+        let mut there = BTreeSet::new();
+        for (key, name) in places {
+            let numbers = copies.with(&Mark::AtAs(key, name.clone())).iter();
+            there.extend(numbers.map(|number| (*number, name.clone())));
+            removed.names.insert(name);
+        }
+        for (alias, (number, name)) in (0..).zip(there) {
+            let text = &copies[number].text;
+            let equal = removed.by_text.entry(text.clone()).or_default();
+            equal.push_back(number);
+            if name != *text {
+                removed.aliases.insert(alias, &name);
+                removed.aliased.insert(alias, number);
+            }
+        }
+        removed
+    }
+
+    /// The first of them that a push of this text to this queue means.
+    pub(super) fn pushed(&mut self, copies: &Copies, queue: &str, text: &Bytes) -> Option<u64> {
+        let free = |number: &u64| copies[*number].pushing.is_none();
+        let equal = self.by_text.get_mut(text).and_then(|equal| {
+            while equal.front().is_some_and(|number| !free(number)) {
+                equal.pop_front();
+            }
+            equal.front().copied()
+        });
+        // It may come back with a mark in it, and still bear the name that it was kept by.
+        let named = self.aliases.all(text);
+        let rewritten = named
+            .filter(|(_, name)| stands_in(name, text))
+            .map(|(alias, _)| self.aliased[&alias])
+            .find(|number| free(number) && copies[*number].queue == queue);
+        let others = self.queues.iter().filter(|other| *other != queue);
+        let waiting = others.map(|other| Mark::ReadyAs(other.clone(), text.clone()));
+        let moved = self.names.contains(text).then(|| copies.first(waiting));
+        [equal, rewritten, moved.flatten()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+}

@@ -1,0 +1,162 @@
+//! Which texts mean one another: they are the same, or one holds the other.
+
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
+
+use bytes::Bytes;
+use indexmap::IndexSet;
+use rehearsal_core::index::Index;
+use rustc_hash::{FxBuildHasher, FxHashMap};
+
+/// Shorter texts stand in others by chance.
+const SHORTEST_WITHIN: usize = 4;
+/// So many are sooner looked through than split into words.
+const FEW: usize = 8;
+
+/// Whether two texts are the same, or one holds the other.
+pub(super) fn is_meant(text: &[u8], other: &[u8]) -> bool {
+    text == other || stands_in(text, other) || stands_in(other, text)
+}
+
+/// Whether a text stands in a longer one, by itself.
+pub(super) fn stands_in(short: &[u8], long: &[u8]) -> bool {
+    if short.len() < SHORTEST_WITHIN || short.len() >= long.len() {
+        return false;
+    }
+    let word = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
+    (0..=long.len() - short.len()).any(|at| {
+        long[at..].starts_with(short)
+            && !word(at.checked_sub(1).and_then(|before| long.get(before)))
+            && !word(long.get(at + short.len()))
+    })
+}
+
+/// The hashes of a text's words, at least one. A text has all of any that stands in it.
+fn words(text: &[u8]) -> IndexSet<u64, FxBuildHasher> {
+    if text.len() < SHORTEST_WITHIN {
+        return IndexSet::from_iter([FxBuildHasher.hash_one((text, "whole"))]);
+    }
+    let words = text.split(|byte| !byte.is_ascii_alphanumeric());
+    // The empty word is for texts that have no other.
+    let words = words.filter(|word| !word.is_empty()).chain([&b""[..]]);
+    words.map(|word| FxBuildHasher.hash_one(word)).collect()
+}
+
+/// Numbered texts, found by a text that means them.
+#[derive(Debug, Default)]
+pub(super) struct Texts {
+    by_number: FxHashMap<u64, Bytes>,
+    /// Those that are not filed under words.
+    few: BTreeSet<u64>,
+    by_word: Index<u64, u64>,
+    /// Each under one word: its rarest when it came.
+    by_rarest: Index<u64, u64>,
+}
+
+impl Texts {
+    /// They are numbered from nought.
+    pub(super) fn of<'t>(texts: impl IntoIterator<Item = &'t Bytes>) -> Self {
+        let mut all = Self::default();
+        for (number, text) in (0..).zip(texts) {
+            all.insert(number, text);
+        }
+        all
+    }
+
+    pub(super) fn insert(&mut self, number: u64, text: &Bytes) {
+        self.by_number.insert(number, text.clone());
+        if self.few.len() < FEW {
+            self.few.insert(number);
+            return;
+        }
+        let words = words(text);
+        if let Some(rarest) = self.rarest(&words) {
+            self.by_rarest.insert(rarest, number);
+        }
+        for word in words {
+            self.by_word.insert(word, number);
+        }
+    }
+
+    pub(super) fn remove(&mut self, number: u64) {
+        if let Some(text) = self.by_number.remove(&number)
+            && !self.few.remove(&number)
+        {
+            for word in words(&text) {
+                self.by_word.remove(&word, &number);
+                self.by_rarest.remove(&word, &number);
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_number.is_empty()
+    }
+
+    fn rarest(&self, words: &IndexSet<u64, FxBuildHasher>) -> Option<u64> {
+        let words = words.iter().copied();
+        words.min_by_key(|word| self.by_word.get(word).len())
+    }
+
+    /// Sets that have between them all that a text means.
+    fn likely(&self, other: &[u8]) -> Vec<&BTreeSet<u64>> {
+        let mut sets = vec![&self.few];
+        if self.by_number.len() > self.few.len() {
+            let words = words(other);
+            sets.extend(self.rarest(&words).map(|word| self.by_word.get(&word)));
+            sets.extend(words.iter().map(|word| self.by_rarest.get(word)));
+        }
+        sets
+    }
+
+    /// The lowest number of those that a text means.
+    pub(super) fn first(&self, other: &[u8]) -> Option<u64> {
+        let meant = |number: &u64| is_meant(&self.by_number[number], other);
+        let sets = self.likely(other).into_iter();
+        sets.filter_map(|set| set.iter().copied().find(meant)).min()
+    }
+
+    /// All that a text means, in the order of their numbers.
+    pub(super) fn all(&self, other: &[u8]) -> impl Iterator<Item = (u64, &Bytes)> {
+        let likely: BTreeSet<u64> = self.likely(other).into_iter().flatten().copied().collect();
+        let texts = likely.into_iter().map(|at| (at, &self.by_number[&at]));
+        texts.filter(move |(_, text)| is_meant(text, other))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn text() -> impl Strategy<Value = Bytes> {
+        let pieces = proptest::sample::select(vec!["a", "b", "job1", ":", "--", "{}{}"]);
+        vec(pieces, 0..5).prop_map(|pieces| Bytes::from(pieces.concat()))
+    }
+
+    proptest! {
+        #[test]
+        fn words_find_what_a_scan_finds(
+            all in vec((text(), any::<bool>()), 0..60),
+            others in vec(text(), 1..20),
+        ) {
+            let mut texts = Texts::of(all.iter().map(|(text, _)| text));
+            let mut left = Vec::new();
+            for (number, (text, stays)) in (0_u64..).zip(&all) {
+                if *stays {
+                    left.push((number, text));
+                } else {
+                    texts.remove(number);
+                }
+            }
+            for other in &others {
+                let mut meant = left.clone();
+                meant.retain(|(_, text)| is_meant(text, other));
+                prop_assert_eq!(texts.first(other), meant.first().map(|(number, _)| *number));
+                prop_assert_eq!(texts.all(other).collect::<Vec<_>>(), meant);
+            }
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The handle through which the test author's code drives a scenario.
+//!
+//! The runner owns the world, so that it can close it whatever the author's code does. The handle
+//! only sends requests, which [`serve`] runs on the world. Errors and panics of the harness therefore
+//! never pass through the author's code, where they could be ignored or mistaken for a failed assertion.
+
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt as _;
+use futures::future::{LocalBoxFuture, try_join};
+use rehearsal_checker::history;
+use rehearsal_gherkin as gherkin;
+use rehearsal_gherkin::{FeatureText, Plan, Problems, StepError};
+use serde_json::Value;
+use tokio::sync::{mpsc, oneshot};
+
+use super::fault::{self, Fault, Outage};
+use super::history::HistoryEntry;
+use crate::steps::{self, ScenarioWorld};
+
+type StepResult<T = ()> = Result<T, StepError>;
+type Action =
+    Box<dyn for<'w> FnOnce(&'w mut ScenarioWorld) -> LocalBoxFuture<'w, StepResult> + Send>;
+
+enum Request {
+    Run(Action),
+    Finish,
+}
+
+/// Drives one scenario against one fresh deployment of the system under test.
+///
+/// [`Harness::test`](crate::Harness::test) passes it to a plain Rust test. For custom steps, make it a
+/// field of your `cucumber::World`: see [`Harness::run_features_with`](crate::Harness::run_features_with).
+///
+/// The system starts with the first call that needs it. Declare messages and change settings before that.
+///
+/// # Errors
+///
+/// The methods do not return errors. Like a failed assertion, a call that does not succeed ends the
+/// step or the test, and the [`Verdict`](crate::Verdict) says whether the system, the test or the
+/// harness was at fault.
+///
+/// # Panics
+///
+/// The methods panic outside a step or a test. `Rehearsal::default()` is only a placeholder, which the
+/// harness connects before each custom step.
+#[derive(Debug, Default)]
+pub struct Rehearsal {
+    requests: Option<mpsc::UnboundedSender<Request>>,
+}
+
+impl Rehearsal {
+    /// Declares messages: `M1`, `M1 and M3` or `M1 to M5`. They have the first kind under
+    /// `messages.kinds` in the manifest.
+    pub async fn declare(&mut self, messages: &str) {
+        let messages = fault::messages(messages);
+        self.call(async |world| steps::declare(world, messages?).await)
+            .await;
+    }
+
+    /// Submits declared messages in order. The scenario fails if the system rejects one.
+    pub async fn submit(&mut self, messages: &str) {
+        let messages = fault::messages(messages);
+        self.call(async |world| steps::submit_in_order(world, messages?).await)
+            .await;
+    }
+
+    /// Arms a fault, before or while the system runs.
+    pub async fn inject(&mut self, fault: Fault) {
+        self.call(async |world| world.arm(fault.resolve(world)?))
+            .await;
+    }
+
+    /// Starts an outage, before or while the system runs.
+    pub async fn start_outage(&mut self, outage: Outage) {
+        self.call(async |world| world.strike(outage.resolve(world.manifest())?).await)
+            .await;
+    }
+
+    /// Ends all outages of a dependency and waits until it is reachable.
+    pub async fn end_outage(&mut self, dependency: &str) {
+        let name = dependency.to_owned();
+        self.call(async move |world| {
+            steps::heal(world, fault::dependency(world.manifest(), &name)?).await
+        })
+        .await;
+    }
+
+    /// Waits until each of the messages has reached a stage. The scenario fails if one does not reach
+    /// it within the manifest's limits.
+    pub async fn wait_for_stage(&mut self, messages: &str, stage: &str) {
+        let (messages, stage) = (fault::messages(messages), stage.to_owned());
+        self.call(async move |world| {
+            let stage = fault::stage(world.manifest(), &stage)?;
+            steps::wait(world, messages?, stage, 1).await
+        })
+        .await;
+    }
+
+    /// Waits until the system has no work left, for at most `limits.quiet`.
+    pub async fn wait_until_idle(&mut self) {
+        self.call(async |world| world.snapshot().await.map(drop))
+            .await;
+    }
+
+    /// Waits until the system is idle and returns a total: a built-in one such as `left in queue`, or one
+    /// under `totals` in the manifest.
+    pub async fn total(&mut self, name: &str) -> i64 {
+        let name = name.to_owned();
+        self.call(async move |world| steps::total_when_idle(world, &name).await)
+            .await
+    }
+
+    /// Waits until the system is idle and runs a `select` on a PostgreSQL dependency. Each row is a JSON
+    /// object with one member per column. Faults do not affect the query, and it is not recorded.
+    ///
+    /// ```no_run
+    /// # async fn example(rehearsal: &mut rehearsal::Rehearsal) {
+    /// let rows = rehearsal.query("database", "select count(*) from parcels").await;
+    /// assert_eq!(rows[0]["count"], 3);
+    /// # }
+    /// ```
+    pub async fn query(&mut self, dependency: &str, sql: &str) -> Vec<Value> {
+        self.wait_until_idle().await;
+        self.query_now(dependency, sql).await
+    }
+
+    /// Like [`Rehearsal::query`], but does not wait until the system is idle.
+    pub async fn query_now(&mut self, dependency: &str, sql: &str) -> Vec<Value> {
+        let (name, sql) = (dependency.to_owned(), sql.to_owned());
+        self.call(async move |world| {
+            let name = fault::dependency(world.manifest(), &name)?;
+            if !world.manifest().protocol_of(&name).is_database() {
+                return Err(StepError::invalid(format!("`{name}` is not a database")));
+            }
+            let rows = world.running().await?.select(&name, &sql).await;
+            rows.map_err(StepError::broken)
+        })
+        .await
+    }
+
+    /// Waits until the system is idle and returns the history so far, oldest entry first.
+    pub async fn history(&mut self) -> Vec<HistoryEntry> {
+        self.call(async |world| {
+            let live = world.at_rest().await?.history();
+            // Only the file is complete. It has no last line yet, so it always breaks off.
+            let last = live.last();
+            let (entries, end) = history::read_as_far(live.path()).map_err(StepError::broken)?;
+            if let Some(end) = end.filter(|_| entries.last().is_none_or(|entry| entry.seq < last)) {
+                return Err(StepError::broken(end));
+            }
+            let entries = entries
+                .iter()
+                .map(|entry| serde_json::to_value(entry).map(HistoryEntry::new));
+            entries.collect::<Result<_, _>>().map_err(StepError::broken)
+        })
+        .await
+    }
+
+    /// Runs built-in steps, written as in a feature file. `rehearse steps` lists them.
+    ///
+    /// ```no_run
+    /// # async fn example(rehearsal: &mut rehearsal::Rehearsal) {
+    /// rehearsal.run_steps("Given 2 instances of the worker run").await;
+    /// # }
+    /// ```
+    pub async fn run_steps(&mut self, steps: &str) {
+        let text = format!("Feature: run_steps\nScenario: run_steps\n{steps}\n");
+        self.call(async move |world| {
+            let feature = gherkin::read(&FeatureText::new("run_steps", &text));
+            let feature = feature.map_err(|problems| invalid(Problems { problems }))?;
+            let vocabulary = steps::checked_at_run_time(world.manifest()).compile();
+            let vocabulary = vocabulary.map_err(StepError::broken)?;
+            let plan = Plan::new(&feature.scenarios, &vocabulary, 0).map_err(invalid)?;
+            plan.run_steps(world).await
+        })
+        .await;
+    }
+
+    /// Runs `action` on the world. If it fails, [`serve`] drops the caller, so this never returns.
+    async fn call<T: Send + 'static>(
+        &mut self,
+        action: impl AsyncFnOnce(&mut ScenarioWorld) -> StepResult<T> + Send + 'static,
+    ) -> T {
+        let (reply, replied) = oneshot::channel();
+        let action: Action = Box::new(move |world| {
+            Box::pin(async move {
+                // The caller may have stopped waiting.
+                let _ = reply.send(action(world).await?);
+                Ok(())
+            })
+        });
+        let sent = self
+            .requests
+            .as_ref()
+            .is_some_and(|to| to.send(Request::Run(action)).is_ok());
+        assert!(
+            sent,
+            "a `Rehearsal` can only be used inside a step or a test"
+        );
+        match replied.await {
+            Ok(value) => value,
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+fn invalid(problems: Problems) -> StepError {
+    let report = miette::Report::new(problems);
+    StepError::invalid(rehearsal_gherkin::report::diagnostic::diagnostic(
+        &report, false, None,
+    ))
+}
+
+/// Runs the test author's `code` with a handle to `world`. A panic in `code` fails the scenario.
+pub(super) async fn serve(
+    world: &mut ScenarioWorld,
+    code: impl AsyncFnOnce(Rehearsal),
+) -> StepResult {
+    world.mark_custom();
+    let (sender, mut requests) = mpsc::unbounded_channel();
+    let serving = async {
+        while let Some(Request::Run(action)) = requests.recv().await {
+            action(world).await?;
+        }
+        Ok::<(), StepError>(())
+    };
+    let running = async {
+        let handle = Rehearsal {
+            requests: Some(sender.clone()),
+        };
+        let result = AssertUnwindSafe(async { code(handle).await })
+            .catch_unwind()
+            .await;
+        // A request that the code abandoned still runs to its end.
+        let _ = sender.send(Request::Finish);
+        Ok(result.map_err(|panic| StepError::failed(gherkin::claim_panic(&*panic))))
+    };
+    try_join(serving, running).await?.1
+}

@@ -1,0 +1,282 @@
+//! The entry points: feature files as a test target, and plain Rust tests.
+
+use std::env;
+use std::fmt::Write as _;
+use std::num::NonZeroUsize;
+use std::panic::Location;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use cucumber::codegen::WorldInventory;
+use miette::{IntoDiagnostic as _, Report, miette};
+use rehearsal_gherkin as gherkin;
+use rehearsal_gherkin::report::Repeat;
+use rehearsal_gherkin::report::diagnostic::diagnostic;
+use rehearsal_gherkin::report::terminal::ending::of_scenario;
+use rehearsal_gherkin::report::terminal::paint::Paint;
+use rehearsal_gherkin::{
+    FeatureText, Interrupt, Listener as _, Parameters, Phrase, Plan, Problems, Project as _,
+    RunOptions, RunResult, Vocabulary,
+};
+use rehearsal_manifest::Manifest;
+
+use super::custom_steps;
+use super::handle::{Rehearsal, serve};
+use super::outcome::{Outcome, Verdict};
+use crate::steps::{ScenarioWorld, Step};
+use crate::suite::{Machine, Suite};
+use crate::test_target::{self, Target};
+
+/// The only step of the scenario that represents a plain Rust test.
+const TEST_STEP: &str = "the test runs";
+
+/// Runs rehearsals of one manifest under `cargo test` or nextest.
+///
+/// Relative paths start at the working directory, which Cargo sets to the package's root.
+#[derive(Clone, Debug)]
+#[must_use = "a harness does nothing until you call `test` or `run_features`"]
+pub struct Harness {
+    manifest: PathBuf,
+    target: Target,
+    programs: Vec<PathBuf>,
+}
+
+impl Harness {
+    /// Creates a harness for a `rehearsal.yaml`. The file is read when a test runs.
+    pub fn new(manifest: impl Into<PathBuf>) -> Self {
+        Self {
+            manifest: manifest.into(),
+            target: Target::new(target_name(), ""),
+            programs: Vec::new(),
+        }
+    }
+
+    /// Sets the directory for reports and histories. The default is `reports`.
+    pub fn reports(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.target.reports = directory.into();
+        self
+    }
+
+    /// Sets the seed of all random choices. The default is 1.
+    pub fn seed(mut self, seed: u64) -> Self {
+        self.target.seed = seed;
+        self
+    }
+
+    /// Puts the directory of `program` first on the `PATH` of the system's processes, so that the manifest
+    /// can name a binary that Cargo built: pass `env!("CARGO_BIN_EXE_worker")`.
+    pub fn program(mut self, program: impl Into<PathBuf>) -> Self {
+        let mut directory = program.into();
+        directory.pop();
+        self.programs.push(directory);
+        self
+    }
+
+    /// Runs each scenario under `features` as one test. Call it as the `main` of a test target with
+    /// `harness = false`. It accepts libtest's arguments and returns the exit code of `rehearse`.
+    ///
+    /// ```no_run
+    /// fn main() -> std::process::ExitCode {
+    ///     rehearsal::Harness::new("rehearsal.yaml").run_features("features")
+    /// }
+    /// ```
+    #[must_use = "return the exit code from `main`"]
+    pub fn run_features(&self, features: impl Into<PathBuf>) -> ExitCode {
+        self.run_target(features.into(), Vec::new)
+    }
+
+    /// Like [`Harness::run_features`], with the custom steps of the world `W` beside the built-in ones.
+    ///
+    /// Each scenario gets a new `W` before its first custom step. A step that panics or returns `Err`
+    /// fails the scenario. A line that matches several steps is an error before anything starts.
+    ///
+    /// ```no_run
+    /// use cucumber::then;
+    /// use rehearsal::{Harness, Rehearsal};
+    ///
+    /// #[derive(Debug, Default, cucumber::World)]
+    /// struct Shop {
+    ///     rehearsal: Rehearsal,
+    /// }
+    ///
+    /// impl AsMut<Rehearsal> for Shop {
+    ///     fn as_mut(&mut self) -> &mut Rehearsal {
+    ///         &mut self.rehearsal
+    ///     }
+    /// }
+    ///
+    /// #[then(expr = "{int} parcels exist")]
+    /// async fn parcels_exist(shop: &mut Shop, count: usize) {
+    ///     let rows = shop.rehearsal.query("database", "select * from parcels").await;
+    ///     assert_eq!(rows.len(), count);
+    /// }
+    ///
+    /// fn main() -> std::process::ExitCode {
+    ///     Harness::new("rehearsal.yaml").run_features_with::<Shop>("features")
+    /// }
+    /// ```
+    #[must_use = "return the exit code from `main`"]
+    pub fn run_features_with<W>(&self, features: impl Into<PathBuf>) -> ExitCode
+    where
+        W: WorldInventory + AsMut<Rehearsal>,
+    {
+        self.run_target(features.into(), custom_steps::collect::<W>)
+    }
+
+    /// Runs `body` as one rehearsal. Then it waits until the system is idle, applies the checker's rules,
+    /// writes the reports and removes the deployment.
+    ///
+    /// The call blocks. `body` runs on a thread and a Tokio runtime of its own, for at most
+    /// `limits.scenario`, so you can call this from `#[test]` and from `#[tokio::test]`.
+    ///
+    /// ```no_run
+    /// use rehearsal::{Fault, Harness};
+    ///
+    /// Harness::new("rehearsal.yaml").test(async |rehearsal| {
+    ///     rehearsal.declare("M1 to M3").await;
+    ///     rehearsal.inject(Fault::kill("worker", "packed")).await;
+    ///     rehearsal.submit("M1 to M3").await;
+    ///     assert_eq!(rehearsal.total("left in queue").await, 0);
+    /// });
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the verdict is [`Verdict::Passed`].
+    #[track_caller]
+    pub fn test(&self, body: impl AsyncFnOnce(&mut Rehearsal) + Send + 'static) {
+        self.test_expecting(Verdict::Passed, body);
+    }
+
+    /// Like [`Harness::test`], for a rehearsal that must end with `verdict`, such as one of a known bug.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the verdict is a different one, or if the manifest is invalid.
+    #[track_caller]
+    pub fn test_expecting(
+        &self,
+        verdict: Verdict,
+        body: impl AsyncFnOnce(&mut Rehearsal) + Send + 'static,
+    ) -> Outcome {
+        let body = Mutex::new(Some(body));
+        let step = Phrase::when(TEST_STEP).example(format!("When {TEST_STEP}"));
+        let step = step.run(async move |world: &mut ScenarioWorld| {
+            let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let body = body.expect("the scenario runs once");
+            serve(world, async |mut handle| body(&mut handle).await).await
+        });
+        self.run_test(verdict, step)
+    }
+
+    #[track_caller]
+    fn run_test(&self, expected: Verdict, step: Step) -> Outcome {
+        let caller = Location::caller();
+        let thread = std::thread::current();
+        let name = thread.name().unwrap_or("test");
+        let command = format!("cargo test -- --exact {name}");
+        let repeat = Repeat::Recorded(Arc::new(vec![command]));
+        // The runner creates and drops runtimes, which Tokio forbids inside `#[tokio::test]`.
+        let joined = std::thread::scope(|scope| {
+            scope
+                .spawn(|| self.run_step(step, name, caller, &repeat))
+                .join()
+        });
+        let result = match joined {
+            Ok(Ok(result)) => result,
+            Ok(Err(report)) => panic!("{}", diagnostic(&report, false, None)),
+            Err(panic) => std::panic::resume_unwind(panic),
+        };
+        let outcome = Outcome::new(&result);
+        let verdict = outcome.verdict();
+        assert!(
+            verdict == expected,
+            "expected the verdict {expected:?}, got {verdict:?}\n{}",
+            describe(&result, &repeat)
+        );
+        outcome
+    }
+
+    /// Runs a scenario that consists of `step`, through the same runner as a feature file.
+    fn run_step(
+        &self,
+        step: Step,
+        name: &str,
+        caller: &Location<'_>,
+        repeat: &Repeat,
+    ) -> Result<RunResult, Report> {
+        let suite = Arc::new(self.suite()?);
+        // Blank lines put the step on the caller's line, for reports and annotations.
+        let padding = "\n".repeat(caller.line().saturating_sub(3) as usize);
+        let text = format!("Feature: Rust tests\n{padding}Scenario: {name}\nWhen {TEST_STEP}\n");
+        let feature = gherkin::read(&FeatureText::new(caller.file(), &text));
+        let feature = feature.map_err(|problems| Problems { problems })?;
+        let vocabulary = Vocabulary::new(Parameters::new()).with([step]);
+        let vocabulary = vocabulary.compile().into_diagnostic()?;
+        let plan = Plan::new(&feature.scenarios, &vocabulary, self.target.seed)?;
+        let run = test_target::run_of(&self.target, suite.system(), false);
+        let mut limits = suite.limits();
+        limits.step = limits.scenario;
+        let options = RunOptions::new(Some(NonZeroUsize::MIN), limits);
+        let mut reports = test_target::wanted(&self.target, repeat.clone()).of(&run);
+        let mut listener = |event: &_| reports.event(event);
+        let result = gherkin::rehearse(
+            &suite,
+            &plan,
+            &run,
+            options,
+            &Interrupt::new(),
+            &mut listener,
+        );
+        match reports.errors().first() {
+            Some(error) => Err(miette!("{error}")),
+            None => Ok(result),
+        }
+    }
+
+    fn run_target(&self, features: PathBuf, custom_steps: fn() -> Vec<Step>) -> ExitCode {
+        let target = Target {
+            features,
+            ..self.target.clone()
+        };
+        test_target::main(&target, || Ok(self.suite()?.with_steps(custom_steps)))
+    }
+
+    fn suite(&self) -> Result<Suite, Report> {
+        let program = env::current_exe()
+            .map_err(|error| miette!("cannot find the test's own program: {error}"))?;
+        let mut machine = Machine::with_program(program);
+        if !self.programs.is_empty() {
+            let path = machine.ambient.entry("PATH".into()).or_default();
+            let directories = self.programs.iter().cloned().chain(env::split_paths(path));
+            *path = env::join_paths(directories).into_diagnostic()?;
+        }
+        Ok(Suite::new(Manifest::load(&self.manifest)?, machine))
+    }
+}
+
+/// Returns the name for `cargo test --test NAME`. Cargo names the binary `NAME-HASH`.
+fn target_name() -> String {
+    let program = env::current_exe().unwrap_or_default();
+    let file = program.file_name().unwrap_or_default().to_string_lossy();
+    file.rsplit_once('-')
+        .map_or(&*file, |(name, _)| name)
+        .to_owned()
+}
+
+fn describe(result: &RunResult, repeat: &Repeat) -> String {
+    let mut text = String::new();
+    for evidence in &result.evidence {
+        let _ = writeln!(text, "{}: {}", evidence.verdict, evidence.message);
+    }
+    for (scenario, outcome) in result.scenarios.iter().filter(|(_, outcome)| outcome.ran) {
+        text.push_str(&of_scenario(
+            scenario,
+            outcome,
+            Paint { colour: false },
+            repeat,
+        ));
+    }
+    text
+}

@@ -1,0 +1,15 @@
+//! The public API. The crate root re-exports it.
+
+mod custom_steps;
+mod fault;
+mod handle;
+mod harness;
+mod history;
+mod outcome;
+
+pub use fault::{Fault, Outage};
+pub use handle::Rehearsal;
+pub use harness::Harness;
+pub use history::HistoryEntry;
+pub use outcome::{Outcome, Verdict};
+pub use rehearsal_checker::judge::Rule;

@@ -1,0 +1,71 @@
+//! The result of a plain Rust test.
+
+use rehearsal_checker::judge::Rule;
+use rehearsal_gherkin::{Exit, RunResult};
+
+/// How a rehearsal ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// Every assertion and every checker rule held (exit code 0).
+    Passed,
+    /// The system violated an assertion or a checker rule (exit code 1).
+    Failed,
+    /// The test asked for something invalid, such as an unknown stage (exit code 2).
+    Invalid,
+    /// The harness or its environment failed (exit code 3).
+    Error,
+    /// Nothing was shown, for example because a fault never took effect (exit code 4).
+    Inconclusive,
+}
+
+/// The verdict of a finished rehearsal and the reasons for it.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    verdict: Verdict,
+    rules: Vec<Rule>,
+    reasons: Vec<String>,
+}
+
+impl Outcome {
+    pub(super) fn new(result: &RunResult) -> Self {
+        let of_scenarios = result
+            .scenarios
+            .iter()
+            .flat_map(|(_, outcome)| &outcome.evidence);
+        let evidence = result.evidence.iter().chain(of_scenarios);
+        let violated = |rule: &Rule| {
+            evidence
+                .clone()
+                .any(|one| one.rule.as_deref() == Some(rule.id()))
+        };
+        // A run that left something behind is an error even if the test expects a failure.
+        let of_run = result.evidence.iter().map(|one| one.verdict).max();
+        Self {
+            verdict: match of_run.unwrap_or(result.exit) {
+                Exit::Passed => Verdict::Passed,
+                Exit::Failed => Verdict::Failed,
+                Exit::Invalid => Verdict::Invalid,
+                Exit::Broken | Exit::Interrupted => Verdict::Error,
+                Exit::Unproven => Verdict::Inconclusive,
+            },
+            rules: Rule::ALL.iter().copied().filter(violated).collect(),
+            reasons: evidence.map(|one| one.message.clone()).collect(),
+        }
+    }
+
+    /// Returns the verdict.
+    pub fn verdict(&self) -> Verdict {
+        self.verdict
+    }
+
+    /// Returns the checker rules that the system violated.
+    pub fn violated_rules(&self) -> &[Rule] {
+        &self.rules
+    }
+
+    /// Returns the reasons why the rehearsal did not pass. Their wording is not stable.
+    pub fn reasons(&self) -> &[String] {
+        &self.reasons
+    }
+}

@@ -1,0 +1,166 @@
+//! How much of a row is compared. Of what differs from run to run (a time, a random id) it
+//! still counts that it is there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::redact::{ANY, Redactor};
+use rehearsal_core::timeless::timeless;
+use serde_json::Value;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mask {
+    Exact,
+    /// Only whether it is null.
+    Present,
+    /// These members of an object, and no others.
+    Members(BTreeMap<String, Self>),
+}
+
+impl Mask {
+    /// What the rows of two runs agree in, among the columns that are `wanted`.
+    pub fn agreed(one: &[Value], other: &[Value], wanted: &dyn Fn(&str) -> bool) -> Self {
+        let names = names(one.iter().chain(other)).into_iter();
+        let members = names.filter(|name| wanted(name)).filter_map(|name| {
+            let (one, other) = (members(one, name), members(other, name));
+            let same = |mask: &Self| mask.lines(&one) == mask.lines(&other);
+            // Two runs side by side may well read the same second.
+            let has_time = Self::Exact
+                .lines(&one)
+                .iter()
+                .any(|text| timeless(text) != text.as_str());
+            let mask = if same(&Self::Exact) && !has_time {
+                Self::Exact
+            } else if one.iter().chain(&other).all(Value::is_object) {
+                Self::agreed(&one, &other, &|_| true)
+            } else {
+                Self::Present
+            };
+            same(&mask).then(|| (name.clone(), mask))
+        });
+        Self::Members(members.collect())
+    }
+
+    /// What the rows of a feature say something about.
+    pub(crate) fn written(rows: &[Value]) -> Self {
+        let members = names(rows.iter()).into_iter().map(|name| {
+            let values = members(rows, name);
+            let is_open = |value: &Value| value.is_object() && value.to_string().contains(ANY);
+            let mask = if values.iter().any(|value| value == ANY) {
+                Self::Present
+            } else if values.iter().any(is_open) {
+                Self::written(&values)
+            } else {
+                Self::Exact
+            };
+            (name.clone(), mask)
+        });
+        Self::Members(members.collect())
+    }
+
+    /// What is compared of each value, as sorted lines of JSON.
+    pub fn lines(&self, values: &[Value]) -> Vec<String> {
+        let mut lines: Vec<String> = values
+            .iter()
+            .map(|value| self.apply(value).to_string())
+            .collect();
+        lines.sort_unstable();
+        lines
+    }
+
+    fn apply(&self, value: &Value) -> Value {
+        match self {
+            Self::Present if !value.is_null() => ANY.into(),
+            Self::Members(members) if value.is_object() => members
+                .iter()
+                .map(|(name, mask)| (name.clone(), mask.apply(&value[name])))
+                .collect(),
+            _ => value.clone(),
+        }
+    }
+}
+
+/// Replaces the values of each column that holds a secret with [`ANY`]. A masked value would
+/// never match the real one in a later run.
+pub(super) fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
+    let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
+    let rows: Vec<Value> = rows.collect();
+    let masks = names(rows.iter()).into_iter().map(|name| {
+        let is_secret = rows.iter().any(|row| {
+            let cell = serde_json::json!({ name: row[name] }).to_string();
+            redactor.text(&cell) != cell
+        });
+        (
+            name.clone(),
+            if is_secret {
+                Mask::Present
+            } else {
+                Mask::Exact
+            },
+        )
+    });
+    Mask::Members(masks.collect()).lines(&rows)
+}
+
+fn names<'v>(values: impl Iterator<Item = &'v Value>) -> BTreeSet<&'v String> {
+    values
+        .filter_map(Value::as_object)
+        .flat_map(|object| object.keys())
+        .collect()
+}
+
+fn members(values: &[Value], name: &str) -> Vec<Value> {
+    values.iter().map(|value| value[name].clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn row(receipt: &Value, state: &str, second: u32) -> [Value; 1] {
+        let at = format!("2026-12-01T10:00:0{second}+00:00");
+        [json!({"receipt": receipt, "doc": {"at": at, "state": state}})]
+    }
+
+    #[test]
+    fn expected_rows_still_match_after_redaction() {
+        let redactor = Redactor::default();
+        redactor.add_password("s3cret-value");
+        redactor.add_name(rehearsal_core::redact::Source::Column, "t.pin");
+        let rows = [
+            json!({"id": 1, "note": "t=s3cret-value", "pin": 12}),
+            json!({"id": 2, "note": "plain", "pin": null}),
+        ];
+        let lines = without_secrets(&Mask::Exact.lines(&rows), &redactor);
+        assert_eq!(lines[0], r#"{"id":1,"note":"<any>","pin":"<any>"}"#);
+        let parse = |line: &String| serde_json::from_str(&redactor.text(line)).unwrap();
+        let written: Vec<Value> = lines.iter().map(parse).collect();
+        assert_eq!(
+            Mask::written(&written).lines(&rows),
+            Mask::Exact.lines(&written)
+        );
+    }
+
+    #[test]
+    fn what_varies_must_be_there_and_what_stands_beside_it_must_agree() {
+        let one = row(&json!(1), "paid", 0);
+        let mask = Mask::agreed(&one, &row(&json!(2), "paid", 0), &|_| true);
+        let expected = mask.lines(&one);
+        assert_eq!(
+            expected,
+            [r#"{"doc":{"at":"<any>","state":"paid"},"receipt":"<any>"}"#]
+        );
+        assert_eq!(mask.lines(&row(&json!(3), "paid", 7)), expected);
+        assert_ne!(mask.lines(&row(&Value::Null, "paid", 0)), expected);
+        assert_ne!(mask.lines(&row(&json!(1), "new", 0)), expected);
+        let written: Value = serde_json::from_str(&expected[0]).unwrap();
+        assert_eq!(Mask::written(&[written]), mask);
+    }
+
+    #[test]
+    fn what_is_not_even_there_each_time_is_left_out() {
+        let mask = Mask::agreed(&[json!({"a": 1})], &[json!({"a": null})], &|_| true);
+        assert_eq!(mask, Mask::Members(BTreeMap::new()));
+    }
+}

@@ -1,0 +1,39 @@
+//! A crash-testing and acceptance-test harness for queue workers.
+//!
+//! rehearsal starts the deployment that a `rehearsal.yaml` describes, proxies every connection,
+//! kills processes or fails calls at exact points, and checks that no message was lost, processed
+//! twice or stuck.
+//!
+//! - [`test_target`] runs feature files under `cargo test` or nextest, with the built-in steps and
+//!   your own.
+//! - [`Harness`] runs a rehearsal from a plain Rust test.
+//! - [`Rehearsal`] is the handle that custom steps and plain tests use.
+
+#![warn(missing_docs)]
+
+mod api;
+mod durability;
+mod helper;
+mod serve_queue;
+mod steps;
+mod suite;
+pub mod test_target;
+
+pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Verdict};
+
+/// Used by the `rehearse` command. Not part of the public API.
+#[doc(hidden)]
+pub mod internal {
+    pub mod durability {
+        pub use crate::durability::*;
+    }
+    pub mod serve_queue {
+        pub use crate::serve_queue::*;
+    }
+    pub mod steps {
+        pub use crate::steps::*;
+    }
+    pub mod suite {
+        pub use crate::suite::*;
+    }
+}

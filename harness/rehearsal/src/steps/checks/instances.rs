@@ -1,0 +1,91 @@
+//! A step that names an instance names one that runs: found before anything is started.
+
+use std::collections::BTreeMap;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_gherkin::{Arguments, Complaint, Scenario, Table, Value};
+use rehearsal_manifest::Manifest;
+
+use crate::steps::{ScenarioWorld, StepResult};
+
+pub(in crate::steps) const RUN: &str = "{int} instances of the {process} run";
+
+pub(in crate::steps) fn check(
+    manifest: &Manifest,
+    scenario: &Scenario,
+    steps: &[(&str, &Arguments)],
+) -> Vec<Complaint> {
+    let mut running: BTreeMap<RoleName, i64> = BTreeMap::new();
+    let mut complaints = Vec::new();
+    for (step, (phrase, arguments)) in steps.iter().enumerate() {
+        // A custom step may add instances. `check_now` takes over from here.
+        if arguments.is_custom() {
+            break;
+        }
+        if *phrase == RUN {
+            running.insert(arguments.get(1), arguments.get(0));
+            continue;
+        }
+        let table = scenario
+            .steps
+            .get(step)
+            .and_then(|step| step.table.as_ref());
+        for (row, role, instance) in named(arguments, table) {
+            let usual = || {
+                let known = manifest.processes.get(&role);
+                known.map(|process| i64::from(process.instances))
+            };
+            let Some(count) = running.get(&role).copied().or_else(usual) else {
+                continue;
+            };
+            if i64::from(instance) <= count {
+                continue;
+            }
+            complaints.push(Complaint {
+                step: Some(step),
+                row,
+                line: None,
+                message: format!("there is no `{role}-{instance}`: of the {role}, {count} run"),
+                help: Some(format!(
+                    "`Given {instance} instances of the {role} run` makes it one"
+                )),
+            });
+        }
+    }
+    complaints
+}
+
+/// Checks one step just before it runs.
+pub(in crate::steps) fn check_now(
+    world: &ScenarioWorld,
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> StepResult {
+    named(arguments, table)
+        .try_for_each(|(_, role, instance)| world.check_instance(&role, instance))
+}
+
+/// The instances that a step names, each with its table row if it has one.
+fn named(
+    arguments: &Arguments,
+    table: Option<&Table>,
+) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
+    let values = arguments.values().iter().filter_map(|value| match value {
+        Value::Process(process) => Some((None, process.role.clone(), process.instance?)),
+        _ => None,
+    });
+    values.chain(table.into_iter().flat_map(in_rows))
+}
+
+/// Instances in the rows of a step: `| of | worker-2 |`.
+fn in_rows(table: &Table) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
+    let rows = table.rows.iter().enumerate();
+    let values = rows.filter_map(|(number, row)| match row.as_slice() {
+        [key, value] if key == "of" => Some((number, value)),
+        _ => None,
+    });
+    values.filter_map(|(number, value)| {
+        let (role, instance) = value.rsplit_once('-')?;
+        Some((Some(number), RoleName::new(role), instance.parse().ok()?))
+    })
+}

@@ -1,0 +1,249 @@
+//! Who is in hand together, what consumers may do over time, and what no longer happens.
+
+use std::sync::Arc;
+
+use rehearsal_checker::history::{Entry, Event};
+use rehearsal_checker::judge::{Evidence, Hands};
+use rehearsal_core::ids::{MessageName, RoleName, StageName};
+use rehearsal_core::whose::Whose;
+use rehearsal_engine::fault::{Effect, Point, Until};
+use rehearsal_gherkin::{Phrase, StepError, StepKind};
+use rehearsal_manifest::Manifest;
+
+use super::figure::Figure;
+use super::parameters::HowOften;
+use super::{Messages, ScenarioWorld, Step, StepResult, demand};
+
+/// So many messages can wait for each other: it takes a fault for each pair.
+const TOGETHER: usize = 100;
+
+/// Modes of consumption, and barriers that bring messages into one hand.
+pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        Phrase::given("consumption is expected to stop")
+            .doc("Without this a stop of consumption ends the rehearsal at once as failed.")
+            .example("Given consumption is expected to stop")
+            .run(async |world: &mut ScenarioWorld| {
+                world.plan("what is expected of consumption")?.expect_stop();
+                Ok(())
+            }),
+        Phrase::given("{message} waits at {stage} until {messages} have/has passed {stage}")
+            .a_fault()
+            .also(StepKind::When)
+            .doc("A barrier for several: the process that passes the stage with the message waits there until each of the others got that far.")
+            .example("Given M3 waits at processing until M1 and M2 have passed processing")
+            .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, passed: StageName| {
+                others.iter().try_for_each(|other| wait(world, &message, &at, other, &passed))
+            }),
+        Phrase::given("{messages} wait for each other at {stage}")
+            .a_fault()
+            .also(StepKind::When)
+            .doc("A barrier: each waits at the stage until all of them got there, and so they are in hand together. Of a hundred messages at most.")
+            .example("Given M1 to M5 wait for each other at processing")
+            .run(async |world: &mut ScenarioWorld, messages: Messages, at: StageName| {
+                for message in &messages {
+                    for other in messages.iter().filter(|other| *other != message) {
+                        wait(world, message, &at, other, &at)?;
+                    }
+                }
+                Ok(())
+            })
+            .checked(manifest, |_: &Manifest, messages: Messages, _: StageName| check_together(messages.len())),
+        Phrase::when("consumption has become {string}")
+            .doc("Waits until the system says that consumption is in this mode.")
+            .example("When consumption has become \"paused\"")
+            .run(async |world: &mut ScenarioWorld, mode: String| {
+                world.say(&format!("waiting until consumption is {mode}"));
+                world.running().await?.mode_becomes(&mode).await.map_err(StepError::broken)
+            }),
+        Phrase::then("consumption is {string}")
+            .doc("Once everything is quiet, the system says that consumption is in this mode.")
+            .example("Then consumption is \"stopped\"")
+            .run(async |world: &mut ScenarioWorld, expected: String| {
+                let seen = world.at_rest().await?.mode().await.map_err(StepError::broken)?;
+                let seen = seen.unwrap_or_else(|| "unknown".to_owned());
+                demand(seen == expected, || format!("consumption is {seen:?}; expected {expected:?}"))
+            }),
+    ]
+}
+
+pub(super) fn counts() -> Vec<Step> {
+    vec![
+        Phrase::then("{stage} was passed {figure} time(s)")
+            .doc("Counts passages of a stage, with whichever message: a figure, or a range like `100 to 110`, `at least 4`, `at most 20`.")
+            .example("Then received was passed at least 4 times")
+            .run(async |world: &mut ScenarioWorld, stage: StageName, expected: Figure| {
+                world.at_rest().await?;
+                let passed = world.passages(&stage, None);
+                expected.judge(format!("passages of {stage}"), passed.len()).map_err(|error| error.shown_by(passed))
+            }),
+        Phrase::then("{stage} was passed with {string}")
+            .doc("The stage was passed, and a value captured there is this one.")
+            .example("Then quarantined was passed with \"attempt limit\"")
+            .run(async |world: &mut ScenarioWorld, wanted: StageName, value: String| {
+                world.at_rest().await?;
+                let passed = world.cite(|event| {
+                    matches!(event, Event::Stage { stage, captured, .. }
+                        if *stage == wanted && captured.values().any(|seen| *seen == value))
+                });
+                demand(!passed.is_empty(), || format!("{wanted} was never passed with {value:?}"))
+            }),
+        Phrase::then("nothing more happens over {int} calls of the {process}")
+            .doc("Waits until the process has made so many further calls; no stage is passed meanwhile, nothing delivered, deleted or performed.")
+            .example("Then nothing more happens over 20 calls of the worker")
+            .run(async |world: &mut ScenarioWorld, calls: usize, role: RoleName| {
+                let happened = world.at_rest().await?.over_calls(&role, calls).await;
+                demand(happened.is_empty(), || format!("something happened: {}", happened.join(", ")))
+            }),
+        Phrase::then("at most {int} % of the last {int} messages that ended are {end}")
+            .doc("The share of one end among the latest ends, as witnessed. If no message ended, the scenario is unproven.")
+            .example("Then at most 20 % of the last 50 messages that ended are quarantined")
+            .run(share),
+    ]
+}
+
+pub(super) fn in_hand() -> Vec<Step> {
+    const BEFORE: &str = " before {stage}";
+    const BETWEEN: &str = " between {stage} and {stage}";
+    const AFTER: &str = " after {stage}";
+    let phrase = |when: &str, example: &str, doc: &str| {
+        Phrase::then(format!(
+            "the most that the {{process}} had in hand{when} was {{int}}"
+        ))
+        .doc(format!(
+            "The most messages that one instance had in hand at once, {doc}: exactly this figure."
+        ))
+        .example(format!(
+            "Then the most that the worker had in hand{example} was 5"
+        ))
+    };
+    vec![
+        phrase("", "", "in the whole rehearsal").run(
+            async |world: &mut ScenarioWorld, role: RoleName, most: i64| {
+                world.at_rest().await?;
+                most_in_hand(world, &role, "", (0, u64::MAX), most).await
+            },
+        ),
+        phrase(
+            BEFORE,
+            " before on-trial",
+            "before the stage was first passed",
+        )
+        .run(
+            async |world: &mut ScenarioWorld, role: RoleName, stage: StageName, most: i64| {
+                world.at_rest().await?;
+                let (first, _) = first_and_last(world, &stage)?;
+                most_in_hand(world, &role, BEFORE, (0, first), most).await
+            },
+        ),
+        phrase(
+            BETWEEN,
+            " between on-trial and trial-over",
+            "from the first passage of the one stage to the first of the other",
+        )
+        .run(
+            async |world: &mut ScenarioWorld,
+                   role: RoleName,
+                   from: StageName,
+                   to: StageName,
+                   most: i64| {
+                world.at_rest().await?;
+                let (from, _) = first_and_last(world, &from)?;
+                let (to, _) = first_and_last(world, &to)?;
+                most_in_hand(world, &role, BETWEEN, (from, to), most).await
+            },
+        ),
+        phrase(
+            AFTER,
+            " after trial-over",
+            "since the stage was last passed",
+        )
+        .run(
+            async |world: &mut ScenarioWorld, role: RoleName, stage: StageName, most: i64| {
+                world.at_rest().await?;
+                let (_, last) = first_and_last(world, &stage)?;
+                most_in_hand(world, &role, AFTER, (last, u64::MAX), most).await
+            },
+        ),
+    ]
+}
+
+fn check_together(messages: usize) -> StepResult {
+    if messages <= TOGETHER {
+        return Ok(());
+    }
+    let refusal = format!("{messages} messages cannot wait for each other; at most {TOGETHER} can");
+    Err(StepError::invalid(refusal)
+        .with_help("name fewer: each of them is held for each of the others"))
+}
+
+/// The process that passes a stage with a message waits there until another message has
+/// passed one, the first time.
+fn wait(
+    world: &mut ScenarioWorld,
+    message: &MessageName,
+    at: &StageName,
+    other: &MessageName,
+    passed: &StageName,
+) -> StepResult {
+    world.check_declared([message, other])?;
+    let effect = Effect::Hold(Some(Until {
+        message: other.clone(),
+        stage: passed.clone(),
+        ever: true,
+    }));
+    let whose = Whose::These(vec![message.clone()]);
+    world.arm(HowOften::ONCE.fault(effect, Point::stage(at.clone()), whose))
+}
+
+async fn share(world: &mut ScenarioWorld, percent: u64, window: usize, end: String) -> StepResult {
+    let mut ends: Vec<(u64, String)> = world.at_rest().await?.ledger(|ledger| {
+        let accounts = ledger.accounts.values();
+        accounts.flat_map(|account| account.ends.clone()).collect()
+    });
+    ends.sort();
+    let latest = &ends[ends.len().saturating_sub(window)..];
+    if latest.is_empty() {
+        return Err(StepError::unproven(
+            "no message ended, so this is no share of anything",
+        ));
+    }
+    let all = latest.len();
+    let of_it = latest.iter().filter(|(_, ended)| *ended == end).count();
+    demand(of_it as u64 * 100 <= percent * all as u64, || {
+        format!("{of_it} of the last {all} messages that ended are {end}")
+    })
+}
+
+/// The entries at which a stage was passed first and last.
+fn first_and_last(world: &ScenarioWorld, stage: &StageName) -> Result<(u64, u64), StepError> {
+    let at = world.passages(stage, None);
+    let both = at.first().copied().zip(at.last().copied());
+    both.ok_or_else(|| StepError::failed(format!("{stage} was never passed")))
+}
+
+async fn most_in_hand(
+    world: &mut ScenarioWorld,
+    role: &RoleName,
+    when: &str,
+    (from, to): (u64, u64),
+    expected: i64,
+) -> StepResult {
+    let rehearsal = world.running().await?;
+    let manifest = rehearsal.manifest();
+    let most = |entries: &[Entry]| Hands::of(Evidence { manifest, entries }).most(role, from, to);
+    let name = format!("most in hand of the {role}{when}");
+    Figure::exactly(expected).judge(name, rehearsal.history().read(most))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_cannot_wait_for_each_other() {
+        assert!(check_together(100).is_ok());
+        let refusal = check_together(101).unwrap_err().to_string();
+        assert!(refusal.contains("at most 100 can"), "{refusal}");
+    }
+}

@@ -1,0 +1,167 @@
+//! What the system says of one message, read as the manifest says under `observations`.
+
+use std::time::Duration;
+
+use rehearsal_checker::history::Blob;
+use rehearsal_core::ids::MessageName;
+use rehearsal_gherkin::{Phrase, Row, StepError, StepKind};
+
+use super::waiting::TICK;
+use super::{ScenarioWorld, Step, StepResult};
+
+/// Looks while things go on.
+pub(super) fn in_passing() -> Vec<Step> {
+    vec![
+        Phrase::then("the {observation} of {message} becomes {string} within {duration}")
+            .also(StepKind::When)
+            .doc("Looks again and again until it reads so, for so long from now. That it does so in this time is what the scenario promises.")
+            .example("Then the client state of M1 becomes \"succeeded\" within 10s")
+            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String, within: Duration| {
+                let seen = poll(world, &name, &of, &expected, within).await?;
+                agree(&name, &of, &expected, &seen, &format!(" within {within:?}"))
+            }),
+        Phrase::when("the {observation} of {message} becomes {string}")
+            .also(StepKind::Then)
+            .doc("Looks again and again until it reads so, as a client does that polls.")
+            .example("When the client state of M1 becomes \"succeeded\"")
+            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String| {
+                let within = world.patience();
+                match poll(world, &name, &of, &expected, within).await? {
+                    seen if seen == expected => Ok(()),
+                    seen => Err(StepError::late(format!("the {name} of {of} is {seen:?} after {within:?}"))),
+                }
+            }),
+        Phrase::then("the {observation} of {message} is still {string}")
+            .also(StepKind::When)
+            .doc("Reads it at once, while things go on.")
+            .example("Then the client state of M1 is still \"pending\"")
+            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String| {
+                agree(&name, &of, &expected, &look(world, &name, &of).await?, "")
+            }),
+    ]
+}
+
+/// Looks once everything is quiet.
+pub(super) fn at_rest() -> Vec<Step> {
+    vec![
+        Phrase::then("the {observation} of {message} is {string}")
+            .doc("Reads something about a message, as the manifest says, and compares it.")
+            .example("Then the last stage of M3 is \"processing\"")
+            .run(compare),
+        Phrase::then("the {observation} of {message} is {int}")
+            .doc("Reads a number about a message, as the manifest says, and compares it.")
+            .example("Then the attempts in quarantine of M3 is 3")
+            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: i64| {
+                compare(world, name, of, expected.to_string()).await
+            }),
+        Phrase::then("the {observation} of {message} is exactly its content")
+            .doc("Reads stored content and compares it, byte for byte, with what the message carries.")
+            .example("Then the stored content of M3 is exactly its content")
+            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
+                let carried = world.at_rest().await?.content_of(&of);
+                exactly(world, &name, &of, carried.unwrap_or_default()).await
+            }),
+        Phrase::then("the {observation} of {message} is exactly what the queue delivered")
+            .doc("Reads stored queue content and compares it, byte for byte, with what the queue delivered.")
+            .example("Then the stored body of M3 is exactly what the queue delivered")
+            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
+                let Some(delivered) = world.at_rest().await?.delivered_body(&of) else {
+                    return Err(StepError::failed(format!("no queue ever delivered {of}")));
+                };
+                exactly(world, &name, &of, delivered.into_bytes()).await
+            }),
+    ]
+}
+
+/// What it reads last: as expected, or else when the time is over.
+async fn poll(
+    world: &mut ScenarioWorld,
+    name: &str,
+    of: &MessageName,
+    expected: &str,
+    within: Duration,
+) -> Result<String, StepError> {
+    world.say(&format!("waiting until the {name} of {of} is {expected:?}"));
+    let deadline = tokio::time::Instant::now() + within;
+    loop {
+        let seen = look(world, name, of).await?;
+        if seen == expected || tokio::time::Instant::now() > deadline {
+            return Ok(seen);
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+/// While things go on, a system that cannot answer has not failed: its error is what it reads.
+async fn look(
+    world: &mut ScenarioWorld,
+    name: &str,
+    of: &MessageName,
+) -> Result<String, StepError> {
+    world.check_declared([of])?;
+    let observed = world.running().await?.observe(name, of).await;
+    let observed = observed.map_err(StepError::broken)?;
+    Ok(observed.map_or_else(|error| error.to_string(), shown))
+}
+
+async fn compare(
+    world: &mut ScenarioWorld,
+    name: String,
+    of: MessageName,
+    expected: String,
+) -> StepResult {
+    world.snapshot().await?;
+    let seen = shown(observe(world, &name, &of).await?);
+    agree(&name, &of, &expected, &seen, "")
+}
+
+fn shown(value: Option<Vec<u8>>) -> String {
+    let text = |value: Vec<u8>| String::from_utf8_lossy(&value).into_owned();
+    value.map_or_else(|| "nothing".to_owned(), text)
+}
+
+fn agree(name: &str, of: &MessageName, expected: &str, seen: &str, when: &str) -> StepResult {
+    if seen == expected {
+        return Ok(());
+    }
+    let name = format!("{name} of {of}");
+    let text = format!("the {name}: expected {expected:?}{when}, seen {seen:?}");
+    Err(StepError::differs(
+        text,
+        vec![Row::new(name, expected, seen)],
+    ))
+}
+
+async fn exactly(
+    world: &mut ScenarioWorld,
+    observation: &str,
+    message: &MessageName,
+    expected: Vec<u8>,
+) -> StepResult {
+    let seen = observe(world, observation, message).await?;
+    if seen.as_ref() == Some(&expected) {
+        return Ok(());
+    }
+    let described =
+        |bytes: &[u8]| format!("{} bytes, SHA-256 {}", bytes.len(), Blob::of(bytes).sha256);
+    let shown = seen.map_or_else(|| "nothing".to_owned(), |seen| described(&seen));
+    let text = format!("the {observation} of {message} differs");
+    Err(StepError::differs(
+        text,
+        vec![Row::new(observation, described(&expected), shown)],
+    ))
+}
+
+async fn observe(
+    world: &mut ScenarioWorld,
+    observation: &str,
+    message: &MessageName,
+) -> Result<Option<Vec<u8>>, StepError> {
+    world.check_declared([message])?;
+    let rehearsal = world.running().await?;
+    let seen = rehearsal
+        .observe(observation, message)
+        .await
+        .map_err(StepError::broken)?;
+    seen.map_err(|error| StepError::failed(error.to_string()))
+}

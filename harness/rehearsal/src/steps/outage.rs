@@ -1,0 +1,361 @@
+//! Outages: a dependency, or a part of it, is ill from one moment to another.
+//!
+//! What a phrase leaves open stands in a table below it, one row for each: `only`, `of`,
+//! `for`, `one message in`, `from`, `until`, `if`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
+use rehearsal_core::whose::Whose;
+use rehearsal_engine::fault::{Calls, Effect, Fault, Point, Times, Trigger, TriggerNames};
+use rehearsal_gherkin::{Argument, Objection, Phrase, StepError, StepKind, Table, read_messages};
+use rehearsal_manifest::Manifest;
+use rehearsal_manifest::protocol::Ability;
+
+use super::total::check_total;
+use super::{ScenarioWorld, Step, StepResult};
+
+/// What a tap does in place of the dependency.
+pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        phrase("refuses connections", "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.")
+            .alias("the {dependency} is down")
+            .alias("the {dependency} is unavailable")
+            .alias("the {dependency} is unreachable")
+            .alias("the {dependency} goes away")
+            .alias("the {dependency} goes down")
+            .known_as("down unavailable unreachable offline outage away stopped fails lost disconnected")
+            .example("When the outside refuses connections")
+            .read_and_run(manifest, ill(|()| Effect::Refuse), strike),
+        phrase("resets connections", "Connections that are there are reset at once, further ones at their first call.")
+            .known_as("reset drops broken connection")
+            .example("When the outside resets connections")
+            .read_and_run(manifest, ill(|()| Effect::Reset), strike),
+        phrase("hangs", "Nothing gets through and nothing comes back until it is over; then all goes on.")
+            .known_as("slow stuck unresponsive")
+            .example("When the outside hangs")
+            .read_and_run(manifest, ill(|()| Effect::Hang), strike),
+        phrase("swallows everything", "Calls never arrive and are never answered, also after it is over.")
+            .alias("the {dependency} times out")
+            .known_as("timeout times timed out silent drops blackhole hangs")
+            .example("When the outside swallows everything")
+            .read_and_run(manifest, ill(|()| Effect::Swallow), strike),
+        phrase("is read-only", "What writes is refused with SQLSTATE 25006; what reads is answered.")
+            .known_as("readonly failover replica")
+            .example("When the database is read-only")
+            .read_and_run(manifest, ill(|()| Effect::ReadOnly), strike),
+        phrase("answers {int}", "Every call is answered with this status and not performed.")
+            .alias("the {dependency} returns {int}")
+            .alias("the {dependency} responds with {int}")
+            .alias("the {dependency} replies with {int}")
+            .known_as("returns return responds responding replies error errors fails status throttles")
+            .example("When the outside answers 503")
+            .read_and_run(manifest, ill(|code| Effect::Answer(status(code))), strike),
+        phrase("answers {string}", "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.")
+            .known_as("returns return responds responding replies error errors fails status throttles")
+            .example("When the database answers \"53300\"")
+            .read_and_run(manifest, ill(Effect::Answer), strike),
+        phrase("performs and closes", "Calls are performed; the connection closes instead of an answer.")
+            .example("When the outside performs and closes")
+            .read_and_run(manifest, ill(|()| Effect::LoseReply), strike),
+        phrase("performs and hangs", "Calls are performed; the answer comes when it is over.")
+            .example("When the outside performs and hangs")
+            .read_and_run(manifest, ill(|()| Effect::HoldReply), strike),
+        phrase("performs and answers {int}", "Calls are performed; the answer is this status.")
+            .example("When the outside performs and answers 502")
+            .read_and_run(manifest, ill(|code| Effect::ReplaceReply(status(code))), strike),
+        phrase("performs and answers {string}", "Calls are performed; the answer is this error of the protocol.")
+            .example("When the queue performs and answers \"InternalFailure\"")
+            .read_and_run(manifest, ill(Effect::ReplaceReply), strike),
+    ]
+}
+
+/// What is done to the server itself, and the end of all outages.
+pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        phrase("freezes", "All processes of its server are stopped (SIGSTOP); it gets a server of its own.")
+            .known_as("frozen paused pause")
+            .example("When the database freezes")
+            .read_and_run(manifest, ill(|()| Effect::Freeze), strike),
+        phrase("dies", "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.")
+            .known_as("crashes crash killed restarted")
+            .example("When the database dies")
+            .read_and_run(manifest, ill(|()| Effect::Die), strike),
+        Phrase::given("the {dependency} has a server of its own")
+            .of_a_fault()
+            .doc("No other rehearsal uses its server, so that it may be frozen or killed while the system runs.")
+            .example("Given the database has a server of its own")
+            .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
+                world.plan("who has a server of its own")?.own(dependency);
+                Ok(())
+            }),
+        Phrase::when("the {dependency} is well again")
+            .of_a_fault()
+            .doc("Ends every outage of a dependency and waits until it can be reached.")
+            .example("When the outside is well again")
+            .run(heal),
+    ]
+}
+
+#[track_caller]
+fn phrase(way: &str, doc: &str) -> Phrase {
+    let table = "A table may say `only`, `of`, `for`, `one message in`, `from`, `until`, and `| if | it gets there |` where it need not come to it.";
+    let phrase = Phrase::given(format!("the {{dependency}} {way}"));
+    phrase.also(StepKind::When).doc(format!("{doc} {table}"))
+}
+
+/// Reads a [`phrase`] whose effect is made of its `Own` value.
+fn ill<Own: Argument>(
+    effect: fn(Own) -> Effect,
+) -> impl Fn(&Manifest, DependencyName, Own, Option<Table>) -> Result<Fault, Vec<Objection>> + Clone
+{
+    let is_status = Own::KINDS.contains(&"int");
+    move |manifest, dependency, own, table| {
+        outage(
+            manifest,
+            dependency,
+            (effect(own), is_status),
+            table.as_ref(),
+        )
+    }
+}
+
+async fn strike(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
+    world.strike(outage).await
+}
+
+pub(crate) async fn heal(world: &mut ScenarioWorld, dependency: DependencyName) -> StepResult {
+    if world.running().await?.heal(&dependency).await == 0 {
+        return Err(StepError::invalid(format!("the {dependency} was not ill")));
+    }
+    Ok(())
+}
+
+/// Builds an outage of all calls to a dependency that lasts until a step ends it.
+pub(crate) fn unconditional_outage(
+    manifest: &Manifest,
+    dependency: DependencyName,
+    effect: Effect,
+    is_status: bool,
+) -> Result<Fault, StepError> {
+    outage(manifest, dependency, (effect, is_status), None)
+        .map_err(|mut wrong| wrong.swap_remove(0).into())
+}
+
+fn status(code: i64) -> String {
+    // What is out of range is refused by the check of the step.
+    u16::try_from(code).unwrap_or(0).to_string()
+}
+
+/// Whether a dependency can answer so.
+fn check_reply(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    code: &str,
+    is_status: bool,
+) -> StepResult {
+    if !is_status {
+        return super::fault::check_code(manifest.protocol_of(dependency), code);
+    }
+    match code.parse::<u16>() {
+        Ok(200..600) => Ok(()),
+        _ => Err(StepError::invalid(
+            "it can answer with no such status; write 200 to 599",
+        )),
+    }
+}
+
+/// What the table of an outage says.
+struct Rows {
+    calls: Calls,
+    messages: BTreeSet<MessageName>,
+    from: Option<Trigger>,
+    until: Vec<Trigger>,
+    may: bool,
+}
+
+/// The outage that a step and its table say, or all that is wrong with them. `is_status`: its
+/// error is written as a number.
+fn outage(
+    manifest: &Manifest,
+    dependency: DependencyName,
+    (effect, is_status): (Effect, bool),
+    table: Option<&Table>,
+) -> Result<Fault, Vec<Objection>> {
+    let mut wrong = objections(check_effect(manifest, &dependency, &effect, is_status));
+    if let Effect::Answer(reply) | Effect::ReplaceReply(reply) = &effect {
+        wrong.extend(objections(check_reply(
+            manifest,
+            &dependency,
+            reply,
+            is_status,
+        )));
+    }
+    let names = names(manifest);
+    let mut outage = Rows {
+        calls: Calls::to(dependency),
+        messages: BTreeSet::new(),
+        from: None,
+        until: Vec::new(),
+        may: false,
+    };
+    let rows = table.map_or(Some(Vec::new()), Table::pairs);
+    if rows.is_none() {
+        let error = StepError::invalid("the table of an outage has two columns");
+        wrong.push(error.with_help(ROWS).into());
+    }
+    for (row, (key, value)) in rows.into_iter().flatten().enumerate() {
+        let read = read_row(manifest, &names, &mut outage, (key, value));
+        wrong.extend(read.err().map(|error| Objection::from(error).at(row)));
+    }
+    let nobody_passes =
+        outage.calls.of_passer && !matches!(outage.from, Some(Trigger::Passed { .. }));
+    // What `from` says may be wrong itself.
+    if nobody_passes && wrong.is_empty() {
+        let error = StepError::invalid("nobody passes anything: `from` names no stage");
+        wrong.push(error.with_help("write | from | processing of M1 |").into());
+    }
+    if !wrong.is_empty() {
+        return Err(wrong);
+    }
+    let whose = if outage.messages.is_empty() {
+        Whose::Any
+    } else {
+        Whose::These(outage.messages.into_iter().collect())
+    };
+    Ok(Fault {
+        trigger: outage.from,
+        until: outage.until,
+        may: outage.may,
+        ..Fault::new(effect, Point::Dependency(outage.calls), whose, Times::Every)
+    })
+}
+
+fn read_row(
+    manifest: &Manifest,
+    names: &TriggerNames,
+    outage: &mut Rows,
+    (key, value): (&str, &str),
+) -> StepResult {
+    match key {
+        "only" => outage.calls.only = Some(value.to_owned()),
+        "of" if value == "who passes it" => outage.calls.of_passer = true,
+        "of" => outage.calls.of = Some(process(manifest, value)?),
+        "for" => outage.messages.extend(messages(value)?),
+        "one message in" => {
+            let count = value.parse().ok().filter(|count| *count > 0);
+            outage.calls.one_in = Some(count.ok_or_else(|| {
+                StepError::invalid(format!("`{value}` is no count; write 1 or more"))
+            })?);
+        }
+        "from" => outage.from = Some(moment(manifest, value, names)?),
+        "until" => outage.until.push(moment(manifest, value, names)?),
+        "if" if value == "it gets there" => outage.may = true,
+        "if" => {
+            return Err(
+                StepError::invalid(format!("an outage has no condition `{value}`"))
+                    .with_help("write | if | it gets there | where it need not come to it"),
+            );
+        }
+        _ => {
+            return Err(StepError::invalid(format!("an outage has no `{key}`")).with_help(ROWS));
+        }
+    }
+    Ok(())
+}
+
+const ROWS: &str = "its rows are `only`, `of`, `for`, `one message in`, `from`, `until` and `if`";
+
+fn check_effect(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    effect: &Effect,
+    is_status: bool,
+) -> StepResult {
+    let protocol = manifest.protocol_of(dependency);
+    if let Effect::Answer(error) | Effect::ReplaceReply(error) = effect
+        && protocol.can(Ability::AnswerListedCode)
+    {
+        return super::fault::check_code(protocol, error);
+    }
+    let fits = match effect {
+        Effect::ReadOnly => protocol.can(Ability::ReadOnly),
+        Effect::Freeze | Effect::Die => protocol.can(Ability::StopServer),
+        Effect::Answer(_) | Effect::ReplaceReply(_) if is_status => {
+            protocol.can(Ability::AnswerStatus)
+        }
+        Effect::Answer(_) | Effect::ReplaceReply(_) => protocol.can(Ability::AnswerCode),
+        _ => true,
+    };
+    if fits {
+        return Ok(());
+    }
+    Err(StepError::invalid(format!(
+        "`{dependency} {}` makes no sense with its protocol",
+        effect.as_outage()
+    ))
+    .with_help("HTTP answers with a status, PostgreSQL, SQS and Redis with an error of their own"))
+}
+
+/// The names that moments may use.
+pub(super) fn names(manifest: &Manifest) -> TriggerNames {
+    TriggerNames {
+        stages: manifest.stages.keys().cloned().collect(),
+        totals: manifest
+            .totals
+            .iter()
+            .filter(|(_, total)| total.witness.is_some())
+            .map(|(name, _)| name.clone())
+            .collect(),
+    }
+}
+
+fn moment(manifest: &Manifest, text: &str, names: &TriggerNames) -> Result<Trigger, StepError> {
+    let moment =
+        Trigger::parse(text, names).map_err(|fault| StepError::invalid(fault.to_string()))?;
+    match &moment {
+        Trigger::Total { total, label, .. } => check_total(manifest, total, label.as_deref())?,
+        Trigger::Passed {
+            stage,
+            message: Some(_),
+            ..
+        } if manifest.stages[stage].is_nobodys() => {
+            return Err(
+                StepError::invalid(format!("`{stage}` is passed with no message")).with_help(
+                    format!("write `{stage}` alone, or name a stage that a message passes"),
+                ),
+            );
+        }
+        _ => {}
+    }
+    Ok(moment)
+}
+
+fn process(manifest: &Manifest, text: &str) -> Result<(RoleName, Option<u32>), StepError> {
+    let role = RoleName::new(text);
+    if manifest.processes.contains_key(&role) {
+        return Ok((role, None));
+    }
+    let instance = text.rsplit_once('-').and_then(|(role, instance)| {
+        let role = RoleName::new(role);
+        let known = manifest.processes.contains_key(&role);
+        known.then_some((role, Some(instance.parse().ok()?)))
+    });
+    instance.ok_or_else(|| StepError::invalid(format!("there is no process `{text}`")))
+}
+
+/// As in a phrase, and a cell may leave out commas and blanks.
+fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
+    let words = text.split([',', ' ']);
+    let words: Vec<&str> = words
+        .filter(|word| !word.is_empty() && *word != "and")
+        .collect();
+    read_messages(&words.join(", ").replace(", to, ", " to ")).ok_or_else(|| {
+        StepError::invalid(format!("`{text}` names no messages; write `M1, M2 and M3`"))
+    })
+}
+
+fn objections<T>(result: Result<T, StepError>) -> Vec<Objection> {
+    result.err().map(Objection::from).into_iter().collect()
+}

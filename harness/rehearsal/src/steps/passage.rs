@@ -1,0 +1,174 @@
+//! Which stages messages passed: how often, after what, and with which values.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use rehearsal_checker::history::{Entry, Event};
+use rehearsal_core::ids::{MessageName, StageName};
+use rehearsal_gherkin::{Phrase, Row, StepError};
+use rehearsal_manifest::{Manifest, nearest};
+
+use super::figure::Figure;
+use super::{Messages, ScenarioWorld, Step, StepResult};
+
+pub(super) fn counts() -> Vec<Step> {
+    vec![
+        Phrase::then("{messages} passed {stage} {figure} time(s)")
+            .doc("Counts passages of a stage, for each of these messages: a figure, or a range like `1 to 3`, `at least 2`, `at most 4`.")
+            .example("Then M1 passed accepted at least 2 times")
+            .run(passages),
+        Phrase::then("{messages} never passed {stage}")
+            .doc("None of these messages ever passed the stage. One that was never submitted leaves the scenario unproven.")
+            .example("Then M2 never passed outside-sent")
+            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
+                passages(world, messages, stage, Figure::exactly(0)).await
+            }),
+        Phrase::then("{messages} did not pass {stage} after {stage}")
+            .doc("Once one of these messages had passed the second stage, it did not pass the first any more. One that never passed the second stage leaves the scenario unproven: nothing came after nothing.")
+            .example("Then M1 did not pass accepted after marked")
+            .run(not_after),
+    ]
+}
+
+pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        Phrase::then("{stage} of {message} carried its job id as {word}")
+            .doc("A value that the manifest captures at the stage is the message's job id.")
+            .example("Then outside-sent of M1 carried its job id as key")
+            .run(
+                async |world: &mut ScenarioWorld,
+                       stage: StageName,
+                       message: MessageName,
+                       name: String| {
+                    let rehearsal = world.at_rest().await?;
+                    let (job, seen) = (
+                        rehearsal.job_of(&message),
+                        rehearsal.captured(&message, &stage, &name),
+                    );
+                    if job.is_some() && job == seen {
+                        return Ok(());
+                    }
+                    let [job, seen] =
+                        [job, seen].map(|value| value.unwrap_or_else(|| "nothing".to_owned()));
+                    let text = format!("{stage} of {message} carried {seen} as {name}");
+                    Err(StepError::differs(text, vec![Row::new(name, job, seen)]))
+                },
+            )
+            .checked(
+                manifest,
+                |manifest: &Manifest, stage: StageName, _: MessageName, name: String| {
+                    check_captured(manifest, &stage, &name)
+                },
+            ),
+    ]
+}
+
+async fn passages(
+    world: &mut ScenarioWorld,
+    messages: Messages,
+    stage: StageName,
+    expected: Figure,
+) -> StepResult {
+    world.check_countable(&messages, expected).await?;
+    world.snapshot().await?;
+    for message in &messages {
+        let seen = world.running().await?.passages(message, &stage);
+        let judged = expected.judge(format!("passages of {stage} by {message}"), seen);
+        judged.map_err(|error| error.shown_by(world.passages(&stage, Some(message))))?;
+    }
+    Ok(())
+}
+
+async fn not_after(
+    world: &mut ScenarioWorld,
+    messages: Messages,
+    later: StageName,
+    earlier: StageName,
+) -> StepResult {
+    world.check_known(&messages).await?;
+    let history = world.at_rest().await?.history();
+    let after = history.read(|entries| passed_after(entries, &later, &earlier));
+    messages.iter().try_for_each(|message| match after.get(message).unwrap_or(&After::Never) {
+        After::Nothing => Ok(()),
+        After::Passed(seq) => Err(StepError::failed(format!("{message} passed {later} after {earlier} (history: {seq})"))),
+        After::Never => Err(StepError::unproven(format!(
+            "{message} never passed {earlier}, so that it did not pass {later} after it proves nothing"
+        ))),
+    })
+}
+
+fn check_captured(manifest: &Manifest, stage: &StageName, name: &str) -> StepResult {
+    let Some(capture) = manifest.stages.get(stage).map(|stage| &stage.capture) else {
+        return Ok(());
+    };
+    if capture.contains_key(name) {
+        return Ok(());
+    }
+    let known: Vec<&str> = capture.keys().map(String::as_str).collect();
+    let help = match nearest(name, known.iter().copied()) {
+        Some(nearest) => format!("did you mean `{nearest}`?"),
+        None if known.is_empty() => format!("add `capture` to stage `{stage}` in the manifest"),
+        None => format!("it captures {}", known.join(", ")),
+    };
+    Err(StepError::invalid(format!("`{stage}` captures no `{name}`")).with_help(help))
+}
+
+/// What a message did once it had passed a stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum After {
+    /// It never passed the stage.
+    Never,
+    /// It passed the other one no more.
+    Nothing,
+    /// It passed the other one here.
+    Passed(u64),
+}
+
+/// What each message that passed the earlier stage did at the later one, in one reading.
+fn passed_after(
+    entries: &[Entry],
+    later: &StageName,
+    earlier: &StageName,
+) -> HashMap<MessageName, After> {
+    let mut after: HashMap<MessageName, After> = HashMap::new();
+    for entry in entries {
+        let Event::Stage {
+            stage,
+            message: Some(message),
+            ..
+        } = &entry.event
+        else {
+            continue;
+        };
+        if stage == later
+            && let Some(known) = after.get_mut(message)
+            && matches!(known, After::Nothing)
+        {
+            *known = After::Passed(entry.seq);
+        } else if stage == earlier && !after.contains_key(message) {
+            after.insert(message.clone(), After::Nothing);
+        }
+    }
+    after
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rehearsal_checker::judge::story::Story;
+
+    #[test]
+    fn what_comes_after_nothing_is_told_from_nothing_that_comes_after() {
+        let after = |story: &Story| {
+            let after = passed_after(&story.entries(), &"tried".into(), &"shipped".into());
+            let of = after.get(&MessageName::from("M1")).copied();
+            of.unwrap_or(After::Never)
+        };
+        let story = Story::new().passed("tried", "M1").passed("shipped", "M2");
+        assert_eq!(after(&story), After::Never);
+        let story = story.passed("shipped", "M1").passed("tried", "M2");
+        assert_eq!(after(&story), After::Nothing);
+        let story = story.passed("tried", "M1");
+        assert_eq!(after(&story), After::Passed(story.entries().len() as u64));
+    }
+}

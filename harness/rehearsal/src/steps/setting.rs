@@ -1,0 +1,208 @@
+//! Settings of the scenario.
+
+use std::sync::Arc;
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_core::redact::redactor;
+use rehearsal_gherkin::{Objection, Phrase, ProcessRef, StepError, StepKind, read_duration};
+use rehearsal_manifest::{MOST_INSTANCES, Manifest, OPERATOR};
+
+use super::checks::instances;
+use super::{ScenarioWorld, Step, StepResult, demand};
+
+pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        Phrase::given("the {setting} is {word}")
+            .doc("Sets a setting of the manifest for this scenario.")
+            .example("Given the attempt limit is 5")
+            .run(async |world: &mut ScenarioWorld, setting: String, value: String| {
+                world.plan(&setting)?.set(&setting, &value);
+                Ok(())
+            })
+            .checked(manifest, |manifest: &Manifest, name: String, value: String| {
+                let unused = manifest.unused_settings.contains(&name).then(|| changes_nothing(&name));
+                check_value(manifest, &name, &value, unused)
+            }),
+        Phrase::given("the {setting} of the {process} is {word}")
+            .known_as("one instance only other different worker-2 differs own")
+            .doc("Sets a setting of the manifest for one process, or for one instance of it, in this scenario: its command and environment get this value.")
+            .example("Given the attempt limit of the worker-2 is 5")
+            .run(async |world: &mut ScenarioWorld, setting: String, of: ProcessRef, value: String| {
+                world.plan(&setting)?.overrides().set(of.role, of.instance, &setting, &value);
+                Ok(())
+            })
+            .checked(manifest, |manifest: &Manifest, name: String, role: RoleName, value: String| {
+                check_value(manifest, &name, &value, unused(manifest, &name, &role))
+            }),
+        Phrase::given("the variable {word} of the {process} is {string}")
+            .known_as("environment env one instance only different")
+            .doc("Sets an environment variable of one process, or of one instance of it, in this scenario.")
+            .example("Given the variable TZ of the worker-2 is \"Asia/Tokyo\"")
+            .run(async |world: &mut ScenarioWorld, name: String, of: ProcessRef, value: String| {
+                let overrides = world.plan("what processes get")?.overrides();
+                overrides.set_variable(of.role, of.instance, &name, &value);
+                Ok(())
+            })
+            .checked(manifest, |_: &Manifest, name: String, _: RoleName, value: String| check_variable(&name, &value)),
+        Phrase::given("the variable {word} of every process is {string}")
+            .known_as("environment env all processes everywhere")
+            .doc("Sets an environment variable of all processes, and of what the operator runs, in this scenario.")
+            .example("Given the variable TZ of every process is \"Asia/Tokyo\"")
+            .run(async |world: &mut ScenarioWorld, name: String, value: String| {
+                let mut roles: Vec<RoleName> = world.manifest().processes.keys().cloned().collect();
+                roles.push(OPERATOR.into());
+                let overrides = world.plan("what processes get")?.overrides();
+                for role in roles {
+                    overrides.set_variable(role, None, &name, &value);
+                }
+                Ok(())
+            })
+            .checked(manifest, |_: &Manifest, name: String, value: String| check_variable(&name, &value)),
+        Phrase::given(instances::RUN)
+            .known_as("two three several workers parallel scale concurrent copies replicas")
+            .doc("Sets how many instances of a process run.")
+            .example("Given 2 instances of the worker run")
+            .run(async |world: &mut ScenarioWorld, count: i64, role: RoleName| {
+                world.plan("the number of instances")?.run(role, too_many(count)?);
+                Ok(())
+            })
+            .checked(manifest, |_: &Manifest, count: i64, _: RoleName| too_many(count)),
+        Phrase::given("the system is running")
+            .also(StepKind::When)
+            .doc("Starts every process and waits until all are ready. Other steps do so by themselves.")
+            .example("Given the system is running")
+            .run(async |world: &mut ScenarioWorld| world.running().await.map(drop)),
+    ]
+}
+
+pub(super) fn preflight() -> Vec<Step> {
+    vec![
+        Phrase::then("the preflight warned {string}")
+            .doc("Before anything ran, the harness found that the scenario's settings leave no room for what it does.")
+            .example("Then the preflight warned \"maxReceiveCount is 3\"")
+            .run(async |world: &mut ScenarioWorld, text: String| {
+                let warnings = world.running().await?.warnings();
+                let warned = warnings.iter().any(|warning| warning.contains(&text));
+                demand(warned, || format!("the preflight's warnings were {warnings:?}"))
+            }),
+        Phrase::then("the preflight had nothing to warn of")
+            .doc("The scenario's settings leave room for all that it does.")
+            .example("Then the preflight had nothing to warn of")
+            .run(async |world: &mut ScenarioWorld| {
+                let warnings = world.running().await?.warnings();
+                demand(warnings.is_empty(), || format!("the preflight warned: {warnings:?}"))
+            }),
+    ]
+}
+
+fn check_value(
+    manifest: &Manifest,
+    name: &str,
+    value: &str,
+    unused: Option<Objection>,
+) -> Result<(), Vec<Objection>> {
+    let setting = manifest.settings.get(name);
+    let form = setting.and_then(|setting| another_form(name, &setting.default, value));
+    let wrong: Vec<Objection> = form.into_iter().chain(unused).collect();
+    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
+}
+
+fn too_many(count: i64) -> Result<u32, StepError> {
+    let fits = u32::try_from(count)
+        .ok()
+        .filter(|count| *count <= MOST_INSTANCES);
+    fits.ok_or_else(|| {
+        StepError::invalid(format!("{count} instances cannot run"))
+            .with_help(format!("write a number from 0 to {MOST_INSTANCES}"))
+    })
+}
+
+fn check_variable(name: &str, value: &str) -> StepResult {
+    // Reports quote the step even if no process starts.
+    redactor().observe_variable(name, value);
+    let starts = |first: char| first.is_ascii_alphabetic() || first == '_';
+    let others = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    if name.starts_with(starts) && name.chars().all(others) {
+        Ok(())
+    } else {
+        let error = format!("`{name}` is no name of an environment variable");
+        Err(StepError::invalid(error))
+    }
+}
+
+/// A setting that a process never sees does nothing for it alone.
+fn unused(manifest: &Manifest, setting: &str, role: &RoleName) -> Option<Objection> {
+    let process = manifest.processes.get(role)?;
+    let wanted = format!("setting.{setting}");
+    let templates = process.command.words.iter();
+    let mut templates = templates.chain(process.command.environment.values());
+    if templates.any(|template| template.placeholders().any(|name| name == wanted)) {
+        return None;
+    }
+    let error = StepError::invalid(format!("the {role} does not get the {setting}"));
+    let help = format!(
+        "`${{{wanted}}}` stands neither in its command nor in its environment: set it for all with `Given the {setting} is …`"
+    );
+    Some(error.with_help(help).into())
+}
+
+fn changes_nothing(name: &str) -> Objection {
+    let error = StepError::invalid(format!(
+        "nothing in the manifest uses the setting `{name}`, so this would change nothing"
+    ));
+    let help = format!("put `${{setting.{name}}}` where the system takes it");
+    error.with_help(help).into()
+}
+
+/// What can be said against a value whose form is not that of the setting's default.
+fn another_form(name: &str, default: &str, value: &str) -> Option<Objection> {
+    let form = form(default)?;
+    if self::form(value) == Some(form) {
+        return None;
+    }
+    let error = StepError::invalid(format!("the {name} is {form}, and `{value}` is none"));
+    Some(
+        error
+            .with_help(format!("its default is `{default}`"))
+            .into(),
+    )
+}
+
+/// What a value is, where it is more than a text.
+fn form(value: &str) -> Option<&'static str> {
+    if value.parse::<f64>().is_ok() {
+        Some("a number")
+    } else if matches!(value, "true" | "false") {
+        Some("`true` or `false`")
+    } else {
+        read_duration(value).map(|_| "a duration")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::another_form;
+
+    #[test]
+    fn a_value_has_the_form_of_its_default() {
+        for (default, value) in [
+            ("3", "5"),
+            ("3", "0.5"),
+            ("1m", "2s"),
+            ("true", "false"),
+            ("", "x"),
+            ("word", "7"),
+        ] {
+            assert!(
+                another_form("limit", default, value).is_none(),
+                "{default} {value}"
+            );
+        }
+        for (default, value) in [("3", "one"), ("1m", "10"), ("true", "yes"), ("3", "2s")] {
+            assert!(
+                another_form("limit", default, value).is_some(),
+                "{default} {value}"
+            );
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The visibility of messages that are in hand: its extensions, and its end.
+
+use std::sync::Arc;
+
+use rehearsal_core::ids::MessageName;
+use rehearsal_engine::rehearsal::Unended;
+use rehearsal_gherkin::{Phrase, StepError};
+use rehearsal_manifest::Manifest;
+
+use super::{Messages, ScenarioWorld, Step};
+
+pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
+    vec![
+        Phrase::when("the visibility of {message} has been extended {int} time(s)")
+            .doc("Waits until receivers of the message asked for more time so often.")
+            .example("When the visibility of M1 has been extended 2 times")
+            .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
+                let within = world.patience();
+                let rehearsal = world.running().await?;
+                if tokio::time::timeout(within, rehearsal.extended(&message, times)).await.is_ok() {
+                    return Ok(());
+                }
+                let seen = rehearsal.extensions(&message);
+                Err(StepError::late(format!(
+                    "the visibility of {message} has been extended {seen} of {times} times after {within:?}"
+                )))
+            }),
+        Phrase::when("the visibility of {messages} ends")
+            .a_fault()
+            .known_as("timeout expires expired redelivered delivered again over visible")
+            .doc("What its receivers have in hand becomes visible, as it would when the visibility timeout ends.")
+            .example("When the visibility of M1 ends")
+            .run(async |world: &mut ScenarioWorld, messages: Messages| {
+                world.check_declared(&messages)?;
+                for message in &messages {
+                    let ended = world.running().await?.end_visibility(message).await;
+                    ended.map_err(|why| unended(&why, message))?;
+                }
+                Ok(())
+            }),
+        Phrase::when("the visibility of copy {int} of {message} ends")
+            .a_fault()
+            .known_as("first second other duplicate single")
+            .doc("The same for one copy of a message that several queue messages carry. Copies are counted from 1, in the order in which queues took them.")
+            .example("When the visibility of copy 2 of M1 ends")
+            .run(async |world: &mut ScenarioWorld, copy: usize, message: MessageName| {
+                world.check_declared([&message])?;
+                let ended = world.running().await?.end_visibility_of_copy(&message, copy).await;
+                ended.map_err(|why| unended(&why, &format!("copy {copy} of {message}")))
+            })
+            .checked(manifest, |_: &Manifest, copy: usize, _: MessageName| match copy {
+                0 => Err(StepError::invalid("copies are counted from 1")),
+                _ => Ok(()),
+            }),
+    ]
+}
+
+fn unended(why: &Unended, what: &impl std::fmt::Display) -> StepError {
+    match why {
+        Unended::NotInHand | Unended::NoCopy(_) => StepError::failed(why.of(what)),
+        Unended::NoVisibility(_) | Unended::Kept => StepError::unproven(why.of(what)),
+    }
+}

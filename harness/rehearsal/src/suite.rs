@@ -1,0 +1,278 @@
+//! A team's suite: its manifest, with the phrases that its features may use and the
+//! world that each scenario runs in.
+
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use nix::unistd::Uid;
+use rehearsal_engine::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
+use rehearsal_gherkin as gherkin;
+use rehearsal_gherkin::{Interrupt, Notes, Project, RunInfo, Shared, StepError, Vocabulary};
+use rehearsal_manifest::Manifest;
+use rehearsal_process::{DriverKind, Reexecute, Variables};
+
+use crate::helper::WATCHDOG;
+use crate::steps::{self, ScenarioWorld};
+
+/// The variable that says how processes are run where no command line does.
+const DRIVER: &str = "REHEARSE_DRIVER";
+
+/// The variable that says that the system was built before: where there is no compiler.
+const BUILT: &str = "REHEARSE_NO_BUILD";
+
+/// What the suite needs to know of the machine.
+#[derive(Clone, Debug)]
+pub struct Machine {
+    /// The harness's own environment; processes get what the allow-list lets through.
+    pub ambient: Variables,
+    /// Where all runs of one user keep their records.
+    pub state_root: PathBuf,
+    /// The harness's own program, for what it starts of itself.
+    pub program: PathBuf,
+}
+
+impl Machine {
+    /// Describes this process, with `program` as the harness's own program.
+    pub fn with_program(program: PathBuf) -> Self {
+        Self {
+            ambient: env::vars_os().collect(),
+            state_root: env::temp_dir().join(format!("rehearsal-{}", Uid::current())),
+            program,
+        }
+    }
+
+    /// How the harness's own program becomes a watchdog.
+    pub fn watchdog(&self) -> Reexecute {
+        let arguments = vec![OsString::from(WATCHDOG)];
+        Reexecute {
+            program: self.program.clone(),
+            arguments,
+        }
+    }
+}
+
+/// A manifest with all that is needed to rehearse it.
+pub struct Suite {
+    manifest: Arc<Manifest>,
+    machine: Machine,
+    custom_steps: fn() -> Vec<steps::Step>,
+}
+
+impl Suite {
+    /// The suite of a manifest. Starts nothing.
+    pub fn new(manifest: Manifest, machine: Machine) -> Self {
+        Self {
+            manifest: Arc::new(manifest),
+            machine,
+            custom_steps: Vec::new,
+        }
+    }
+
+    /// Adds steps to the built-in ones.
+    pub(crate) fn with_steps(self, custom_steps: fn() -> Vec<steps::Step>) -> Self {
+        Self {
+            custom_steps,
+            ..self
+        }
+    }
+
+    /// How the run's processes are run: as its command line says, else as the
+    /// environment does (for test targets, which have no such argument), else as the
+    /// manifest says.
+    fn driver(&self, run: &RunInfo) -> Result<DriverKind, StepError> {
+        if let Some(driver) = &run.driver {
+            return driver.parse().map_err(StepError::invalid);
+        }
+        match self.machine.ambient.get(OsStr::new(DRIVER)) {
+            Some(written) if !written.is_empty() => {
+                let parsed = written.to_string_lossy().parse();
+                parsed.map_err(|error: String| StepError::invalid(format!("${DRIVER}: {error}")))
+            }
+            _ => Ok(DriverKind::of_manifest(self.manifest.driver)),
+        }
+    }
+
+    pub fn manifest(&self) -> &Arc<Manifest> {
+        &self.manifest
+    }
+
+    /// The suite of another manifest, on the same machine.
+    #[must_use]
+    pub fn with(&self, manifest: Manifest) -> Self {
+        Self::new(manifest, self.machine.clone())
+    }
+
+    /// Builds the system and starts what all its rehearsals share.
+    ///
+    /// # Errors
+    /// When anything of it cannot be had.
+    pub async fn environment(
+        &self,
+        run: &RunInfo,
+        tell: Arc<dyn Fn(&str) + Send + Sync>,
+    ) -> Result<Environment, StepError> {
+        let opened = self.open(run, self.driver(run)?, false, tell).await;
+        opened.map_err(|error| match &error {
+            EnvironmentError::Queries(_) => StepError::invalid(error.to_string()),
+            _ => StepError::broken(error),
+        })
+    }
+
+    /// Lets the databases that the manifest embeds look at its queries. What the run leaves
+    /// goes to `directory`.
+    ///
+    /// # Errors
+    /// When they refuse one, or cannot be had.
+    pub async fn examine(&self, directory: PathBuf) -> Result<(), EnvironmentError> {
+        let run = RunInfo {
+            id: gherkin::new_run_id(),
+            system: self.system(),
+            whole: false,
+            seed: 0,
+            directory,
+            real_time: false,
+            driver: None,
+        };
+        let environment = self.open(&run, DriverKind::PROCESSES, true, Arc::new(|_: &str| {}));
+        environment.await?.close().await;
+        Ok(())
+    }
+
+    async fn open(
+        &self,
+        run: &RunInfo,
+        driver: DriverKind,
+        strict: bool,
+        tell: Arc<dyn Fn(&str) + Send + Sync>,
+    ) -> Result<Environment, EnvironmentError> {
+        rehearsal_process::raise_file_limit();
+        let Machine {
+            ambient,
+            state_root,
+            program,
+        } = self.machine.clone();
+        let set = |name| {
+            ambient
+                .get(OsStr::new(name))
+                .is_some_and(|it| !it.is_empty())
+        };
+        let options = EnvironmentOptions {
+            driver: Some(driver),
+            built: set(BUILT),
+            run: run.id.clone(),
+            directory: run.directory.clone(),
+            state_root,
+            ambient,
+            watchdog: self.machine.watchdog(),
+            program,
+        };
+        let environment = Environment::open(Arc::clone(&self.manifest), options, tell).await?;
+        match environment.check_queries(strict).await {
+            Ok(()) => Ok(environment),
+            Err(error) => {
+                environment.close().await;
+                Err(error)
+            }
+        }
+    }
+}
+
+impl Project for Suite {
+    fn warnings(&self) -> Vec<String> {
+        let manifest = &self.manifest;
+        let mut warnings = manifest.remarks.clone();
+        warnings.extend(manifest.unclaimed_ends());
+        warnings.extend(manifest.vague_ends());
+        warnings
+    }
+
+    fn objections(&self) -> Vec<String> {
+        self.manifest.objections.clone()
+    }
+
+    fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
+        let profiles = self.manifest.profiles.iter().cloned();
+        profiles
+            .map(|profile| (profile.name, profile.options))
+            .collect()
+    }
+
+    type World = ScenarioWorld;
+
+    fn vocabulary(&self) -> Vocabulary<ScenarioWorld> {
+        steps::vocabulary(&self.manifest, (self.custom_steps)())
+    }
+
+    fn system(&self) -> String {
+        self.manifest.name.clone()
+    }
+
+    fn limits(&self) -> gherkin::Limits {
+        let limits = &self.manifest.limits;
+        gherkin::Limits {
+            step: limits.step,
+            scenario: limits.scenario,
+            // A scenario that passed is brought to rest once more when it is closed.
+            close: 2 * limits.quiet + gherkin::Limits::default().close,
+            ..gherkin::Limits::default()
+        }
+    }
+
+    fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
+        // What is wrong with the driver's name is said when the run is prepared.
+        let driver = self.driver(run).ok()?;
+        let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
+        let other = DriverKind::ALL.iter().copied().find(tagged)?;
+        (!tagged(&driver.name)).then(|| {
+            format!("it is tagged @{other}, and the driver is `{driver}`: add `--driver {other}`")
+        })
+    }
+
+    async fn prepare(
+        &self,
+        run: &Arc<RunInfo>,
+        notes: &Notes,
+        _: &Interrupt,
+    ) -> Result<Shared<Self>, StepError> {
+        let notes = notes.clone();
+        let tell = Arc::new(move |line: &str| notes.say(line));
+        self.environment(run, tell).await.map(Arc::new)
+    }
+
+    fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
+        let mut remarks = shared.inferred();
+        remarks.extend(rehearsal_engine::rehearsal::unjudged(&self.manifest));
+        // Of a selection it is no wonder.
+        if !run.whole {
+            return remarks;
+        }
+        let never = shared.never_passed();
+        if never.is_empty() {
+            return remarks;
+        }
+        let count = never.len();
+        let (were, are) = if count == 1 {
+            ("stage was", "is it")
+        } else {
+            ("stages were", "are they")
+        };
+        remarks.push(format!(
+            "{count} {were} passed by nobody in the whole run: {}; {are} written right, and is there a scenario that leads there?",
+            never.join(", ")
+        ));
+        remarks
+    }
+
+    async fn finish(&self, shared: Arc<Shared<Self>>) -> Result<(), StepError> {
+        let left = shared.close().await;
+        if left.is_empty() {
+            return Ok(());
+        }
+        Err(StepError::broken(format!(
+            "the run left something behind: {}",
+            left.join("; ")
+        )))
+    }
+}

@@ -1,0 +1,244 @@
+//! Runs scenarios as tests of `cargo test` and `cargo nextest`, in a target with
+//! `harness = false`. Each scenario, and each row of examples, is one test.
+
+mod arguments;
+mod progress;
+
+use std::env;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use rehearsal_gherkin as gherkin;
+use rehearsal_gherkin::report::diagnostic::diagnostic;
+use rehearsal_gherkin::report::{
+    Annotations, Ci, Keep, Repeat, Report as _, Stream, Wanted, test_name,
+};
+use rehearsal_gherkin::{
+    Exit, Interrupt, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
+    Selector, new_run_id,
+};
+
+use self::arguments::TestOptions;
+use self::progress::Progress;
+
+/// A test target.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Its name, as in `cargo test --test NAME`.
+    pub name: String,
+    /// The directory of its features.
+    pub features: PathBuf,
+    /// Where reports go.
+    pub reports: PathBuf,
+    /// Every random choice comes from it.
+    pub seed: u64,
+    /// What a CI system asks for; none: what the environment of [`main`] says.
+    pub ci: Option<Ci>,
+}
+
+impl Target {
+    /// A target with its reports in `reports`.
+    pub fn new(name: impl Into<String>, features: impl Into<PathBuf>) -> Self {
+        Self {
+            name: name.into(),
+            features: features.into(),
+            reports: "reports".into(),
+            seed: 1,
+            ci: None,
+        }
+    }
+
+    /// Puts reports elsewhere.
+    #[must_use]
+    pub fn reports(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.reports = directory.into();
+        self
+    }
+
+    /// Uses another seed.
+    #[must_use]
+    pub fn seed(mut self, seed: u64) -> Self {
+        self.seed = seed;
+        self
+    }
+}
+
+/// The `main` of a test target for any project: reads the process's arguments, writes to its standard
+/// streams, and listens to Ctrl-C.
+pub fn main<P: Project>(
+    target: &Target,
+    project: impl FnOnce() -> Result<P, miette::Report>,
+) -> ExitCode {
+    let interrupt = Interrupt::new();
+    let listening = interrupt.listen();
+    let mut target = target.clone();
+    target.ci.get_or_insert_with(Ci::of_process);
+    let arguments = env::args().skip(1);
+    let exit = match listening {
+        Ok(()) => run(
+            &target,
+            arguments,
+            project,
+            &interrupt,
+            &mut io::stdout(),
+            &mut io::stderr(),
+        ),
+        Err(error) => {
+            let _ = writeln!(io::stderr(), "cannot listen to signals: {error}");
+            Exit::Broken
+        }
+    };
+    exit.into()
+}
+
+/// As [`main`], with everything given.
+pub fn run<P: Project>(
+    target: &Target,
+    arguments: impl Iterator<Item = String>,
+    project: impl FnOnce() -> Result<P, miette::Report>,
+    interrupt: &Interrupt,
+    out: &mut (dyn Write + Send),
+    err: &mut dyn Write,
+) -> Exit {
+    let arguments = match TestOptions::parse(arguments) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            let _ = writeln!(err, "error: {error}");
+            return Exit::Invalid;
+        }
+    };
+    let ran = attempt(target, &arguments, project, interrupt, out);
+    ran.unwrap_or_else(|(exit, report)| {
+        let _ = write!(err, "{}", diagnostic(&report, false, None));
+        exit
+    })
+}
+
+fn attempt<P: Project>(
+    target: &Target,
+    arguments: &TestOptions,
+    project: impl FnOnce() -> Result<P, miette::Report>,
+    interrupt: &Interrupt,
+    out: &mut (dyn Write + Send),
+) -> Result<Exit, (Exit, miette::Report)> {
+    let invalid = |report: miette::Report| (Exit::Invalid, report);
+    let broken = |error: io::Error| (Exit::Broken, miette::miette!("cannot write: {error}"));
+    let selection = Selection {
+        places: vec![Selector::Path(target.features.clone())],
+        ..Selection::default()
+    };
+    let scenarios = selection.pick().map_err(|error| invalid(error.into()))?;
+    let name =
+        |scenario: &Scenario| test_name(&scenario.text.path, &scenario.name, &target.features);
+    let (chosen, others): (Vec<_>, Vec<_>) = scenarios
+        .into_iter()
+        .partition(|scenario| arguments.choose(&name(scenario), is_ignored(&scenario.tags)));
+    if arguments.list {
+        let names: Vec<String> = chosen.iter().map(|scenario| name(scenario)).collect();
+        list(&names, arguments.terse, out).map_err(broken)?;
+        return Ok(Exit::Passed);
+    }
+    let (running, ignored): (Vec<_>, Vec<_>) = chosen
+        .into_iter()
+        .partition(|scenario| arguments.runs_ignored() || !is_ignored(&scenario.tags));
+    let repeat = Repeat::Test {
+        target: target.name.clone(),
+        features: target.features.clone(),
+    };
+    let names = running.iter().map(|scenario| name(scenario)).collect();
+    let mut progress = Progress::new(&mut *out, arguments.terse, repeat.clone(), names);
+    progress
+        .begin(ignored.iter().map(|scenario| name(scenario)))
+        .map_err(broken)?;
+    if running.is_empty() {
+        progress.end(others.len()).map_err(broken)?;
+        return Ok(Exit::Passed);
+    }
+    let project = Arc::new(project().map_err(invalid)?);
+    let vocabulary = project
+        .vocabulary()
+        .compile()
+        .map_err(|errors| (Exit::Broken, miette::miette!("{errors}")))?;
+    let plan = Plan::new(&running, &vocabulary, target.seed)
+        .map_err(|problems| invalid(problems.into()))?;
+    let run = run_of(
+        target,
+        project.system(),
+        others.is_empty() && ignored.is_empty(),
+    );
+    let options = RunOptions::new(arguments.threads, project.limits());
+    let mut reports = wanted(target, repeat).of(&run);
+    let result = gherkin::rehearse(
+        &project,
+        &plan,
+        &run,
+        options,
+        interrupt,
+        &mut |event: &_| {
+            gherkin::Listener::event(&mut reports, event);
+            progress.event(event);
+        },
+    );
+    progress.end(others.len()).map_err(broken)?;
+    if target.ci.as_ref().is_some_and(|ci| ci.annotations) {
+        annotate(&result, out).map_err(|report| (Exit::Broken, report))?;
+    }
+    match reports.errors().first() {
+        Some(error) => Err((Exit::Broken, miette::miette!("{error}"))),
+        None => Ok(result.exit),
+    }
+}
+
+fn annotate(result: &RunResult, out: &mut (dyn Write + Send)) -> Result<(), miette::Report> {
+    let result = Arc::new(result.clone());
+    let annotated = Annotations::new(out).event(&RunEvent::RunEnded { result });
+    annotated.map_err(|error| miette::miette!("{error}"))
+}
+
+fn list(names: &[String], terse: bool, out: &mut dyn Write) -> io::Result<()> {
+    for name in names {
+        writeln!(out, "{name}: test")?;
+    }
+    if !terse {
+        writeln!(out, "\n{} tests, 0 benchmarks", names.len())?;
+    }
+    Ok(())
+}
+
+pub(crate) fn run_of(target: &Target, system: String, whole: bool) -> Arc<RunInfo> {
+    let id = new_run_id();
+    Arc::new(RunInfo {
+        directory: target.reports.join(id.as_str()),
+        id,
+        system,
+        whole,
+        seed: target.seed,
+        real_time: false,
+        driver: None,
+    })
+}
+
+pub(crate) fn wanted(target: &Target, repeat: Repeat) -> Wanted {
+    let ci = target.ci.clone().unwrap_or_default();
+    Wanted {
+        reports: target.reports.clone(),
+        repeat,
+        keep: Keep::default(),
+        // Annotations come after what the target itself prints.
+        ci: Ci {
+            annotations: false,
+            ..ci
+        },
+        requests: Vec::new(),
+        out: Stream::new(Box::new(io::sink())),
+    }
+}
+
+/// Scenarios with these tags are tests that only run when asked for. Those that need
+/// containers are among them: `cargo test` asks nobody for an engine.
+fn is_ignored(tags: &[String]) -> bool {
+    tags.iter()
+        .any(|tag| ["ignore", "ignored", "containers"].contains(&tag.as_str()))
+}

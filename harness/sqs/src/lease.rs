@@ -1,0 +1,386 @@
+//! The queues of one rehearsal, on any server that speaks SQS.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_sdk_sqs::config::timeout::TimeoutConfig;
+use aws_sdk_sqs::operation::change_message_visibility::ChangeMessageVisibilityError;
+use aws_sdk_sqs::operation::delete_queue::DeleteQueueError;
+use aws_sdk_sqs::types::{MessageAttributeValue, QueueAttributeName};
+use futures::future::BoxFuture;
+use indexmap::IndexMap;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_manifest::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Queue};
+use rehearsal_proxy::dependency::Expiry;
+use rehearsal_proxy::dependency::ProtocolRuntime;
+use rehearsal_proxy::dependency::{
+    Lease, ProvideError, QueueCounts, QueueFailure, Queues, Server, Site, Tenancy, Unlisted,
+    Visitors,
+};
+use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_sqs_server::{OWN_APPLICATION, admin};
+
+use super::refused::why;
+use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
+
+/// How long a server may take to answer what the harness itself asks: none of it waits for
+/// messages.
+const ANSWER: Duration = Duration::from_secs(10);
+
+/// A queue service with the queues of one rehearsal.
+pub struct QueueService {
+    pub address: SocketAddr,
+    pub client: aws_sdk_sqs::Client,
+    /// By the name in the manifest.
+    pub queues: IndexMap<String, OwnQueue>,
+    /// What the system calls its queues.
+    pub(crate) names: Arc<QueueNames>,
+    /// Where the server wants requests signed.
+    signer: Option<Arc<Signer>>,
+    /// Whether the server is the harness's own, and answers what [`admin`] describes.
+    pub is_ours: bool,
+    /// Whether the server outlives the rehearsal.
+    on_shared_server: bool,
+}
+
+/// A queue of one rehearsal, as its server knows it.
+#[derive(Clone, Debug)]
+pub struct OwnQueue {
+    pub name: String,
+    pub url: String,
+}
+
+impl QueueService {
+    pub(crate) async fn make(
+        site: &Site<'_>,
+        tenancy: &Tenancy<'_>,
+        wanted: &IndexMap<String, Queue>,
+        is_ours: bool,
+    ) -> Result<Self, ProvideError> {
+        let address = tenancy.server.address();
+        let mut service = Self {
+            signer: signer(site),
+            address,
+            client: queue_client(address),
+            queues: IndexMap::new(),
+            names: Arc::new(QueueNames::beginning_with(&tenancy.tag)),
+            is_ours,
+            on_shared_server: tenancy.shared,
+        };
+        let Err((queue, reason)) = service.make_all(wanted, tenancy.settings).await else {
+            return Ok(service);
+        };
+        if !service.queues.is_empty() {
+            service.release(site.name).await;
+        }
+        Err(ProvideError::Queue {
+            dependency: site.name.clone(),
+            queue,
+            address: site.means.relays.behind(address),
+            reason,
+        })
+    }
+
+    /// Fails with a queue and the reason.
+    async fn make_all(
+        &mut self,
+        wanted: &IndexMap<String, Queue>,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), (String, String)> {
+        // A redrive policy names the other queue by its ARN, so all exist before any is set.
+        for (queue, definition) in wanted {
+            let name = self.names.declare(&definition.name(queue));
+            let mut creating = self.client.create_queue().queue_name(&name);
+            if definition.is_fifo(queue) {
+                creating = creating.attributes(QueueAttributeName::FifoQueue, "true");
+            }
+            let created = creating.send().await;
+            let created = created.map_err(|error| (queue.clone(), why(&error)))?;
+            let url = created.queue_url().unwrap_or_default().to_owned();
+            self.queues.insert(queue.clone(), OwnQueue { name, url });
+        }
+        for (queue, definition) in wanted {
+            let set = self.set_attributes(queue, definition, settings).await;
+            set.map_err(|reason| (queue.clone(), reason))?;
+        }
+        Ok(())
+    }
+
+    async fn set_attributes(
+        &self,
+        queue: &str,
+        definition: &Queue,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), String> {
+        let lookup = |name: &str| settings.get(name).cloned();
+        let mut attributes = HashMap::new();
+        for (name, value) in &definition.attributes {
+            if name != FIFO_QUEUE {
+                let value = value.render(&lookup).map_err(|error| error.to_string())?;
+                attributes.insert(QueueAttributeName::from(name.as_str()), value);
+            }
+        }
+        if let Some(dead_letter) = &definition.dead_letter {
+            let arn = QueueAttributeName::QueueArn;
+            let target = self.attributes(&dead_letter.queue, arn.clone()).await?;
+            let receives = dead_letter.max_receives.render(&lookup);
+            let policy = serde_json::json!({
+                "deadLetterTargetArn": target.get(&arn).cloned().unwrap_or_default(),
+                "maxReceiveCount": receives.map_err(|error| error.to_string())?,
+            });
+            attributes.insert(QueueAttributeName::RedrivePolicy, policy.to_string());
+        }
+        if attributes.is_empty() {
+            return Ok(());
+        }
+        let setting = self.client.set_queue_attributes();
+        let setting = setting.queue_url(&self.queues[queue].url);
+        let set = setting.set_attributes(Some(attributes)).send().await;
+        set.map(drop).map_err(|error| why(&error))
+    }
+
+    async fn attributes(
+        &self,
+        queue: &str,
+        which: QueueAttributeName,
+    ) -> Result<HashMap<QueueAttributeName, String>, String> {
+        let asking = self.client.get_queue_attributes();
+        let asking = asking.queue_url(&self.queues[queue].url);
+        let answer = asking.attribute_names(which).send().await;
+        let answer = answer.map_err(|error| why(&error))?;
+        Ok(answer.attributes.unwrap_or_default())
+    }
+
+    /// The queue of the rehearsal that has this name at the server.
+    pub fn named(&self, at_server: &str) -> Option<&OwnQueue> {
+        self.queues.values().find(|own| own.name == at_server)
+    }
+
+    /// Sends a message; gives its `MessageId`.
+    pub async fn send(
+        &self,
+        queue: &str,
+        body: &str,
+        attributes: Option<HashMap<String, MessageAttributeValue>>,
+    ) -> Result<String, QueueFailure> {
+        let own = &self.queues[queue];
+        let mut sending = self.client.send_message().queue_url(&own.url);
+        if own.name.ends_with(FIFO_NAME) {
+            // It holds nobody up, and is never taken for another.
+            let alone = uuid::Uuid::new_v4().to_string();
+            sending = sending
+                .message_group_id(&alone)
+                .message_deduplication_id(&alone);
+        }
+        let sending = sending
+            .message_body(body)
+            .set_message_attributes(attributes);
+        let sent = sending.send().await.map_err(|error| why(&error));
+        let sent = sent.map_err(QueueFailure::of("SendMessage"))?;
+        Ok(sent.message_id.unwrap_or_default())
+    }
+
+    /// The ports from which a queue of the harness's own server was called.
+    async fn callers(&self, queue: &str) -> Result<BTreeSet<u16>, reqwest::Error> {
+        let place = format!(
+            "http://{}{}callers?queue={queue}",
+            self.address,
+            admin::PREFIX
+        );
+        let client = reqwest::Client::builder().no_proxy().build()?;
+        let answer = client.get(place).send().await?.error_for_status()?;
+        Ok(answer.json::<admin::Ports>().await?.ports)
+    }
+
+    /// Deletes all queues of the rehearsal, those that the system made itself too.
+    async fn delete_all(&self, dependency: &DependencyName) -> Vec<String> {
+        let failed =
+            |what: &str, reason: String| format!("`{dependency}`: cannot {what}: {reason}");
+        let listing = self.client.list_queues();
+        let listing = listing.queue_name_prefix(self.names.prefix());
+        let mut pages = listing.max_results(1000).into_paginator().send();
+        let mut urls: BTreeSet<String> = self.queues.values().map(|own| own.url.clone()).collect();
+        let mut troubles = Vec::new();
+        while let Some(page) = pages.next().await {
+            match page {
+                Ok(page) => urls.extend(page.queue_urls().iter().cloned()),
+                Err(error) => {
+                    troubles.push(failed("list its queues", why(&error)));
+                    break;
+                }
+            }
+        }
+        for url in urls {
+            let deleted = self.client.delete_queue().queue_url(&url).send().await;
+            let Err(error) = deleted else { continue };
+            // The system may delete what it made, or what was made for it.
+            let gone = error
+                .as_service_error()
+                .is_some_and(DeleteQueueError::is_queue_does_not_exist);
+            if !gone {
+                troubles.push(failed(&format!("delete {url}"), why(&error)));
+            }
+        }
+        troubles
+    }
+}
+
+impl Lease for QueueService {
+    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+        let mut values = vec![("url".to_owned(), format!("http://{at}"))];
+        for (queue, own) in &self.queues {
+            let path = own.url.splitn(4, '/').nth(3).unwrap_or_default();
+            let account = path.rsplit_once('/').map_or("", |(account, _)| account);
+            let known_as = self.names.of_system(&own.name);
+            let known_as = known_as.unwrap_or_else(|| own.name.clone());
+            let url = format!("http://{at}/{account}/{known_as}");
+            values.push((format!("{queue}.url"), url));
+            values.push((format!("{queue}.name"), known_as));
+        }
+        values
+    }
+
+    fn visitors<'a>(&'a self, _: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+        Box::pin(async {
+            if !self.is_ours {
+                return Ok(None);
+            }
+            let mut all = BTreeSet::new();
+            for own in self.queues.values() {
+                let callers = self.callers(&own.name).await;
+                all.extend(callers.map_err(|error| error.to_string())?);
+            }
+            Ok(Some(all))
+        })
+    }
+
+    fn queues(&self) -> Option<&dyn Queues> {
+        Some(self)
+    }
+
+    fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async {
+            if self.on_shared_server {
+                self.delete_all(dependency).await
+            } else {
+                Vec::new()
+            }
+        })
+    }
+
+    fn open_tap<'a>(
+        &'a self,
+        _: &dyn ProtocolRuntime,
+        context: TapContext,
+    ) -> BoxFuture<'a, io::Result<Tap>> {
+        Box::pin(open_signing(
+            context,
+            Arc::clone(&self.names),
+            self.signer.clone(),
+        ))
+    }
+}
+
+impl Queues for QueueService {
+    fn name_at_server(&self, queue: &str) -> String {
+        self.queues[queue].name.clone()
+    }
+
+    fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
+        Box::pin(async {
+            let all = self.attributes(queue, QueueAttributeName::All).await;
+            let all = all.map_err(QueueFailure::of("GetQueueAttributes"))?;
+            let count = |name| all.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
+            Ok(QueueCounts {
+                visible: count(QueueAttributeName::ApproximateNumberOfMessages),
+                in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
+                delayed: count(QueueAttributeName::ApproximateNumberOfMessagesDelayed),
+            })
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        queue: &'a str,
+        body: &'a str,
+    ) -> BoxFuture<'a, Result<String, QueueFailure>> {
+        Box::pin(self.send(queue, body, None))
+    }
+
+    fn expire<'a>(
+        &'a self,
+        queue: &'a str,
+        receipt: &'a str,
+    ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
+        // Visible already, or gone: there is nothing left to expire.
+        let is_over = |error: &ChangeMessageVisibilityError| {
+            let code = error.meta().code().unwrap_or_default();
+            error.is_message_not_inflight()
+                || error.is_receipt_handle_is_invalid()
+                || code.contains("InvalidParameterValue")
+        };
+        Box::pin(async move {
+            let Some(own) = self.named(queue) else {
+                return Ok(Expiry::Visible);
+            };
+            let changing = self.client.change_message_visibility().queue_url(&own.url);
+            let changing = changing.receipt_handle(receipt).visibility_timeout(0);
+            match changing.send().await {
+                Err(error) if !error.as_service_error().is_some_and(is_over) => Err(QueueFailure {
+                    action: "ChangeMessageVisibility",
+                    reason: why(&error),
+                }),
+                _ => Ok(Expiry::Visible),
+            }
+        })
+    }
+
+    fn unlisted(&self, dependency: &DependencyName) -> Vec<Unlisted> {
+        let unlisted = |(at_server, Undeclared { taken }): (String, _)| {
+            let queue = self.names.of_system(&at_server).unwrap_or(at_server);
+            let help = format!("declare it under `queues` of `{dependency}`");
+            let told = if taken > 0 {
+                format!(
+                    "the system took {taken} messages from the queue `{queue}`, which the \
+                     manifest does not know: what became of them was not judged; {help}"
+                )
+            } else {
+                format!(
+                    "the system uses a queue `{queue}`, which the manifest does not know: \
+                     what it holds is not counted; {help}"
+                )
+            };
+            let taken = taken > 0;
+            Unlisted { taken, told }
+        };
+        self.names.undeclared().into_iter().map(unlisted).collect()
+    }
+}
+
+fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
+    let credentials =
+        aws_credential_types::Credentials::new("rehearsal", "rehearsal", None, None, "rehearsal");
+    let own = aws_sdk_sqs::config::AppName::new(OWN_APPLICATION)
+        .expect("the name has no character that it must not have");
+    let configuration = aws_sdk_sqs::Config::builder()
+        .behavior_version_latest()
+        .region(aws_sdk_sqs::config::Region::new("us-east-1"))
+        .credentials_provider(credentials)
+        .endpoint_url(format!("http://{address}"))
+        .http_client(aws_smithy_http_client::Builder::new().build_http())
+        .app_name(own)
+        .timeout_config(TimeoutConfig::builder().operation_timeout(ANSWER).build())
+        .build();
+    aws_sdk_sqs::Client::from_conf(configuration)
+}
+
+/// Returns the signer for a dependency at AWS. Its credentials were checked when the run began.
+fn signer(site: &Site<'_>) -> Option<Arc<Signer>> {
+    let tls = &site.means.manifest.dependencies[site.name].tls;
+    let region = tls.verification.as_ref().and(tls.region.as_deref())?;
+    let signer = Signer::new(region, site.means.registry.ambient());
+    signer.ok().map(Arc::new)
+}

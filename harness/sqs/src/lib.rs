@@ -1,0 +1,7 @@
+//! The SQS proxy, and the queues that each rehearsal gets on an SQS server.
+
+pub mod lease;
+pub mod provider;
+pub mod proxy;
+mod refused;
+pub mod runtime;

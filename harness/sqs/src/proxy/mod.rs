@@ -1,0 +1,275 @@
+//! The SQS tap: the HTTP tap with knowledge of the SQS JSON protocol.
+//!
+//! Each wire attempt is one call that carries the SDK's invocation id, so that whoever
+//! counts calls can tell a repetition from a new one. Queue URLs, names and ARNs are
+//! rewritten in both directions: clients see the tap's address and the names they gave,
+//! the dependency its own address and the [`QueueNames`] of the scenario. All other bytes of a
+//! request and of a reply stay as they are, so the checksums that SDKs verify hold; a header
+//! by which the embedded queue tells what became of deletions is for the harness alone.
+//!
+//! The older query protocol (form in, XML out) is refused with an error that says so.
+//! Requests that are no SQS action at all (a health check) pass as plain HTTP calls.
+//!
+//! Toward AWS itself requests are signed anew, at the moment they are forwarded.
+
+mod bodies;
+mod call;
+mod effects;
+mod error;
+mod names;
+mod pretence;
+mod signer;
+pub mod subject;
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use self::bodies::{Audience, Origin, Rewriting, may_name_queues};
+pub use self::call::is_the_queues_fault;
+pub use self::call::{Deletion, SqsReply, SqsRequest};
+pub use self::names::{QueueNames, Undeclared};
+pub use self::pretence::TOO_LONG;
+pub use self::signer::Signer;
+use rehearsal_core::redact::redactor;
+pub use rehearsal_manifest::protocol::sqs::{
+    DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SQS, SqsConfig,
+};
+use rehearsal_process::sockets;
+use rehearsal_proxy::http::connection::serve;
+use rehearsal_proxy::http::dialect::{Dialect, Plain, Refusal};
+use rehearsal_proxy::http::message::{RequestMessage, ResponseMessage};
+use rehearsal_proxy::tap::{Call, Reply, Request, Tap, TapContext};
+use rehearsal_sqs_server::admin::DELETIONS;
+
+/// Opens a tap in front of a queue server.
+///
+/// # Errors
+/// When no port can be had.
+pub async fn open(context: TapContext, names: Arc<QueueNames>) -> io::Result<Tap> {
+    open_signing(context, names, None).await
+}
+
+/// The same, where the server may want requests signed.
+pub async fn open_signing(
+    context: TapContext,
+    names: Arc<QueueNames>,
+    signer: Option<Arc<Signer>>,
+) -> io::Result<Tap> {
+    Tap::open(context, move |stream, connection| {
+        let (names, signer) = (Arc::clone(&names), signer.clone());
+        async move {
+            let own = match stream.local_addr() {
+                Ok(address) => address,
+                Err(error) => return format!("the client was gone at once: {error}"),
+            };
+            if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), own).await {
+                return "refused to sign requests for another user".to_owned();
+            }
+            let dialect = SqsDialect {
+                own: if stream.is_encrypted() {
+                    Origin::https(own)
+                } else {
+                    Origin::of(own)
+                },
+                dependency: match &connection.tap.tls.remote {
+                    Some(remote) => Origin::https(&remote.host),
+                    None => Origin::of(connection.tap.upstream),
+                },
+                names,
+                signer,
+            };
+            serve(stream, connection, dialect).await
+        }
+    })
+    .await
+}
+
+const TARGET: &str = "AmazonSQS.";
+const MEDIA_TYPE: &str = "application/x-amz-json-1.0";
+
+/// The SQS JSON protocol.
+struct SqsDialect {
+    own: Origin,
+    dependency: Origin,
+    names: Arc<QueueNames>,
+    signer: Option<Arc<Signer>>,
+}
+
+impl SqsDialect {
+    fn to_server(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
+        let rewriting = Rewriting {
+            reader: Audience::Server,
+            origin: &self.dependency,
+            names: &self.names,
+        };
+        rewriting.request(action, body)
+    }
+
+    fn to_system(&self, action: &str, body: &Bytes) -> Option<Bytes> {
+        let rewriting = Rewriting {
+            reader: Audience::System,
+            origin: &self.own,
+            names: &self.names,
+        };
+        rewriting.of(action, body)
+    }
+
+    /// Notes what a call that succeeded did with a queue.
+    fn note(&self, request: &SqsRequest, reply: &Value) {
+        let Some(queue) = &request.queue else { return };
+        let taken = match request.action.as_str() {
+            "ReceiveMessage" => reply["Messages"].as_array().map_or(0, Vec::len),
+            "CreateQueue" | "SendMessage" | "SendMessageBatch" => 0,
+            _ => return,
+        };
+        self.names.note(queue, taken);
+    }
+}
+
+impl Dialect for SqsDialect {
+    fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal> {
+        let Some(target) = message.headers.get("x-amz-target") else {
+            return if is_query_protocol(message) {
+                Err(error::query_protocol())
+            } else {
+                Plain.request(message)
+            };
+        };
+        let Some(action) = target.strip_prefix(TARGET).map(str::to_owned) else {
+            return Err(error::unknown_target(target));
+        };
+        let body = self
+            .to_server(&action, &mut message.body)
+            .map_err(|fault| error::no_json(&action, &fault))?;
+        let header = |name| message.headers.get(name).map(str::to_owned);
+        Ok(Request::new(SqsRequest {
+            queue: queue_name(&body),
+            invocation: header("amz-sdk-invocation-id"),
+            attempt: message
+                .headers
+                .get("amz-sdk-request")
+                .and_then(wire_attempt)
+                .unwrap_or(1),
+            action,
+            body,
+        }))
+    }
+
+    fn sign(&self, message: &mut RequestMessage) {
+        // Only in actions were the names of queues confined to the run.
+        if let (Some(signer), Some(_)) = (&self.signer, message.headers.get("x-amz-target")) {
+            signer.sign(message);
+        }
+    }
+
+    fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
+        // AWS quotes the request, with its credentials, when it rejects a signature.
+        if self.signer.is_some() && message.status >= 300 {
+            message.body = redactor().content(&message.body).into_owned().into();
+        }
+        let Some(request) = call.request.get::<SqsRequest>() else {
+            return Plain.reply(call, message);
+        };
+        let body = match std::str::from_utf8(&message.body) {
+            Ok("") => Value::Null,
+            Ok(text) => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+            Err(_) => String::from_utf8_lossy(&message.body).into(),
+        };
+        let error = error::name(message, &body);
+        if message.status < 300 {
+            self.note(request, &body);
+        }
+        if may_name_queues(&body)
+            && let Some(body) = self.to_system(&request.action, &message.body)
+        {
+            message.body = body;
+        }
+        let words = message.headers.words(DELETIONS);
+        let deletions = words.filter_map(deletion).collect();
+        message.headers.remove(DELETIONS);
+        Reply::new(SqsReply {
+            status: message.status,
+            error,
+            body,
+            deletions,
+        })
+    }
+
+    fn answer(&self, reply: &Reply) -> Option<ResponseMessage> {
+        match reply.get() {
+            Some(reply) => Some(self.response(reply)),
+            None => Plain.answer(reply),
+        }
+    }
+
+    fn with_body(&self, request: &Request, body: &Bytes) -> Request {
+        match request.get::<SqsRequest>() {
+            Some(request) => Request::new(SqsRequest {
+                body: serde_json::from_slice(body).unwrap_or_default(),
+                ..request.clone()
+            }),
+            None => Plain.with_body(request, body),
+        }
+    }
+}
+
+impl SqsDialect {
+    fn response(&self, reply: &SqsReply) -> ResponseMessage {
+        let (body, query_error) = match &reply.error {
+            Some(name) => error::body_and_header(name, reply),
+            None => (reply.body.to_string(), None),
+        };
+        let body = Bytes::from(body);
+        let body = self.to_system("", &body).unwrap_or(body);
+        let mut response = ResponseMessage::new(reply.status, MEDIA_TYPE, body);
+        response
+            .headers
+            .push("x-amzn-requestid", uuid::Uuid::new_v4().to_string());
+        if let Some(query_error) = query_error {
+            response.headers.push("x-amzn-query-error", query_error);
+        }
+        response
+    }
+}
+
+fn deletion(word: &[u8]) -> Option<Deletion> {
+    match word {
+        b"deleted" => Some(Deletion::Deleted),
+        b"kept" => Some(Deletion::Kept),
+        b"gone" => Some(Deletion::Gone),
+        _ => None,
+    }
+}
+
+fn is_query_protocol(message: &RequestMessage) -> bool {
+    let form = message
+        .headers
+        .get("content-type")
+        .is_some_and(|media_type| media_type.starts_with("application/x-www-form-urlencoded"));
+    let query = message
+        .target
+        .split_once('?')
+        .map_or("", |(_, query)| query);
+    form || query
+        .split('&')
+        .any(|parameter| parameter.starts_with("Action="))
+}
+
+fn queue_name(body: &Value) -> Option<String> {
+    let url = body.get("QueueUrl").and_then(Value::as_str);
+    let of_url = url
+        .and_then(|url| url.rsplit('/').next())
+        .filter(|name| !name.is_empty());
+    let name = of_url.or_else(|| body.get("QueueName").and_then(Value::as_str));
+    name.map(str::to_owned)
+}
+
+/// The attempt in `attempt=2; max=3`.
+fn wire_attempt(header: &str) -> Option<u32> {
+    header
+        .split(';')
+        .find_map(|part| part.trim().strip_prefix("attempt=")?.parse().ok())
+}

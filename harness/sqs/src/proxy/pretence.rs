@@ -1,0 +1,69 @@
+//! Actions that misbehave: answered though the queue never got them, or hiding for too long.
+
+use bytes::Bytes;
+use rehearsal_proxy::call::Reply;
+use rehearsal_sqs_server::md5_of;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{SqsReply, SqsRequest};
+
+pub(super) fn pretended(request: &SqsRequest) -> Result<Reply, String> {
+    let entries = request.body.get("Entries").and_then(Value::as_array);
+    let entries = entries.map_or(&[][..], Vec::as_slice);
+    let body = match request.action.as_str() {
+        "DeleteMessage" | "ChangeMessageVisibility" => json!({}),
+        "SendMessage" => taken(&request.body),
+        "ReceiveMessage" => json!({ "Messages": [] }),
+        "DeleteMessageBatch" | "ChangeMessageVisibilityBatch" | "SendMessageBatch" => {
+            let done = entries.iter().map(|entry| {
+                let mut done = match entry.get("MessageBody") {
+                    Some(_) => taken(entry),
+                    None => json!({}),
+                };
+                done["Id"] = entry.get("Id").cloned().unwrap_or_default();
+                done
+            });
+            json!({ "Successful": done.collect::<Vec<_>>(), "Failed": [] })
+        }
+        other => return Err(format!("{other} cannot be pretended")),
+    };
+    Ok(Reply::new(SqsReply {
+        status: 200,
+        error: None,
+        body,
+        deletions: Vec::new(),
+    }))
+}
+
+/// What a queue answers that took a message.
+fn taken(entry: &Value) -> Value {
+    let body = entry.get("MessageBody").and_then(Value::as_str);
+    json!({
+        "MessageId": Uuid::new_v4().to_string(),
+        "MD5OfMessageBody": md5_of(body.unwrap_or_default().as_bytes()),
+    })
+}
+
+/// So long stays hidden what is hidden too long, in seconds: the most that SQS grants.
+pub const TOO_LONG: u64 = 43_200;
+
+/// The body of a request that hides its messages for too long.
+pub(super) fn lengthened(request: &SqsRequest) -> Result<Bytes, String> {
+    let mut body = request.body.clone();
+    let hides = |item: &mut Value| {
+        if item.get("VisibilityTimeout").is_some() {
+            item["VisibilityTimeout"] = json!(TOO_LONG);
+        }
+    };
+    match request.action.as_str() {
+        "ChangeMessageVisibility" => hides(&mut body),
+        "ChangeMessageVisibilityBatch" => {
+            let entries = body.get_mut("Entries").and_then(Value::as_array_mut);
+            entries.into_iter().flatten().for_each(hides);
+        }
+        "ReceiveMessage" => body["VisibilityTimeout"] = json!(TOO_LONG),
+        other => return Err(format!("{other} hides nothing")),
+    }
+    Ok(Bytes::from(body.to_string()))
+}
