@@ -22,12 +22,11 @@ fn files(place: &Path) -> Vec<PathBuf> {
 
 /// What a path in the page means; nothing if the word is no path.
 fn place(word: &str) -> Option<Vec<PathBuf>> {
-    let harness = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let place = match word.strip_prefix("coordinator/tests") {
-        Some(rest) => harness.join(format!("src/rehearsal/coordinator/tests{rest}")),
-        None if word.starts_with("src/") => harness.join(word.trim_end_matches(".rs")),
-        None if word.starts_with("tests/") => harness.join(word),
-        None => harness.join("tests/it").join(word),
+    let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let place = if word.contains("/src/") || word.starts_with("fixtures/") {
+        cli.join("..").join(word.trim_end_matches(".rs"))
+    } else {
+        cli.join("tests/it").join(word)
     };
     let is_path = word.contains('/') || !word.contains(' ');
     let found = files(&place);

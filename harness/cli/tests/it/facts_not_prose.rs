@@ -17,9 +17,7 @@ fn sources(under: &str) -> Vec<(PathBuf, String)> {
         }
     }
     let mut found = Vec::new();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("src")
-        .join(under);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(under);
     walk(&root, &mut found);
     assert!(!found.is_empty(), "{under} has moved");
     found
@@ -45,7 +43,7 @@ fn of_tests_alone(sources: &[(PathBuf, String)]) -> BTreeSet<String> {
 
 #[test]
 fn judges_and_steps_read_no_summary() {
-    for under in ["judge", "steps"] {
+    for under in ["checker/src/judge", "rehearsal/src/steps"] {
         let sources = sources(under);
         let tests = of_tests_alone(&sources);
         for (path, text) in &sources {

@@ -14,10 +14,12 @@ const BROWSERS: [&str; 2] = ["document.documentElement", "document."];
 #[test]
 fn the_sources_hold_no_word_of_the_reference_system() {
     let mut files = Vec::new();
-    collect(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
-        &mut files,
-    );
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
+        let sources = entry.unwrap().path().join("src");
+        if sources.is_dir() {
+            collect(&sources, &mut files);
+        }
+    }
     assert!(files.len() > 50, "only {} files were found", files.len());
     let leaks: Vec<String> = files.iter().flat_map(|file| leaks_in(file)).collect();
     assert!(leaks.is_empty(), "\n{}", leaks.join("\n"));
