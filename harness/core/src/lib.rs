@@ -3,6 +3,7 @@
 
 pub mod boundary;
 pub mod driver;
+pub mod duration;
 pub mod escape;
 pub mod excerpt;
 pub mod ids;

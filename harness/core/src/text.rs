@@ -1,8 +1,7 @@
-//! Reading what people write: durations, and files. One that is no UTF-8 is told with the line.
+//! Helpers for reading and formatting text.
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 /// The text of a file.
 ///
@@ -21,21 +20,6 @@ pub fn read(path: &Path) -> io::Result<String> {
         };
         io::Error::new(io::ErrorKind::InvalidData, what)
     })
-}
-
-/// Reads `2s`, `150 ms`, `2 seconds`.
-pub fn read_duration(text: &str) -> Option<Duration> {
-    let text = text.trim();
-    let unit = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (number, unit) = (text[..unit].parse::<f64>().ok()?, text[unit..].trim());
-    let seconds = match unit {
-        "ms" | "millisecond" | "milliseconds" => 0.001,
-        "s" | "second" | "seconds" => 1.0,
-        "m" | "minute" | "minutes" => 60.0,
-        "h" | "hour" | "hours" => 3600.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(number * seconds).ok()
 }
 
 pub fn hex(bytes: &[u8]) -> String {

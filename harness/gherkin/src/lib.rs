@@ -40,9 +40,7 @@ pub use runner::{Listener, RunOptions, claim_panic, keep_places_of_panics, rehea
 pub use vocabulary::arguments::Arguments;
 pub use vocabulary::error::{VocabularyError, VocabularyErrors};
 pub use vocabulary::nearness::stem as word_stem;
-pub use vocabulary::parameter::{
-    Form, MESSAGES, Parameters, ProcessRef, Value, read_duration, read_messages,
-};
+pub use vocabulary::parameter::{Form, MESSAGES, Parameters, ProcessRef, Value, read_messages};
 pub use vocabulary::phrase::{Below, Deed, Objection, Phrase, StepKind};
 pub use vocabulary::plain::{Meant, PlainSentences};
 pub use vocabulary::signature::{Action, Argument, Inputs, Reader, Signature};

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 
 use super::command_line::CommandLineFault;
-use super::duration::DurationFault;
 use super::help;
 use super::json_path::JsonPathFault;
 use super::noun::Noun;
@@ -14,6 +13,7 @@ use super::source::Spot;
 use super::suggestion::any_of;
 use super::template::TemplateFault;
 use crate::protocol::Protocol;
+use rehearsal_core::duration::DurationError;
 
 /// One mistake and where it stands.
 #[derive(Debug)]
@@ -121,10 +121,10 @@ pub enum Defect {
     #[diagnostic(help("choose another name"))]
     ReservedName { name: String, noun: Noun },
     #[error("`{written}` is no duration: it {fault}")]
-    #[diagnostic(help("write a whole number with `ms`, `s`, `m` or `h`: `150ms`, `2s`, `15m`"))]
+    #[diagnostic(help("write a number with `ms`, `s`, `m` or `h`: `150ms`, `2s`, `15m`"))]
     Duration {
         written: String,
-        fault: DurationFault,
+        fault: DurationError,
     },
     #[error("`{written}` is no JSON path: it {fault}")]
     #[diagnostic(help("write it like `$.order.lines[0].id`"))]

@@ -5,13 +5,13 @@ use std::time::Duration;
 use indexmap::IndexMap;
 
 use super::context::Context;
-use super::duration::{DurationFault, parse_duration};
 use super::json_path::PathStep;
 use super::keys::Keys;
 use super::node::{Node, Value};
 use super::problem::Defect;
 use super::source::Span;
 use super::value::{json_path, named, number, text, wrong_type};
+use rehearsal_core::duration::{DurationError, parse_nonzero};
 
 /// A table whose keys are known beforehand.
 pub(crate) struct Table<'n> {
@@ -244,12 +244,12 @@ impl<'n> Table<'n> {
         let (Value::Text(written) | Value::Number(written)) = &node.value else {
             return wrong_type(cx, node, self.what(key), "a duration like `2s`");
         };
-        match parse_duration(written) {
+        match parse_nonzero(written) {
             Ok(duration) => Some(duration),
             Err(fault) => {
                 // YAML lets `1_0` and `0x10` be numbers; either way a unit is missing.
                 let number = matches!(node.value, Value::Number(_));
-                let fault = if number { DurationFault::NoUnit } else { fault };
+                let fault = if number { DurationError::NoUnit } else { fault };
                 cx.report(
                     node.span,
                     Defect::Duration {

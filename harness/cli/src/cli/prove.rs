@@ -212,7 +212,9 @@ fn report(results: &Results, run: &Path, surroundings: &mut Surroundings) -> Res
 }
 
 fn patience(text: &str) -> Result<Duration, String> {
-    let read = rehearsal_gherkin::read_duration(text).filter(|duration| !duration.is_zero());
+    let read = rehearsal_core::duration::parse(text)
+        .ok()
+        .filter(|duration| !duration.is_zero());
     read.ok_or_else(|| "write a duration above zero, with its unit: `15s`".to_owned())
 }
 

@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::Duration;
 
 use rehearsal_core::ids::{MessageName, StageName};
-use rehearsal_core::text::read_duration;
 
 /// What switches a fault on or off.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,12 +85,12 @@ impl Trigger {
                     value,
                 });
             }
-            return match read_duration(text) {
+            return match rehearsal_core::duration::parse(text).ok() {
                 Some(time) => Ok(Self::Time(time)),
                 None => Err(unknown(total, names)),
             };
         }
-        if let Some(time) = read_duration(text) {
+        if let Ok(time) = rehearsal_core::duration::parse(text) {
             return Ok(Self::Time(time));
         }
         let (rest, times) = match text.rsplit_once(", ") {

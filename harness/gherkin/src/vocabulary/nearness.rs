@@ -229,7 +229,7 @@ fn plain_value(word: &str) -> Option<Token> {
         Some(value("messages"))
     } else if digits(word) {
         Some(value("int"))
-    } else if super::parameter::read_duration(word).is_some() {
+    } else if rehearsal_core::duration::parse(word).is_ok() {
         Some(value("duration"))
     } else if word.starts_with("SIG") && word.len() > 3 {
         Some(value("signal"))

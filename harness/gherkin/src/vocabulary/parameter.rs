@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName};
-pub use rehearsal_core::text::read_duration;
 
 /// The kinds of parameter that phrases may use: those built in, further [`Form`]s, and kinds
 /// of names, such as `stage` for the manifest's stages. `process` is the one kind of name that
@@ -174,7 +173,11 @@ fn built_in() -> [Form; 7] {
             called: "duration",
             pattern: DURATION.to_owned(),
             expected: "a duration: `2s`, `150 ms` or `2 seconds`",
-            read: |text| read_duration(text).map(Value::Duration),
+            read: |text| {
+                rehearsal_core::duration::parse(text)
+                    .ok()
+                    .map(Value::Duration)
+            },
         },
         Form {
             kind: "message",

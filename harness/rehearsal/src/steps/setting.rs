@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::redact::redactor;
-use rehearsal_gherkin::{Objection, Phrase, ProcessRef, StepError, StepKind, read_duration};
+use rehearsal_gherkin::{Objection, Phrase, ProcessRef, StepError, StepKind};
 use rehearsal_manifest::{MOST_INSTANCES, Manifest, OPERATOR};
 
 use super::checks::instances;
@@ -175,7 +175,9 @@ fn form(value: &str) -> Option<&'static str> {
     } else if matches!(value, "true" | "false") {
         Some("`true` or `false`")
     } else {
-        read_duration(value).map(|_| "a duration")
+        rehearsal_core::duration::parse(value)
+            .ok()
+            .map(|_| "a duration")
     }
 }
 

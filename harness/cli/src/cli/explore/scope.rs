@@ -121,7 +121,7 @@ pub(super) fn request(
 ) -> Result<Request, Halt> {
     let (strikes, processes) = (strikes(scope)?, processes(scope, manifest)?);
     let until = scope.until.as_deref().map(|written| {
-        rehearsal_manifest::parse_duration(written).map_err(|fault| {
+        rehearsal_core::duration::parse_nonzero(written).map_err(|fault| {
             Halt::invalid(miette::miette!(
                 help = "write 30s, 10m, 1h",
                 "--for: `{written}`: {fault}"

@@ -39,16 +39,6 @@ fn messages_are_listed_as_people_write_them() {
 }
 
 #[test]
-fn durations_carry_their_unit() {
-    assert_eq!(read_duration("2s"), Some(Duration::from_secs(2)));
-    assert_eq!(read_duration("150 ms"), Some(Duration::from_millis(150)));
-    assert_eq!(read_duration("2 seconds"), Some(Duration::from_secs(2)));
-    assert_eq!(read_duration("0.5 s"), Some(Duration::from_millis(500)));
-    assert_eq!(read_duration("2"), None);
-    assert_eq!(read_duration("2 parsecs"), None);
-}
-
-#[test]
 fn a_process_may_name_its_instance() {
     let known = ["worker".to_owned(), "dead-letter-reader".to_owned()];
     let reference =
