@@ -11,6 +11,10 @@ use rehearsal_gherkin::Exit;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Err(error) = rehearsal::internal::init_logging() {
+        let _ = writeln!(std::io::stderr(), "error: {error}");
+        return Exit::Invalid.into();
+    }
     let rehearsals = match Rehearsals::of_process() {
         Ok(rehearsals) => rehearsals,
         Err(error) => {

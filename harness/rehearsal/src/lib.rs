@@ -14,6 +14,7 @@
 mod api;
 mod durability;
 mod helper;
+mod logging;
 mod serve_queue;
 mod steps;
 mod suite;
@@ -24,6 +25,8 @@ pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Ve
 /// Used by the `rehearse` command. Not part of the public API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::logging::init as init_logging;
+
     pub mod durability {
         pub use crate::durability::*;
     }

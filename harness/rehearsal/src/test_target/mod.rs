@@ -71,6 +71,10 @@ pub fn main<P: Project>(
     target: &Target,
     project: impl FnOnce() -> Result<P, miette::Report>,
 ) -> ExitCode {
+    if let Err(error) = crate::logging::init() {
+        let _ = writeln!(io::stderr(), "error: {error}");
+        return Exit::Invalid.into();
+    }
     let interrupt = Interrupt::new();
     let listening = interrupt.listen();
     let mut target = target.clone();
