@@ -10,8 +10,8 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 use crate::needs::{self, Need};
+use crate::postgres_server as server;
 use crate::python::{Programs, copy, said};
-use crate::tap_postgres::server;
 
 const TLS: Programs = Programs {
     folder: "tls",

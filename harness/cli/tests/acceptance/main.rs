@@ -1,0 +1,39 @@
+//! The slow tier: end-to-end tests that need Python packages, Docker or a browser.
+//! `cargo test` skips this target, and `harness/test-slow` runs it.
+
+#![allow(unreachable_pub)]
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
+#[path = "../it/driver_support/mod.rs"]
+mod driver_support;
+#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
+#[path = "../it/gherkin_toy/mod.rs"]
+mod gherkin_toy;
+#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
+#[path = "../it/needs.rs"]
+mod needs;
+#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
+#[path = "../it/tap_postgres/server.rs"]
+mod postgres_server;
+
+mod amqp_systems;
+mod browser;
+mod compose;
+mod container_dependencies;
+mod crowd;
+mod desk_forms;
+mod driver_containers;
+mod explore;
+mod foreign;
+mod foreign_containers;
+mod how_to;
+mod python;
+mod python_system;
+mod record;
+mod redis_servers;
+mod redis_systems;
+mod reports;
+mod security;
+mod table_systems;
+mod tls;
