@@ -276,7 +276,7 @@ mod tests {
         let name = DependencyName::new("queue");
         let context = unwatched(&name, upstream.local_addr().unwrap(), Tls::default());
         let names = Arc::new(QueueNames::beginning_with("run"));
-        let proxy = protocol::sqs::open_signing(context, names, Some(Arc::new(signer)));
+        let proxy = rehearsal_sqs::proxy::open_signing(context, names, Some(Arc::new(signer)));
         let proxy = proxy.await.unwrap();
         let user = nix::unistd::Uid::effective();
         assert_eq!(

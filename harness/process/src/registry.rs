@@ -127,7 +127,7 @@ impl Registry {
 
     /// Creates the directory for [`certificates`](Self::certificates) once. It is next to the
     /// private state directory, so that a process that drops privileges can reach it.
-    pub(crate) fn create_certificates(&self) -> io::Result<PathBuf> {
+    pub fn create_certificates(&self) -> io::Result<PathBuf> {
         let certificates = self.0.certificates.lock();
         let mut certificates = certificates.unwrap_or_else(PoisonError::into_inner);
         if let Some(directory) = &*certificates {

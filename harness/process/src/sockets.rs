@@ -60,7 +60,7 @@ pub fn is_trusted(client: Ends) -> bool {
 }
 
 /// Applies [`is_trusted`] to a connection that was accepted at `local`, without blocking.
-pub(crate) async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAddr) -> bool {
+pub async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAddr) -> bool {
     let Ok(peer) = peer else { return false };
     let trusted = tokio::task::spawn_blocking(move || is_trusted((peer, local)));
     trusted.await.unwrap_or(false)

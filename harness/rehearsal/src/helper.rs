@@ -14,7 +14,7 @@ use std::{env, fs, process};
 use clap::{Args as _, FromArgMatches as _};
 use rehearsal_gherkin::{Exit, Interrupt};
 use rehearsal_process as deployment;
-use rehearsal_sqs_server::QUEUE_SERVER_VARIABLE;
+use rehearsal_sqs::provider::QUEUE_SERVER_VARIABLE;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::serve_queue::{self, ServeQueue};

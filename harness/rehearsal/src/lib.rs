@@ -4,20 +4,24 @@
 //! kills processes or fails calls at exact points, and checks that no message was lost, processed
 //! twice or stuck.
 //!
-//! - [`test_target`] runs feature files under `cargo test` or nextest, with the built-in steps and
-//!   your own.
-//! - [`Harness`] runs a rehearsal from a plain Rust test.
+//! - [`Harness`] runs feature files under `cargo test` or nextest, with the built-in steps and your
+//!   own. It also runs a rehearsal from a plain Rust test.
 //! - [`Rehearsal`] is the handle that custom steps and plain tests use.
 
 #![warn(missing_docs)]
 
 mod api;
+#[allow(missing_docs, reason = "internal")]
 mod durability;
 mod helper;
 mod logging;
+#[allow(missing_docs, reason = "internal")]
 mod serve_queue;
+#[allow(missing_docs, reason = "internal")]
 mod steps;
+#[allow(missing_docs, reason = "internal")]
 mod suite;
+#[doc(hidden)]
 pub mod test_target;
 
 pub use api::{Fault, Harness, HistoryEntry, Outage, Outcome, Rehearsal, Rule, Verdict};

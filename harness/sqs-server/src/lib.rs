@@ -38,7 +38,6 @@ mod state;
 
 pub use callers::OWN_APPLICATION;
 pub use error::QueueError;
-pub use provider::QUEUE_SERVER_VARIABLE;
 pub use server::{QueueOptions, QueueServer};
 
 /// The sum by which clients check that a body arrived as sent.

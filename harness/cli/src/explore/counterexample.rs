@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rehearsal::internal::durability::NOTHING;
+use rehearsal::internal::durability::without_secrets;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
 use rehearsal_gherkin::{Exit, RunResult};
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::baseline::Baseline;
 use super::difference::{Difference, DurableAt};
-use super::mask::without_secrets;
 use super::point::Point;
 use super::results::Outcome;
 

@@ -81,7 +81,7 @@ impl Mask {
 
 /// Replaces the values of each column that holds a secret with [`ANY`]. A masked value would
 /// never match the real one in a later run.
-pub(super) fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
+pub fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
     let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
     let rows: Vec<Value> = rows.collect();
     let masks = names(rows.iter()).into_iter().map(|name| {

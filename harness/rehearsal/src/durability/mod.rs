@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 pub use self::mask::Mask;
+pub use self::mask::without_secrets;
 use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{Durable, Row, Write};
 use rehearsal_manifest::Manifest;
