@@ -1,5 +1,7 @@
 //! Checks the verdicts that the Rust API gives, and that the guide shows the code of this crate.
 
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
 use std::process::{Command, ExitCode};
 use std::{env, fs};
 

@@ -4,10 +4,8 @@
 #![allow(unreachable_pub)]
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
 #[path = "../it/driver_support/mod.rs"]
 mod driver_support;
-#[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
 #[path = "../it/gherkin_toy/mod.rs"]
 mod gherkin_toy;
 #[allow(dead_code, unused_imports, reason = "shared with the fast tier")]

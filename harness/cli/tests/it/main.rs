@@ -17,7 +17,6 @@ mod docs_taps;
 mod driver_conformance;
 mod driver_leftovers;
 mod driver_processes;
-#[allow(dead_code, reason = "shared with the slow tier")]
 mod driver_support;
 mod engine_errors;
 mod environment;
@@ -25,7 +24,6 @@ mod facts_not_prose;
 mod generated_inputs;
 mod gherkin_libtest;
 mod gherkin_run;
-#[allow(dead_code, reason = "shared with the slow tier")]
 mod gherkin_toy;
 mod judge_bypass;
 mod judge_histories;

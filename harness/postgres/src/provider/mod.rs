@@ -13,11 +13,11 @@
 mod account;
 mod copy;
 mod database;
+mod databases;
 mod error;
 mod fetch;
 mod home;
 mod installation;
-mod provider;
 mod queries;
 mod search;
 mod server;
@@ -27,11 +27,11 @@ mod template_database;
 mod visitors;
 
 pub use database::Database;
+pub(crate) use databases::Databases;
 pub use error::DatabaseError;
 pub use error::why_of_database;
 pub use home::usual_bases;
 pub use installation::{Installation, Origin, Version};
-pub(crate) use provider::Databases;
 pub use queries::as_json;
 pub use search::Search;
 pub use server::{PostgresServer, ServerOptions};

@@ -58,7 +58,6 @@ pub(super) fn pack() -> Vec<Step> {
     ]
 }
 
-#[expect(clippy::unused_async, reason = "step functions are asynchronous")]
 pub(crate) async fn declare(world: &mut ScenarioWorld, messages: Messages) -> StepResult {
     let kinds = &world.manifest().messages.kinds;
     let kind = kinds.keys().next().cloned().unwrap_or_default();
