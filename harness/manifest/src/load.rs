@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use rehearsal_core::driver::DRIVERS;
+use rehearsal_core::driver::{DRIVERS, PROCESSES};
 use rehearsal_core::redact::Redactor;
 
 use super::Manifest;
@@ -123,7 +123,9 @@ fn read_manifest<'n>(cx: &mut Context<'n>, file: &'n Node, path: &Path) -> Optio
     let defects = table.optional(cx, "defects", read_defects);
     let secrets = table.optional(cx, "secrets", read_secrets);
     let limits = table.optional(cx, "limits", read_limits);
-    let driver = table.optional(cx, "driver", read_driver);
+    let driver = table
+        .get("driver")
+        .map_or(Some(PROCESSES), |node| read_driver(cx, node));
     let profiles = table.optional(cx, "profiles", read_profiles);
     let (dependencies, processes, background) = (dependencies?, processes?, background?);
     let (terminal, subscribers) = terminal.unzip();

@@ -209,9 +209,9 @@ mod tests {
         let schema = schema();
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         for name in [
-            "../rehearsal.yaml",
+            "../../rehearsal.yaml",
             "../fixtures/manifests/good.yaml",
-            "tests/python_system/rehearsal.yaml",
+            "../cli/tests/python_system/rehearsal.yaml",
             "../fixtures/judge/rehearsal.yaml",
         ] {
             let text = std::fs::read_to_string(here.join(name)).unwrap();

@@ -263,7 +263,7 @@ mod tests {
     fn what_the_queue_moved_by_itself_is_a_dead_letter() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/tests/explore/debits-twice/rehearsal.yaml"
+            "/../cli/tests/explore/debits-twice/rehearsal.yaml"
         );
         let manifest = Manifest::load(std::path::Path::new(path)).unwrap();
         let story = Story::new()

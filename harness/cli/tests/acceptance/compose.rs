@@ -27,7 +27,7 @@ fn a_compose_file_in_and_a_green_rehearsal_of_five_messages_out() {
         return;
     }
     let crate_root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let root = crate_root.join("..").canonicalize().unwrap();
+    let root = crate_root.join("../..").canonicalize().unwrap();
     let built = Command::new(env!("CARGO"))
         .args(["build", "--quiet", "--bin", "document-service"])
         .current_dir(&root)

@@ -17,7 +17,10 @@ fn rehearse(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) ->
 }
 
 fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .unwrap()
 }
 
 #[test]

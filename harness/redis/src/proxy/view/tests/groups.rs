@@ -144,7 +144,7 @@ fn a_consumer_with_the_name_of_another_group_does_not_ask_that_group() {
 #[test]
 fn a_command_that_names_an_entry_names_a_copy_of_it() {
     let home = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let path = home.join("tests/redis/stream-group/rehearsal.yaml");
+    let path = home.join("../cli/tests/redis/stream-group/rehearsal.yaml");
     let written = std::fs::read_to_string(&path).unwrap().replace(
         "{ stream: jobs, group: workers }",
         "{ stream: s, group: g }, second: { stream: s, group: h, consumed: false }",
