@@ -69,8 +69,8 @@ fn wrong(
 
 #[test]
 fn a_plain_sentence_is_taken_or_answered_with_what_it_means() {
-    let own = vocabulary("../rehearsal.yaml");
-    let foreign = vocabulary("tests/python_system/rehearsal.yaml");
+    let own = vocabulary("../../rehearsal.yaml");
+    let foreign = vocabulary("../cli/tests/python_system/rehearsal.yaml");
     let mut found = Vec::new();
     for (kind, sentence, here, there) in TOLD {
         found.extend(wrong(&own, (*kind, sentence), here));
