@@ -42,6 +42,7 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
+    reject_foreign_links(path).map_err(failed)?;
     fs::create_dir_all(directory).map_err(failed)?;
     if let Ok(existing) = fs::symlink_metadata(path)
         && !existing.is_file()
@@ -58,14 +59,27 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     Ok(())
 }
 
+/// Another user could use a link in the path to choose the file that is overwritten.
+fn reject_foreign_links(path: &Path) -> io::Result<()> {
+    for ancestor in path.ancestors() {
+        if let Ok(entry) = fs::symlink_metadata(ancestor)
+            && entry.is_symlink()
+            && ![0, Uid::effective().as_raw()].contains(&entry.uid())
+        {
+            return Err(io::Error::other(format!(
+                "`{}` is a symbolic link that belongs to another user; remove it",
+                ancestor.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// A pipe that nobody reads is refused, not waited for.
 fn write_through(path: &Path, existing: &fs::Metadata, content: &str) -> io::Result<()> {
     let mut flags = OFlag::O_NONBLOCK;
     if !existing.is_symlink() {
         flags |= OFlag::O_NOFOLLOW;
-    } else if ![0, Uid::effective().as_raw()].contains(&existing.uid()) {
-        let reason = "it is a symbolic link that belongs to another user; remove it";
-        return Err(io::Error::other(reason));
     }
     let mut standing = fs::OpenOptions::new()
         .write(true)
@@ -95,6 +109,9 @@ mod tests {
         std::os::unix::fs::lchown(&link, Some(65534), None).unwrap();
         write(&link, "text").unwrap_err();
         assert!(!file.exists());
+        fs::create_dir(&file).unwrap();
+        write(&link.join("report"), "text").unwrap_err();
+        assert!(!file.join("report").exists());
     }
 
     #[test]
