@@ -25,6 +25,8 @@ fn place(word: &str) -> Option<Vec<PathBuf>> {
     let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
     let place = if word.contains("/src/") || word.starts_with("fixtures/") {
         cli.join("..").join(word.trim_end_matches(".rs"))
+    } else if word.starts_with("acceptance/") {
+        cli.join("tests").join(word)
     } else {
         cli.join("tests/it").join(word)
     };

@@ -48,7 +48,8 @@ fn judges_and_steps_read_no_summary() {
         let tests = of_tests_alone(&sources);
         for (path, text) in &sources {
             let name = path.file_stem().unwrap().to_str().unwrap();
-            if tests.contains(name) {
+            // `story` builds histories for the tests of several crates.
+            if tests.contains(name) || name == "story" {
                 continue;
             }
             let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();

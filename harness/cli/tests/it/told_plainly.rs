@@ -40,7 +40,7 @@ fn snapshots(under: &Path, found: &mut Vec<PathBuf>) {
 fn no_snapshot_of_a_message_holds_the_inside_of_a_value() {
     let mut paths = Vec::new();
     snapshots(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"),
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join(".."),
         &mut paths,
     );
     assert!(paths.len() > 50, "the snapshots have moved");
