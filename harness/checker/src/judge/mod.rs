@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     /// The IDs in the first column of the table under a heading of the reference page.
-    fn documented(heading: &str) -> Vec<&'static str> {
+    fn listed_ids(heading: &str) -> Vec<&'static str> {
         let page = include_str!("../../../../docs/rule-ids.md");
         let mut sections = page.split("\n## ");
         let section = sections.find(|it| it.starts_with(heading)).unwrap();
@@ -112,9 +112,9 @@ mod tests {
     #[test]
     fn the_reference_page_lists_every_id() {
         let rules: Vec<_> = Rule::ALL.iter().map(|it| it.id()).collect();
-        assert_eq!(documented("Rules"), rules);
+        assert_eq!(listed_ids("Rules"), rules);
         let findings: Vec<_> = FindingKind::ALL.iter().map(|it| it.id()).collect();
-        assert_eq!(documented("Errors"), findings);
+        assert_eq!(listed_ids("Errors"), findings);
     }
 
     #[test]

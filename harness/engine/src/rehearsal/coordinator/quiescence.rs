@@ -113,7 +113,7 @@ impl Quiescence {
                 let latest = state
                     .activity
                     .latest_receive(incarnation, dependency, queue);
-                // A consumer that waits for a notification does not poll again by itself.
+                // A consumer that waits to be woken does not poll again by itself.
                 if self.is_table(dependency) && Self::rests(state, incarnation, REST) {
                     continue;
                 }

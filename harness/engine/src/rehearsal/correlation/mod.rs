@@ -240,7 +240,7 @@ impl Correlator {
         }
     }
 
-    /// Correlates a part of a call, in the order that the module documentation gives.
+    /// Correlates a part of a call, in the order of precedence at the top of this file.
     pub(crate) fn whom(&self, call: &Call, subject: &Subject) -> Correlation {
         let own = self.aliases.messages(&subject.ids);
         let mut messages = self.aliases.of_subject(subject);
