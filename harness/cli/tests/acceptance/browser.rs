@@ -91,7 +91,7 @@ addEventListener("load", async () => {
   query.dispatchEvent(new Event("input"));
   seen.hidden = document.getElementById("s0").hidden;
   seen.shown = document.getElementById("shown").textContent;
-  query.value = "@slow durable";
+  query.value = "@slow early-delete";
   query.dispatchEvent(new Event("input"));
   seen.found = !document.getElementById("s0").hidden;
   seen.wide = document.documentElement.scrollWidth <= innerWidth;
