@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_core::redact::redactor;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
@@ -57,7 +56,7 @@ impl Messages {
             features.entry(&scenario.path).or_default().push(index);
         }
         for (path, members) in &features {
-            messages.push(source(path));
+            messages.push(source(path, members, result));
             messages.push(parsed(path, members, result));
         }
         for (index, (scenario, outcome)) in result.scenarios.iter().enumerate() {
@@ -94,10 +93,21 @@ impl Messages {
     }
 }
 
-fn source(path: &str) -> Value {
-    // A feature that is gone by now is still one that ran.
-    let data = std::fs::read_to_string(path).unwrap_or_default();
-    let data = redactor().text(&data);
+/// Rebuilds the feature from the masked events. The file itself can hold secrets that this process
+/// does not know, for example in `rehearse report`.
+fn source(path: &str, members: &[usize], result: &RunResult) -> Value {
+    let mut lines = BTreeMap::new();
+    for (scenario, outcome) in members.iter().map(|index| &result.scenarios[*index]) {
+        lines.insert(1, format!("Feature: {}", scenario.feature));
+        lines.insert(scenario.line, format!("  Scenario: {}", scenario.name));
+        for step in &outcome.steps {
+            lines.insert(step.line, format!("    {}", step.text));
+        }
+    }
+    let last = lines.keys().next_back().copied().unwrap_or_default();
+    let data: String = (1..=last)
+        .map(|line| lines.remove(&line).unwrap_or_default() + "\n")
+        .collect();
     json!({ "source": { "uri": path, "data": data, "mediaType": "text/x.cucumber.gherkin+plain" } })
 }
 
