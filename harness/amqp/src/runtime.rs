@@ -3,7 +3,7 @@
 use std::io;
 
 use futures::future::BoxFuture;
-use rehearsal_manifest::protocol::amqp::{AMQP, AmqpConfig};
+use rehearsal_manifest::protocol::amqp::{AMQP, AmqpConfig, TLS_MANAGEMENT_PORT};
 use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
 use rehearsal_proxy::tap::{Tap, TapContext};
@@ -31,5 +31,10 @@ impl ProtocolRuntime for Runtime {
 
     fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
         Box::pin(crate::proxy::open(context))
+    }
+
+    fn tls_management_port(&self, config: &dyn Config) -> Option<u16> {
+        let port = config.own::<AmqpConfig>().management_port;
+        Some(port.unwrap_or(TLS_MANAGEMENT_PORT))
     }
 }

@@ -10,8 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use rehearsal_core::ids::{Author, DependencyName};
 use rehearsal_manifest::Verification;
-use rehearsal_manifest::protocol::amqp::AmqpConfig;
-use rehearsal_manifest::protocol::sqs::SQS;
+use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::{Dependency, Manifest, Provide};
 use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::dependency::ProvideError;
@@ -19,7 +18,6 @@ use rehearsal_proxy::dependency::Relays;
 use rehearsal_proxy::dependency::external::address_of;
 use rehearsal_proxy::tap::{Tap, TapContext, Unwatched};
 use rehearsal_proxy::tls::{Authority, Remote, Tls};
-use rehearsal_sqs::proxy::{QueueNames, Signer};
 
 use crate::protocols::runtime;
 
@@ -35,7 +33,7 @@ pub(crate) struct Encryption {
 struct Secured {
     remote: Arc<Remote>,
     relay: Tap,
-    /// The relay to the management API of an AMQP broker.
+    /// The relay to the management API of the dependency.
     management: Option<Tap>,
 }
 
@@ -108,13 +106,14 @@ impl Encryption {
     pub(crate) async fn for_prepare(
         &self,
         name: &DependencyName,
+        protocol: &'static dyn Protocol,
         database: SocketAddr,
     ) -> io::Result<Option<Tap>> {
         if !self.offered.contains(name) {
             return Ok(None);
         }
         let context = unwatched(name, self.relays().behind(database), self.of(name));
-        rehearsal_postgres::proxy::open(context).await.map(Some)
+        runtime(protocol).open(context).await.map(Some)
     }
 
     /// The placeholders of a dependency as they read where its taps offer TLS.
@@ -161,31 +160,19 @@ impl Secured {
         else {
             return Ok(None);
         };
-        let region = dependency.tls.region.as_deref();
-        let signer = region.map(|region| Signer::new(region, registry.ambient()).map(Arc::new));
-        let signer = signer
-            .transpose()
+        let runtime = runtime(dependency.protocol);
+        runtime
+            .check_credentials(dependency, registry)
             .map_err(|variable| ProvideError::Credentials {
                 dependency: name.clone(),
                 variable,
             })?;
         let address = address_of(name, url)?;
         let (remote, context) = probed(name, url, address, verification).await?;
-        let relay = if dependency.protocol == SQS {
-            // Like a tap of the system, it leads to the queues of this run only.
-            let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
-            rehearsal_sqs::proxy::open_signing(context, names, signer).await
-        } else {
-            runtime(dependency.protocol).open(context).await
-        };
+        let relay = runtime.open_relay(context, dependency, registry).await;
         let relay = relay.map_err(ProvideError::Encryption)?;
         let mut management = None;
-        if let Some(AmqpConfig {
-            management_port, ..
-        }) = dependency.config.get()
-        {
-            let port =
-                management_port.unwrap_or(rehearsal_manifest::protocol::amqp::TLS_MANAGEMENT_PORT);
+        if let Some(port) = runtime.tls_management_port(&*dependency.config) {
             let address = SocketAddr::new(address.ip(), port);
             management = Some(https_relay(name, url, address, verification).await?);
         }
@@ -246,6 +233,7 @@ fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContex
 mod tests {
     use std::process::Stdio;
 
+    use rehearsal_sqs::proxy::{QueueNames, Signer};
     use tokio::process::Command;
 
     use super::*;

@@ -10,7 +10,6 @@ use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
 use rehearsal_manifest::{
     Binding, CapturePlace, Manifest, Pattern, Place, Recognise, Stage, nearest,
 };
-use rehearsal_postgres::proxy::PgReply;
 use rehearsal_proxy::call::{QueueNames, Subject};
 use rehearsal_proxy::tap::{Call, Reply};
 
@@ -99,16 +98,10 @@ pub fn announced<'m>(
 /// The stages of what a block of code names that a call made durable: it may have passed
 /// them, which no wire tells.
 pub fn hidden(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
-    let has_block = |reply: &&PgReply| reply.durable.iter().any(|it| it.sql.is_block());
-    let Some(reply) = reply.get::<PgReply>().filter(has_block) else {
+    if !reply.durable_statements().any(|it| it.sql().is_block()) {
         return Vec::new();
-    };
-    let hides = |text| {
-        let durable = reply.durable.iter();
-        durable
-            .into_iter()
-            .any(|statement| statement.sql.hides(text))
-    };
+    }
+    let hides = |text| reply.durable_statements().any(|it| it.sql().hides(text));
     bound(manifest, call, Some(Side::After))
         .filter(|(_, _, pattern)| matches!(pattern, Pattern::Transaction(text) if hides(text)))
         .map(|(name, _, _)| name.clone())

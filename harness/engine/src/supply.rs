@@ -1,6 +1,5 @@
 //! The servers of one run, and which of them a rehearsal gets.
 
-use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -218,11 +217,6 @@ impl Supply {
 }
 
 impl Provided {
-    /// Its lease, if that is of this type.
-    pub(crate) fn lease_as<T: Lease>(&self) -> Option<&T> {
-        (&*self.lease as &dyn Any).downcast_ref()
-    }
-
     /// The values of its placeholders for one who reaches it at `at`.
     pub(crate) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
         placeholders(name, at, self.lease.values(at))

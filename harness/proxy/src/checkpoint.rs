@@ -18,22 +18,18 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use crate::http::client::{Client, Incoming};
 use crate::http::connection::HttpEnding;
 use crate::http::message::{RequestMessage, ResponseMessage};
 use crate::http::{HttpReply, HttpRequest};
 use crate::tap::{
-    Before, Call, ConnectionContext, Director, Discard, Gate, Request, Tap, TapContext,
+    Before, Call, ConnectionContext, Director, Discard, Gate, Reply, Request, Tap, TapContext,
 };
 use crate::tls::{Stream, Tls};
 pub use rehearsal_core::boundary::CHECKPOINT as DEPENDENCY;
 use rehearsal_core::boundary::{Extent, Side};
 use rehearsal_core::ids::{Author, DependencyName};
 use rehearsal_core::url::decode;
-use rehearsal_manifest::PathStep;
-use rehearsal_manifest::lookup::lookup_body;
 
 /// The variable that tells a process where to announce its stages.
 pub const VARIABLE: &str = "REHEARSE_CHECKPOINT_URL";
@@ -103,40 +99,13 @@ impl Checkpoint {
     }
 }
 
-/// A stage that was announced, as the process said it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announcement {
-    /// The stage's name.
-    pub stage: String,
-    /// The job in hand.
-    pub job: Option<String>,
-    /// The copy in hand.
-    pub message_id: Option<String>,
-}
-
-impl Announcement {
-    /// Reads a recorded call to [`DEPENDENCY`].
-    pub fn read(request: &HttpRequest) -> Self {
-        let body = serde_json::from_slice(&request.body).unwrap_or(Value::Null);
-        let query = request.query.as_deref().unwrap_or("");
-        let find = |name: &str| {
-            lookup_body(&body, &[PathStep::Member(name.to_owned())])
-                .or_else(|| parameter(query, name))
-        };
-        Self {
-            stage: decode(request.path.trim_start_matches('/')),
-            job: find("job"),
-            message_id: find("message_id"),
-        }
-    }
-}
-
-fn parameter(query: &str, name: &str) -> Option<String> {
-    query
-        .split('&')
-        .filter_map(|pair| pair.split_once('='))
-        .find(|(known, _)| *known == name)
-        .map(|(_, value)| decode(&value.replace('+', " ")))
+/// The reply to an announcement of a stage that the manifest does not declare.
+pub fn unknown_stage(reason: &str) -> Reply {
+    Reply::new(HttpReply {
+        status: 404,
+        headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
+        body: format!("{reason}\n").into(),
+    })
 }
 
 async fn serve(stream: Stream, context: ConnectionContext, token: Arc<str>) -> String {
@@ -281,6 +250,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::call::Asks as _;
 
     fn request(path: &str, query: Option<&str>, body: &'static str) -> HttpRequest {
         HttpRequest {
@@ -296,14 +266,18 @@ mod tests {
     #[test]
     fn ids_are_read_from_the_body_or_the_query() {
         let body = r#"{"job": 7, "message_id": "m"}"#;
-        let read = Announcement::read(&request("/about%20to%20parse", None, body));
+        let read = request("/about%20to%20parse", None, body)
+            .announcement()
+            .unwrap();
         assert_eq!(read.stage, "about to parse");
         assert_eq!(
             (read.job.as_deref(), read.message_id.as_deref()),
             (Some("7"), Some("m"))
         );
 
-        let read = Announcement::read(&request("/parse", Some("x=1&job=a%2Bb+c"), ""));
+        let read = request("/parse", Some("x=1&job=a%2Bb+c"), "")
+            .announcement()
+            .unwrap();
         assert_eq!(
             (read.job.as_deref(), read.message_id),
             (Some("a+b c"), None)

@@ -1,15 +1,22 @@
 //! The queues of one rehearsal, on any server that speaks SQS.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_sqs::config::timeout::TimeoutConfig;
+use aws_sdk_sqs::error::DisplayErrorContext;
 use aws_sdk_sqs::operation::change_message_visibility::ChangeMessageVisibilityError;
 use aws_sdk_sqs::operation::delete_queue::DeleteQueueError;
-use aws_sdk_sqs::types::{MessageAttributeValue, QueueAttributeName};
+use aws_sdk_sqs::primitives::Blob;
+use aws_sdk_sqs::types::{
+    Message, MessageAttributeValue, MessageSystemAttributeName, QueueAttributeName,
+};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
@@ -17,11 +24,13 @@ use rehearsal_manifest::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Queue};
 use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::{
-    Lease, ProvideError, QueueCounts, QueueFailure, Queues, Server, Site, Tenancy, Unlisted,
-    Visitors,
+    CopyTimer, Lease, ProvideError, QueueCounts, QueueFailure, Queues, RedriveStep, Server, Site,
+    Tenancy, Unlisted, Visitors,
 };
 use rehearsal_proxy::tap::{Tap, TapContext};
 use rehearsal_sqs_server::{OWN_APPLICATION, admin};
+use reqwest::StatusCode;
+use serde_json::{Map, Value};
 
 use super::refused::why;
 use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
@@ -30,27 +39,35 @@ use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
 /// messages.
 const ANSWER: Duration = Duration::from_secs(10);
 
+/// The largest batch that a receive can ask for.
+const MAX_BATCH: i32 = 10;
+
+/// The default of SQS, in seconds.
+const DEFAULT_VISIBILITY_TIMEOUT: u64 = 30;
+
 /// A queue service with the queues of one rehearsal.
-pub struct QueueService {
-    pub address: SocketAddr,
-    pub client: aws_sdk_sqs::Client,
+pub(crate) struct QueueService {
+    address: SocketAddr,
+    client: aws_sdk_sqs::Client,
     /// By the name in the manifest.
-    pub queues: IndexMap<String, OwnQueue>,
+    queues: IndexMap<String, OwnQueue>,
     /// What the system calls its queues.
-    pub(crate) names: Arc<QueueNames>,
+    names: Arc<QueueNames>,
     /// Where the server wants requests signed.
     signer: Option<Arc<Signer>>,
     /// Whether the server is the harness's own, and answers what [`admin`] describes.
-    pub is_ours: bool,
+    is_ours: bool,
     /// Whether the server outlives the rehearsal.
     on_shared_server: bool,
 }
 
 /// A queue of one rehearsal, as its server knows it.
 #[derive(Clone, Debug)]
-pub struct OwnQueue {
-    pub name: String,
-    pub url: String,
+struct OwnQueue {
+    name: String,
+    url: String,
+    /// In seconds.
+    visibility_timeout: Option<u64>,
 }
 
 impl QueueService {
@@ -61,8 +78,10 @@ impl QueueService {
         is_ours: bool,
     ) -> Result<Self, ProvideError> {
         let address = tenancy.server.address();
+        let dependency = &site.means.manifest.dependencies[site.name];
         let mut service = Self {
-            signer: signer(site),
+            // The credentials were checked when the run began.
+            signer: Signer::for_dependency(dependency, &site.means.registry).unwrap_or_default(),
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
@@ -100,7 +119,12 @@ impl QueueService {
             let created = creating.send().await;
             let created = created.map_err(|error| (queue.clone(), why(&error)))?;
             let url = created.queue_url().unwrap_or_default().to_owned();
-            self.queues.insert(queue.clone(), OwnQueue { name, url });
+            let own = OwnQueue {
+                name,
+                url,
+                visibility_timeout: visibility_timeout(definition, settings),
+            };
+            self.queues.insert(queue.clone(), own);
         }
         for (queue, definition) in wanted {
             let set = self.set_attributes(queue, definition, settings).await;
@@ -155,12 +179,12 @@ impl QueueService {
     }
 
     /// The queue of the rehearsal that has this name at the server.
-    pub fn named(&self, at_server: &str) -> Option<&OwnQueue> {
+    fn named(&self, at_server: &str) -> Option<&OwnQueue> {
         self.queues.values().find(|own| own.name == at_server)
     }
 
     /// Sends a message; gives its `MessageId`.
-    pub async fn send(
+    async fn send(
         &self,
         queue: &str,
         body: &str,
@@ -181,6 +205,81 @@ impl QueueService {
         let sent = sending.send().await.map_err(|error| why(&error));
         let sent = sent.map_err(QueueFailure::of("SendMessage"))?;
         Ok(sent.message_id.unwrap_or_default())
+    }
+
+    /// Receives a batch of messages with all their attributes.
+    async fn receive(&self, queue: &str) -> Result<Vec<Message>, QueueFailure> {
+        let receiving = self
+            .client
+            .receive_message()
+            .queue_url(&self.queues[queue].url)
+            .max_number_of_messages(MAX_BATCH)
+            .message_system_attribute_names(MessageSystemAttributeName::All)
+            .message_attribute_names("All");
+        let answer = receiving
+            .send()
+            .await
+            .map_err(sdk_failure("ReceiveMessage"))?;
+        Ok(answer.messages.unwrap_or_default())
+    }
+
+    /// Moves a received message from a dead-letter queue to its source queue.
+    async fn move_to_source(
+        &self,
+        queue: &str,
+        message: Message,
+        report: &(dyn Fn(RedriveStep<'_>) + Sync),
+    ) -> Result<(), QueueFailure> {
+        let of = |name| message.attributes.as_ref()?.get(&name);
+        let source = of(MessageSystemAttributeName::DeadLetterQueueSourceArn);
+        let Some(source) = source.and_then(|arn| self.named(arn.rsplit(':').next()?)) else {
+            let reason = "a message there came from no queue of the manifest: only a redrive policy tells where one came from";
+            return Err(QueueFailure::of("the redrive")(reason));
+        };
+        let sending = self
+            .client
+            .send_message()
+            .queue_url(&source.url)
+            .set_message_body(message.body.clone())
+            .set_message_attributes(message.message_attributes.clone())
+            .set_message_group_id(of(MessageSystemAttributeName::MessageGroupId).cloned())
+            .set_message_deduplication_id(
+                of(MessageSystemAttributeName::MessageDeduplicationId).cloned(),
+            );
+        let sent = sending.send().await.map_err(sdk_failure("SendMessage"))?;
+        let from = &message.message_id.unwrap_or_default();
+        let to = &sent.message_id.unwrap_or_default();
+        let receipt = message.receipt_handle.unwrap_or_default();
+        report(RedriveStep::Sent {
+            queue: &source.name,
+            from,
+            to,
+        });
+        let deleting = self
+            .client
+            .delete_message()
+            .queue_url(&self.queues[queue].url);
+        let deleted = deleting.receipt_handle(&receipt).send().await;
+        deleted.map_err(sdk_failure("DeleteMessage"))?;
+        report(RedriveStep::Deleted { from, to, receipt });
+        Ok(())
+    }
+
+    /// Sends an admin request to the harness's own server. Returns whether it found its target.
+    async fn administer(
+        &self,
+        action: &str,
+        body: impl serde::Serialize,
+    ) -> Result<bool, QueueFailure> {
+        let url = format!("http://{}{}{action}", self.address, admin::PREFIX);
+        let client = reqwest::Client::builder().no_proxy().build();
+        let request = client.map_err(admin_failure)?.post(url).json(&body);
+        let answer = request.send().await.map_err(admin_failure)?;
+        match answer.status() {
+            StatusCode::OK => Ok(true),
+            StatusCode::NOT_FOUND => Ok(false),
+            _ => Err(admin_failure(answer.text().await.unwrap_or_default())),
+        }
     }
 
     /// The ports from which a queue of the harness's own server was called.
@@ -338,6 +437,73 @@ impl Queues for QueueService {
         })
     }
 
+    fn put_with_attributes<'a>(
+        &'a self,
+        queue: &'a str,
+        body: &'a str,
+        attributes: &'a Map<String, Value>,
+    ) -> BoxFuture<'a, Result<String, QueueFailure>> {
+        Box::pin(self.send(queue, body, message_attributes(attributes)))
+    }
+
+    fn visibility_timeout(&self, name_at_server: &str) -> Option<u64> {
+        self.named(name_at_server)?.visibility_timeout
+    }
+
+    fn redrive<'a>(
+        &'a self,
+        queue: &'a str,
+        report: &'a (dyn Fn(RedriveStep<'_>) + Sync),
+    ) -> BoxFuture<'a, Result<usize, QueueFailure>> {
+        Box::pin(async move {
+            let mut moved = 0;
+            loop {
+                let messages = self.receive(queue).await?;
+                if messages.is_empty() {
+                    return Ok(moved);
+                }
+                for message in messages {
+                    self.move_to_source(queue, message, report).await?;
+                    moved += 1;
+                }
+            }
+        })
+    }
+
+    fn end_timer<'a>(
+        &'a self,
+        name_at_server: &'a str,
+        copy: &'a str,
+        timer: CopyTimer,
+    ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
+        Box::pin(async move {
+            let (Some(_), Ok(message_id)) = (self.named(name_at_server), copy.parse()) else {
+                return Ok(false);
+            };
+            if !self.is_ours {
+                return Err(admin_failure(
+                    "only the queue server of the harness can be told so",
+                ));
+            }
+            let action = match timer {
+                CopyTimer::Delay => "due",
+                CopyTimer::Deduplication => "forget",
+            };
+            self.administer(action, admin::OneMessage { message_id })
+                .await
+        })
+    }
+
+    fn release_polls<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<(), QueueFailure>> {
+        Box::pin(async move {
+            if let Some(own) = self.queues.get(queue).filter(|_| self.is_ours) {
+                let queue = own.name.clone();
+                self.administer("release", admin::Release { queue }).await?;
+            }
+            Ok(())
+        })
+    }
+
     fn unlisted(&self, dependency: &DependencyName) -> Vec<Unlisted> {
         let unlisted = |(at_server, Undeclared { taken }): (String, _)| {
             let queue = self.names.of_system(&at_server).unwrap_or(at_server);
@@ -377,10 +543,35 @@ fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::from_conf(configuration)
 }
 
-/// Returns the signer for a dependency at AWS. Its credentials were checked when the run began.
-fn signer(site: &Site<'_>) -> Option<Arc<Signer>> {
-    let tls = &site.means.manifest.dependencies[site.name].tls;
-    let region = tls.verification.as_ref().and(tls.region.as_deref())?;
-    let signer = Signer::new(region, site.means.registry.ambient());
-    signer.ok().map(Arc::new)
+/// Returns the visibility timeout in seconds that the manifest gives a queue.
+fn visibility_timeout(queue: &Queue, settings: &BTreeMap<String, String>) -> Option<u64> {
+    let Some(template) = queue.attributes.get("VisibilityTimeout") else {
+        return Some(DEFAULT_VISIBILITY_TIMEOUT);
+    };
+    let rendered = template.render(&|name: &str| settings.get(name).cloned());
+    rendered.ok()?.trim().parse().ok()
+}
+
+/// Converts message attributes from their JSON form. Returns `None` if there are none.
+fn message_attributes(json: &Map<String, Value>) -> Option<HashMap<String, MessageAttributeValue>> {
+    let of = |(name, value): (&String, &Value)| {
+        let text = |member: &str| value.get(member)?.as_str().map(str::to_owned);
+        let bytes = text("BinaryValue").and_then(|text| STANDARD.decode(text).ok());
+        let built = MessageAttributeValue::builder()
+            .set_data_type(text("DataType"))
+            .set_string_value(text("StringValue"))
+            .set_binary_value(bytes.map(Blob::new))
+            .build();
+        Some((name.clone(), built.ok()?))
+    };
+    let attributes: HashMap<_, _> = json.iter().filter_map(of).collect();
+    (!attributes.is_empty()).then_some(attributes)
+}
+
+fn sdk_failure<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> QueueFailure {
+    move |error| QueueFailure::of(action)(DisplayErrorContext(error))
+}
+
+fn admin_failure(reason: impl Display) -> QueueFailure {
+    QueueFailure::of("ending what time would end")(reason)
 }

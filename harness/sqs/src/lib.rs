@@ -1,6 +1,6 @@
 //! The SQS proxy, and the queues that each rehearsal gets on an SQS server.
 
-pub mod lease;
+mod lease;
 pub mod provider;
 pub mod proxy;
 mod refused;

@@ -4,12 +4,15 @@ use std::io;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use rehearsal_manifest::Dependency;
 use rehearsal_manifest::protocol::sqs::{SQS, SqsConfig};
 use rehearsal_manifest::protocol::{Config, Protocol};
+use rehearsal_process::Registry;
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
 use rehearsal_proxy::tap::{Tap, TapContext};
 
 use crate::provider::QueueServices;
+use crate::proxy::{QueueNames, Signer, open_signing};
 
 /// The runtime of `protocol: sqs`.
 pub struct Runtime;
@@ -26,5 +29,25 @@ impl ProtocolRuntime for Runtime {
 
     fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
         Box::pin(crate::proxy::open(context, Arc::default()))
+    }
+
+    fn check_credentials(
+        &self,
+        dependency: &Dependency,
+        registry: &Registry,
+    ) -> Result<(), &'static str> {
+        Signer::for_dependency(dependency, registry).map(drop)
+    }
+
+    fn open_relay(
+        &self,
+        context: TapContext,
+        dependency: &Dependency,
+        registry: &Registry,
+    ) -> BoxFuture<'static, io::Result<Tap>> {
+        // Like the proxies of the system, the relay reaches only the queues of this run.
+        let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
+        let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
+        Box::pin(open_signing(context, names, signer))
     }
 }

@@ -10,8 +10,8 @@ use rehearsal_engine::rehearsal::search;
 use rehearsal_engine::rehearsal::search::{Find, KnownIds, Root};
 use rehearsal_manifest::lookup as place;
 use rehearsal_postgres::proxy::{Bind, PgRequest, Statement};
+use rehearsal_proxy::call::Announcement;
 use rehearsal_proxy::checkpoint;
-use rehearsal_proxy::checkpoint::Announcement;
 use rehearsal_proxy::http::HttpRequest;
 use rehearsal_proxy::tap::Reply;
 use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
@@ -87,13 +87,11 @@ impl Seen {
             .iter()
             .filter(|one| Self::role(one) == Some(role))
         {
-            if let (true, Some(request)) =
-                (Self::is_announcement(passed), passed.call.request.get())
+            if Self::is_announcement(passed)
+                && let Some(Announcement { stage, .. }) = passed.call.request.asks().announcement()
+                && !stages.contains(&stage)
             {
-                let stage = Announcement::read(request).stage;
-                if !stages.contains(&stage) {
-                    stages.push(stage);
-                }
+                stages.push(stage);
             }
         }
         stages

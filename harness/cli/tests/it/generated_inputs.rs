@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use rehearsal_gherkin::{FeatureText, read};
-use rehearsal_proxy::checkpoint::Announcement;
+use rehearsal_proxy::call::Asks as _;
 use rehearsal_proxy::http::HttpRequest;
 
 /// Pieces of features that are likely to mean something.
@@ -117,6 +117,6 @@ proptest! {
             body: Bytes::from(body),
             is_cut: false,
         };
-        let _ = Announcement::read(&request);
+        let _ = request.announcement();
     }
 }

@@ -1,14 +1,15 @@
 //! Injectors: what an effect makes of one call, in the words of its tap.
 
-use rehearsal_postgres::proxy::PgRequest;
-use rehearsal_proxy::http::connection::AGAIN;
+use rehearsal_proxy::call::Repeater;
 use rehearsal_proxy::tap::{After, Before, Call, Discard};
-use rehearsal_sqs::proxy::SqsRequest;
 
 use super::Effect;
 
 /// The SQLSTATE of a write to a server that only reads.
 const READ_ONLY: &str = "25006";
+
+/// The visibility timeout that [`Effect::Lengthen`] sets. It is the maximum that SQS allows.
+pub(crate) const MAX_VISIBILITY_SECONDS: u64 = 43_200;
 
 /// What a tap is to do with a call.
 pub(crate) struct Injection {
@@ -41,15 +42,12 @@ impl Injection {
 
 /// Whether a call is one that this effect has made itself, and so does not trigger it again.
 pub(crate) fn is_its_own(effect: &Effect, call: &Call) -> bool {
-    let is_repetition = |id: &str| id.starts_with(AGAIN);
-    matches!(effect, Effect::Again(_))
-        && call.request.asks().invocation().is_some_and(is_repetition)
+    matches!(effect, Effect::Again(_)) && call.request.asks().is_repetition()
 }
 
 /// What an effect makes of a call, or why it cannot happen to this one.
 pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, String> {
     let asks = call.request.asks();
-    let is_round_trip = call.request.get::<PgRequest>().is_some();
     let dropped = Before::Discard(Discard::Close);
     let refused = |code: &str| {
         let evidence = format!("was answered {code} in the dependency's place");
@@ -71,21 +69,21 @@ pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, Strin
                 landing: Landing::BothCopies,
             }
         }
-        Effect::Pretend if is_round_trip => Injection::by_tap(Before::TakeBack),
+        Effect::Pretend if asks.is_altered_by_proxy() => Injection::by_tap(Before::TakeBack),
         Effect::Pretend => {
             Injection::now(Before::Answer(asks.pretended()?), "was answered as if done")
         }
         Effect::AnswerFirst(later) => Injection::by_tap(Before::AnswerFirst(*later)),
-        Effect::Spoil if is_round_trip => Injection::by_tap(Before::Spoil),
+        Effect::Spoil if asks.is_altered_by_proxy() => Injection::by_tap(Before::Spoil),
         Effect::Spoil | Effect::Lengthen => {
             let body = match effect {
                 Effect::Spoil => asks.spoilt(),
-                _ => asks.lengthened(),
+                _ => asks.lengthened(MAX_VISIBILITY_SECONDS),
             };
             let body = body.ok_or_else(|| format!("no {effect} of such a call"))??;
             Injection::now(Before::ForwardInstead(body), "got there altered")
         }
-        Effect::Again(later) if call.request.get::<SqsRequest>().is_some() => {
+        Effect::Again(later) if asks.repeater() == Some(Repeater::Proxy) => {
             Injection::by_tap(Before::ForwardAgain(Some(*later)))
         }
         Effect::Again(_) => return Err("no such call is made again later".to_owned()),

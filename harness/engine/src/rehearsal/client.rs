@@ -11,6 +11,7 @@ use rehearsal_manifest::lookup as place;
 use rehearsal_manifest::{
     Manifest, PathStep, Place, Submit, SubmitPut, UnknownPlaceholder, render_json,
 };
+use rehearsal_proxy::http::job_in_reply;
 use reqwest::Method;
 use reqwest::redirect::Policy;
 use serde_json::Value;
@@ -24,7 +25,6 @@ use super::plan::Plan;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
-use super::submission::answered_job;
 
 /// How long the client waits for an answer that the scenario may be keeping from it.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -393,7 +393,7 @@ async fn understood(job: &Place, path: String, answer: reqwest::Response) -> Cli
     let said = String::from_utf8_lossy(&body).into_owned();
     let job = status
         .is_success()
-        .then(|| answered_job(job, path, headers.into(), body))
+        .then(|| job_in_reply(job, path, headers.into(), body))
         .flatten();
     let said = match &job {
         None if status.is_success() => {

@@ -1,23 +1,19 @@
 //! The dependencies of one rehearsal. What the harness does here itself goes around the
 //! taps: it is no part of the system.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use aws_sdk_sqs::types::MessageAttributeValue;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::redact::{Source, redactor};
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::sqs::SqsConfig;
-use rehearsal_postgres::provider::{Database, as_json, why_of_database};
-use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::stub::Stub;
-use rehearsal_proxy::dependency::{Lease, QueueCounts, QueueFailure, Queues};
-use rehearsal_sqs::lease::QueueService;
-use serde_json::Map;
-use serde_json::Value;
-use sqlx::postgres::PgPool;
+use rehearsal_proxy::dependency::{
+    CopyTimer, Expiry, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep, SqlDatabase,
+    TableContents,
+};
+use serde_json::{Map, Value};
 
 use crate::encryption::Encryption;
 use crate::supply::Provided;
@@ -25,13 +21,13 @@ use crate::supply::Provided;
 /// A dependency could not be asked.
 #[derive(Debug, thiserror::Error)]
 pub enum DependencyError {
-    #[error("the query `{query}` on `{dependency}`{place} is refused: {}", why_of_database(.cause))]
+    #[error("the query `{query}` on `{dependency}`{place} is refused: {reason}")]
     Query {
         dependency: DependencyName,
         query: String,
         /// Where it stands in the manifest, in brackets, if it does.
         place: String,
-        cause: Box<sqlx::Error>,
+        reason: String,
     },
     /// A query gave something that is no figure.
     #[error("the query `{query}` on `{dependency}` gave {seen}; expected {expected}")]
@@ -59,6 +55,15 @@ fn refused(dependency: &DependencyName, queue: &str, failure: QueueFailure) -> D
     }
 }
 
+fn rejected(dependency: &DependencyName, failure: QueryFailure) -> DependencyError {
+    DependencyError::Query {
+        dependency: dependency.clone(),
+        query: failure.query,
+        place: String::new(),
+        reason: failure.reason,
+    }
+}
+
 /// Everything that the processes of one rehearsal talk to.
 pub(super) struct Dependencies {
     pub(super) provided: BTreeMap<DependencyName, Provided>,
@@ -74,18 +79,6 @@ impl Dependencies {
     /// Where the harness itself reaches a dependency.
     pub(super) fn address(&self, name: &DependencyName) -> SocketAddr {
         self.provided[name].server.address()
-    }
-
-    /// The lease of a dependency, if it is of this type.
-    pub(super) fn lease<T: Lease>(&self, name: &DependencyName) -> Option<&T> {
-        self.provided.get(name)?.lease_as()
-    }
-
-    /// All leases of this type.
-    pub(super) fn leases<T: Lease>(&self) -> Vec<(&DependencyName, &T)> {
-        let all = self.provided.iter();
-        all.filter_map(|(name, provided)| Some((name, provided.lease_as()?)))
-            .collect()
     }
 
     /// The values of placeholders that name this dependency, for one who reaches it at
@@ -108,8 +101,12 @@ impl Dependencies {
         troubles
     }
 
+    fn try_queues(&self, dependency: &DependencyName) -> Option<&dyn Queues> {
+        self.provided.get(dependency)?.lease.queues()
+    }
+
     fn queues(&self, dependency: &DependencyName) -> &dyn Queues {
-        let queues = self.provided[dependency].lease.queues();
+        let queues = self.try_queues(dependency);
         queues.expect("the manifest has queues only where the protocol does")
     }
 
@@ -139,28 +136,68 @@ impl Dependencies {
         queue: &str,
         receipt: &str,
     ) -> Result<Expiry, DependencyError> {
-        let provided = self.provided.get(dependency);
-        let Some(queues) = provided.and_then(|provided| provided.lease.queues()) else {
+        let Some(queues) = self.try_queues(dependency) else {
             return Ok(Expiry::Visible);
         };
         let expired = queues.expire(queue, receipt).await;
         expired.map_err(|failure| refused(dependency, queue, failure))
     }
 
-    /// Puts a message on a queue of the manifest; gives the id of the copy. Only SQS has
-    /// attributes.
+    /// Puts a message on a queue of the manifest and returns the ID of the copy.
     pub(super) async fn put(
         &self,
         dependency: &DependencyName,
         queue: &str,
         body: &str,
-        attributes: Option<HashMap<String, MessageAttributeValue>>,
+        attributes: &Map<String, Value>,
     ) -> Result<String, DependencyError> {
-        let put = match self.lease::<QueueService>(dependency) {
-            Some(service) => service.send(queue, body, attributes).await,
-            None => self.queues(dependency).put(queue, body).await,
+        let put = self
+            .queues(dependency)
+            .put_with_attributes(queue, body, attributes);
+        put.await
+            .map_err(|failure| refused(dependency, queue, failure))
+    }
+
+    /// See [`Queues::redrive`].
+    pub(super) async fn redrive(
+        &self,
+        dependency: &DependencyName,
+        queue: &str,
+        report: impl Fn(RedriveStep<'_>) + Sync,
+    ) -> Result<usize, DependencyError> {
+        let moved = self.queues(dependency).redrive(queue, &report).await;
+        moved.map_err(|failure| refused(dependency, queue, failure))
+    }
+
+    /// Calls [`Queues::end_timer`] on each dependency until one has the copy.
+    pub(super) async fn end_timer(
+        &self,
+        queue: &str,
+        copy: &str,
+        timer: CopyTimer,
+    ) -> Result<bool, DependencyError> {
+        for (dependency, provided) in &self.provided {
+            if let Some(queues) = provided.lease.queues() {
+                let ended = queues.end_timer(queue, copy, timer).await;
+                if ended.map_err(|failure| refused(dependency, queue, failure))? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// See [`Queues::release_polls`].
+    pub(super) async fn release_polls(
+        &self,
+        dependency: &DependencyName,
+        queue: &str,
+    ) -> Result<(), DependencyError> {
+        let Some(queues) = self.try_queues(dependency) else {
+            return Ok(());
         };
-        put.map_err(|failure| refused(dependency, queue, failure))
+        let released = queues.release_polls(queue).await;
+        released.map_err(|failure| refused(dependency, &queues.name_at_server(queue), failure))
     }
 
     /// All copies that came of a put, each after the name of its queue at the server.
@@ -192,23 +229,21 @@ impl Dependencies {
         dependency: &DependencyName,
         queue: &str,
     ) -> Option<u64> {
-        let own = &self.lease::<QueueService>(dependency)?.queues;
-        let (name, _) = own.iter().find(|(_, own)| own.name == queue)?;
-        let SqsConfig { queues } = manifest.dependencies.get(dependency)?.config.get()?;
-        let lookup = |name: &str| self.settings().get(name).cloned();
-        let visibility = match queues.get(name)?.attributes.get("VisibilityTimeout") {
-            Some(written) => written.render(&lookup).ok()?.trim().parse().ok()?,
-            None => DEFAULT,
-        };
+        let visibility = self.try_queues(dependency)?.visibility_timeout(queue)?;
         let allowed = manifest.limits.hidden.map_or(0, |hidden| hidden.as_secs());
         Some(allowed.max(visibility))
     }
 
-    fn pool(&self, dependency: &DependencyName) -> &PgPool {
-        let database = self.lease::<Database>(dependency);
-        &database
-            .expect("the manifest has queries only for databases")
-            .pool
+    /// Returns the dependencies that are databases.
+    pub(super) fn databases(&self) -> Vec<&DependencyName> {
+        let all = self.provided.iter();
+        all.filter_map(|(name, it)| it.lease.database().map(|_| name))
+            .collect()
+    }
+
+    fn database(&self, dependency: &DependencyName) -> &dyn SqlDatabase {
+        let database = self.provided[dependency].lease.database();
+        database.expect("the manifest has queries only for databases")
     }
 
     /// Asks a database: rows as JSON values, each a row's columns without their order.
@@ -218,21 +253,15 @@ impl Dependencies {
         query: &str,
         job: Option<&str>,
     ) -> Result<Vec<Vec<Value>>, DependencyError> {
-        // One form for all types: the server writes the row as JSON.
-        let (_, wrapped) = as_json(query);
-        let asking = sqlx::query_scalar::<_, String>(sqlx::AssertSqlSafe(wrapped));
-        let asking = match job {
-            Some(job) => asking.bind(job.to_owned()),
-            None => asking,
-        };
-        let rows = asking
-            .fetch_all(self.pool(dependency))
+        let rows = self
+            .database(dependency)
+            .json_rows(query, job)
             .await
-            .map_err(|source| DependencyError::Query {
+            .map_err(|failure| DependencyError::Query {
                 dependency: dependency.clone(),
                 query: query.to_owned(),
                 place: self.where_asked(dependency, query),
-                cause: Box::new(source),
+                reason: failure.reason,
             })?;
         Ok(rows
             .iter()
@@ -254,7 +283,8 @@ impl Dependencies {
         dependency: &DependencyName,
         query: &str,
     ) -> Result<Vec<Value>, DependencyError> {
-        let rows = self.texts(dependency, as_json(query).1).await?;
+        let rows = self.database(dependency).json_rows(query, None).await;
+        let rows = rows.map_err(|failure| rejected(dependency, failure))?;
         let parse = |row: &String| {
             serde_json::from_str(row).map_err(|_| DependencyError::Shape {
                 dependency: dependency.clone(),
@@ -270,52 +300,22 @@ impl Dependencies {
     pub(super) async fn tables(
         &self,
         dependency: &DependencyName,
-    ) -> Result<Vec<(String, Vec<Map<String, Value>>)>, DependencyError> {
-        let named = self.texts(dependency, TABLES.to_owned()).await?;
-        let mut tables = Vec::with_capacity(named.len());
-        for quoted in named {
-            let rows = format!("select row_to_json(r)::text from {quoted} r");
-            let rows = self.texts(dependency, rows).await?;
-            let rows: Vec<_> = rows
-                .iter()
-                .filter_map(|row| serde_json::from_str(row).ok())
-                .collect();
-            let name = quoted.replace('"', "");
-            let name = name.strip_prefix("public.").unwrap_or(&name);
-            register_sensitive(name, &rows);
-            tables.push((name.to_owned(), rows));
+    ) -> Result<Vec<TableContents>, DependencyError> {
+        let tables = self.database(dependency).tables().await;
+        let tables = tables.map_err(|failure| rejected(dependency, failure))?;
+        for table in &tables {
+            register_sensitive(&table.name, &table.rows);
         }
         Ok(tables)
     }
 
-    /// Lets every sequence of every database go on so much later.
+    /// Advances every sequence of every database by at least `by`.
     pub(super) async fn advance_sequences(&self, by: i64) -> Result<(), DependencyError> {
-        for (dependency, _) in self.leases::<Database>() {
-            // Each by some more: the number of one thing is not the number of another.
-            let apart = "1000 * row_number() over (order by name::text)";
-            let later = format!(
-                "select setval(name, least(most, last + {by} + {apart}))::text from ({SEQUENCES}) s"
-            );
-            self.texts(dependency, later).await?;
+        for dependency in self.databases() {
+            let advanced = self.database(dependency).advance_sequences(by).await;
+            advanced.map_err(|failure| rejected(dependency, failure))?;
         }
         Ok(())
-    }
-
-    /// One text a row.
-    async fn texts(
-        &self,
-        dependency: &DependencyName,
-        query: String,
-    ) -> Result<Vec<String>, DependencyError> {
-        let pool = self.pool(dependency);
-        let asking = sqlx::query_scalar::<_, String>(sqlx::AssertSqlSafe(query.clone()));
-        let asked = asking.fetch_all(pool).await;
-        asked.map_err(|source| DependencyError::Query {
-            dependency: dependency.clone(),
-            query,
-            place: String::new(),
-            cause: Box::new(source),
-        })
     }
 
     /// A figure by query: one number, or numbers by label.
@@ -377,16 +377,6 @@ impl Dependencies {
     }
 }
 
-/// Quoted names of all tables that are the system's own.
-const TABLES: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
-    join pg_namespace n on n.oid = c.relnamespace \
-    where c.relkind in ('r', 'p') and not c.relispartition \
-    and n.nspname <> 'information_schema' and n.nspname not like 'pg\\_%' order by 1";
-
-const SEQUENCES: &str = "select format('%I.%I', schemaname, sequencename)::regclass as name, \
-    max_value - 1000 as most, coalesce(last_value, start_value) as last \
-    from pg_sequences where increment_by > 0";
-
 /// Registers the values of sensitive columns, including those that the database computed itself.
 fn register_sensitive(table: &str, rows: &[Map<String, Value>]) {
     for name in redactor().names(Source::Column) {
@@ -399,6 +389,3 @@ fn register_sensitive(table: &str, rows: &[Map<String, Value>]) {
         }
     }
 }
-
-/// What SQS hides for where nothing is said.
-const DEFAULT: u64 = 30;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{DependencyName, MessageName};
 use rehearsal_manifest::Manifest;
-use rehearsal_postgres::provider::Database;
+use rehearsal_proxy::dependency::TableContents;
 use serde_json::{Map, Value};
 
 use super::coordinator::Coordinator;
@@ -171,14 +171,14 @@ impl DurableReader {
             writes: self.outside_writes(),
             ..Durable::default()
         };
-        let databases = self.dependencies.leases::<Database>();
+        let databases = self.dependencies.databases();
         let several = databases.len() > 1;
-        for (dependency, _) in databases {
-            for (table, rows) in self.dependencies.tables(dependency).await? {
+        for dependency in databases {
+            for TableContents { name, rows } in self.dependencies.tables(dependency).await? {
                 let table = if several {
-                    format!("{dependency}:{table}")
+                    format!("{dependency}:{name}")
                 } else {
-                    table
+                    name
                 };
                 durable.tables.insert(table.clone());
                 let rows = rows.into_iter().map(|row| names.row(&table, row));

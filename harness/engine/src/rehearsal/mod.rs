@@ -36,7 +36,6 @@ mod resources;
 mod services;
 mod settling;
 mod snapshot;
-mod submission;
 mod tracking;
 mod unrest;
 mod wiring;

@@ -2,7 +2,7 @@
 //! attempts that the system allows, and whether ends can be counted by the system too.
 
 use nix::sys::signal::Signal;
-use rehearsal_manifest::protocol::sqs::{DeadLetter, SqsConfig};
+use rehearsal_manifest::protocol::DeadLetter;
 use rehearsal_manifest::{Binding, Manifest, Pattern, Template};
 
 use super::plan::Plan;
@@ -31,13 +31,10 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
         let rendered = template.render(&|name: &str| settings.get(name).cloned());
         rendered.ok()?.trim().parse().ok()
     };
-    let queues = manifest
-        .dependencies
-        .values()
-        .filter_map(|dependency| Some(&dependency.config.get::<SqsConfig>()?.queues));
-    let policies = queues
-        .flatten()
-        .filter_map(|(name, queue)| Some((name, queue.dead_letter.as_ref()?)));
+    let policies = manifest.queues().filter_map(|(dependency, queue)| {
+        let config = &manifest.dependencies[dependency].config;
+        Some((queue, config.redrive_policy(queue)?))
+    });
     policies
         .filter_map(|(queue, policy)| {
             let DeadLetter {

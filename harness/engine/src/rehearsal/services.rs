@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::protocol::http::{HttpConfig, Route};
+use rehearsal_manifest::protocol::http::Route;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_proxy::dependency::stub::{Performed, PlayedRoute, Stub, Witnessed};
 
@@ -22,11 +22,9 @@ pub(super) async fn start_stubs(
 ) -> Result<BTreeMap<DependencyName, Arc<Stub>>, RehearsalError> {
     let mut stubs = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
-        let (Some(HttpConfig { routes }), Provide::Stub) =
-            (dependency.config.get(), &dependency.provide)
-        else {
+        if dependency.provide != Provide::Stub {
             continue;
-        };
+        }
         let (told, of) = (coordinator.clone(), name.clone());
         let on_performed = move |performed: &Performed| {
             let Some(coordinator) = told.get() else {
@@ -42,7 +40,7 @@ pub(super) async fn start_stubs(
             dependency: name.clone(),
             source,
         };
-        let routes = played(routes, settings).map_err(unplayable)?;
+        let routes = played(dependency.routes(), settings).map_err(unplayable)?;
         let served = Arc::new(Served::new(contents, coordinator));
         let stub = Stub::start(routes, served, on_performed).await;
         let stub = stub.map_err(unplayable)?;
@@ -61,11 +59,9 @@ pub(super) fn witnessed(
 ) -> Result<BTreeMap<DependencyName, Witnessed>, (DependencyName, io::Error)> {
     let mut services = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
-        let Some(HttpConfig { routes }) = dependency.config.get() else {
-            continue;
-        };
-        if dependency.provide != Provide::Stub {
-            let routes = played(routes, settings).map_err(|why| (name.clone(), why))?;
+        if dependency.protocol.is_service() && dependency.provide != Provide::Stub {
+            let routes =
+                played(dependency.routes(), settings).map_err(|why| (name.clone(), why))?;
             let served = Arc::new(Served::new(contents, coordinator));
             let is_own = matches!(dependency.provide, Provide::Process { .. });
             services.insert(name.clone(), Witnessed::new(routes, served, is_own));

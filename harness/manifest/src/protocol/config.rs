@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt::Debug;
 
-use crate::{Holder, Noun};
+use crate::{Holder, Noun, Template};
 
 /// What a manifest may say of a dependency and of its calls.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +68,11 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
+    /// Returns the redrive policy of a queue, if it has one.
+    fn redrive_policy(&self, _queue: &str) -> Option<&DeadLetter> {
+        None
+    }
+
     /// Whether the manifest says that no process takes messages from this queue.
     fn is_unconsumed(&self, _queue: &str) -> bool {
         false
@@ -88,6 +93,19 @@ pub trait Config: Any + Debug + Send + Sync {
     fn queue_called(&self, _at_server: &str) -> Option<&String> {
         None
     }
+}
+
+/// A redrive policy.
+#[derive(Clone, Debug)]
+pub struct DeadLetter {
+    /// The dead-letter queue's name in the manifest.
+    pub queue: String,
+    /// `maxReceiveCount`.
+    pub max_receives: Template,
+    /// How many failed attempts the system allows before it gives a message up itself.
+    pub attempts: Option<Template>,
+    /// How many receives beyond those are to be expected.
+    pub setbacks: Option<Template>,
 }
 
 /// Of a protocol without keys of its own.

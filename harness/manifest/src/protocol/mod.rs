@@ -16,7 +16,7 @@ pub mod sqs;
 mod wanted;
 mod wording;
 
-pub use self::config::{Config, Grammar};
+pub use self::config::{Config, DeadLetter, Grammar};
 pub use self::registry::movement;
 pub use self::registry::{KeyTaken, all, named, register};
 pub use self::spec::{Ability, Misdeed, Movement, Objection, Protocol, Receiving};

@@ -15,29 +15,41 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    Lease, ProvideError, QueueCounts, QueueFailure, Queues, Server, Tenancy, VisitorLog, Visitors,
+    Lease, ProvideError, QueryFailure, QueueCounts, QueueFailure, Queues, Server, SqlDatabase,
+    TableContents, Tenancy, VisitorLog, Visitors,
 };
 use rehearsal_proxy::tap::{Tap, TapContext};
 use sqlx::Connection as _;
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
 
+use super::error::why_of_database;
+use super::queries::as_json;
 use super::template_database::{TemplateDatabase, own_session, quoted};
 use super::visitors::Visitor;
-use crate::provider::why_of_database;
 use crate::proxy::{PreparedTransactions, Shared, open_before};
 use crate::table::Watch;
 
 /// How long an engine may take to hand on what a server wrote.
 const LAG: Duration = Duration::from_secs(10);
 
-pub struct Database {
+/// Quoted names of all tables that are the system's own.
+const TABLES: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
+    join pg_namespace n on n.oid = c.relnamespace \
+    where c.relkind in ('r', 'p') and not c.relispartition \
+    and n.nspname <> 'information_schema' and n.nspname not like 'pg\\_%' order by 1";
+
+const SEQUENCES: &str = "select format('%I.%I', schemaname, sequencename)::regclass as name, \
+    max_value - 1000 as most, coalesce(last_value, start_value) as last \
+    from pg_sequences where increment_by > 0";
+
+pub(super) struct Database {
     template: TemplateDatabase,
     name: String,
     /// Whether its server outlives the rehearsal.
     on_shared_server: bool,
     /// For the queries of the manifest. It has one connection: a pool takes a round trip to have
     /// one back, and would begin a second session for the query that follows at once.
-    pub pool: PgPool,
+    pool: PgPool,
     /// For [`Self::watch`], whose looks go on beside those queries.
     watching: PgPool,
     /// Transactions that were prepared in it, whoever did.
@@ -84,6 +96,19 @@ impl Database {
             prepared: self.prepared.clone(),
             watch: Arc::clone(&self.watch),
         }
+    }
+
+    /// Runs a query that returns one text for each row.
+    async fn texts(&self, query: String, job: Option<&str>) -> Result<Vec<String>, QueryFailure> {
+        let mut asking = sqlx::query_scalar(sqlx::AssertSqlSafe(query.clone()));
+        if let Some(job) = job {
+            asking = asking.bind(job.to_owned());
+        }
+        let rows = asking.fetch_all(&self.pool).await;
+        rows.map_err(|error| QueryFailure {
+            query,
+            reason: why_of_database(&error),
+        })
     }
 
     async fn disconnect(&self) {
@@ -152,6 +177,10 @@ impl Lease for Database {
         Some(self)
     }
 
+    fn database(&self) -> Option<&dyn SqlDatabase> {
+        Some(self)
+    }
+
     fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async move {
             if !self.on_shared_server {
@@ -180,6 +209,42 @@ impl Lease for Database {
         context: TapContext,
     ) -> BoxFuture<'a, io::Result<Tap>> {
         Box::pin(open_before(context, self.shared()))
+    }
+}
+
+impl SqlDatabase for Database {
+    fn json_rows<'a>(
+        &'a self,
+        query: &'a str,
+        job: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>> {
+        Box::pin(self.texts(as_json(query).1, job))
+    }
+
+    fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>> {
+        Box::pin(async {
+            let mut tables = Vec::new();
+            for quoted in self.texts(TABLES.to_owned(), None).await? {
+                let query = format!("select row_to_json(r)::text from {quoted} r");
+                let rows = self.texts(query, None).await?;
+                let rows = rows.iter().filter_map(|row| serde_json::from_str(row).ok());
+                let name = quoted.replace('"', "");
+                tables.push(TableContents {
+                    name: name.strip_prefix("public.").unwrap_or(&name).to_owned(),
+                    rows: rows.collect(),
+                });
+            }
+            Ok(tables)
+        })
+    }
+
+    fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
+        // Different offsets keep the IDs of different tables apart.
+        let apart = "1000 * row_number() over (order by name::text)";
+        let query = format!(
+            "select setval(name, least(most, last + {by} + {apart}))::text from ({SEQUENCES}) s"
+        );
+        Box::pin(async { self.texts(query, None).await.map(drop) })
     }
 }
 

@@ -123,7 +123,7 @@ fn list(lines: &[String]) -> String {
 
 /// Why a database did not do what it was asked: its own words without the line of its own
 /// program, or what the connection met.
-pub fn why_of_database(error: &sqlx::Error) -> String {
+pub(super) fn why_of_database(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::Database(error) => {
             let hint = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>();

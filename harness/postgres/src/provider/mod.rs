@@ -26,13 +26,10 @@ mod template;
 mod template_database;
 mod visitors;
 
-pub use database::Database;
 pub(crate) use databases::Databases;
 pub use error::DatabaseError;
-pub use error::why_of_database;
 pub use home::usual_bases;
 pub use installation::{Installation, Origin, Version};
-pub use queries::as_json;
 pub use search::Search;
 pub use server::{PostgresServer, ServerOptions};
 pub use template::remove_templates;

@@ -110,7 +110,7 @@ fn shown(types: &[String]) -> String {
 
 /// A query whose rows come as JSON, and what stands before it there. What follows stands on
 /// a line of its own, in case the query ends with a comment.
-pub fn as_json(query: &str) -> (&'static str, String) {
+pub(super) fn as_json(query: &str) -> (&'static str, String) {
     let before = "select row_to_json(row)::text from (";
     let query = query.trim_end().trim_end_matches(';');
     (before, format!("{before}{query}\n) as row"))

@@ -5,8 +5,8 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use rehearsal_core::boundary::Said;
 use rehearsal_core::redact::{Redactor, Source};
-use rehearsal_core::sql::{Lexer, Sql, Token};
-use rehearsal_proxy::call::{Answers, Asks, QueueEffect};
+use rehearsal_core::sql::{Lexer, Sql, StatementKind, Token};
+use rehearsal_proxy::call::{Answers, Asks, DurableStatement, QueueEffect};
 use rehearsal_proxy::protocol::{ORDERED, shortened};
 use rehearsal_proxy::tap::{Reply, Request};
 
@@ -221,6 +221,28 @@ impl Asks for PgRequest {
         Err("what a database answers, its tap knows alone".to_owned())
     }
 
+    fn is_altered_by_proxy(&self) -> bool {
+        true
+    }
+
+    fn query_text(&self) -> Option<String> {
+        let marks = |kind: &StatementKind| {
+            matches!(
+                kind,
+                StatementKind::Begin
+                    | StatementKind::Commit { .. }
+                    | StatementKind::Rollback { .. }
+                    | StatementKind::Savepoint(_)
+            )
+        };
+        let statements = self.statements.iter();
+        let texts: Vec<&str> = statements
+            .map(|statement| &*statement.sql)
+            .filter(|sql| !marks(&StatementKind::of(sql)))
+            .collect();
+        (!texts.is_empty()).then(|| texts.join("; "))
+    }
+
     fn check_repetition(&self) -> Result<(), &'static str> {
         rehearsal_manifest::protocol::postgres::POSTGRES
             .check_repetition(None)
@@ -322,6 +344,10 @@ impl Answers for PgReply {
     fn may_have_written(&self) -> bool {
         let uncounted = self.durable.iter().filter(|one| one.wrote.is_none());
         uncounted.into_iter().any(|one| changes_rows(&one.sql))
+    }
+
+    fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {
+        Some(self.durable.get(index)?)
     }
 
     fn ran_code(&self) -> bool {

@@ -8,7 +8,7 @@ use rehearsal_core::shape::Asked;
 use rehearsal_core::sql::{Found, Sql};
 use rehearsal_manifest::protocol::postgres::PgConfig;
 use rehearsal_manifest::{CapturePlace, Manifest, Pattern, Stage};
-use rehearsal_proxy::call::{Concerns, Effect, IdCandidate, Item, Subject, Wire};
+use rehearsal_proxy::call::{Concerns, DurableStatement, Effect, IdCandidate, Item, Subject, Wire};
 use rehearsal_proxy::tap::Reply;
 
 use super::call::ReturnedRow;
@@ -369,9 +369,16 @@ fn capture(binds: &[(&String, usize)], rows: &[SpelledRow]) -> Captured {
     captured
 }
 
-impl Statement {
-    /// All values that it spells out.
-    pub fn values(&self) -> Vec<String> {
+impl DurableStatement for Statement {
+    fn sql(&self) -> &Sql {
+        &self.sql
+    }
+
+    fn rows_written(&self) -> Option<u64> {
+        self.wrote
+    }
+
+    fn values(&self) -> Vec<String> {
         let rows = together(std::slice::from_ref(self));
         rows.into_iter().flatten().collect()
     }

@@ -82,6 +82,21 @@ pub trait Concerns {
         Vec::new()
     }
 
+    /// Whether it is the request that `messages.submit` describes.
+    fn is_submission(&self, _: &Manifest, _: &DependencyName) -> bool {
+        false
+    }
+
+    /// Returns the job ID in the reply, if it is a successful submission.
+    fn submitted_job(&self, _: &Manifest, _: &DependencyName, _: &Reply) -> Option<String> {
+        None
+    }
+
+    /// Returns the job ID, if it asks a stub service for the content of a message.
+    fn requested_job(&self, _: &Manifest, _: &DependencyName) -> Option<String> {
+        None
+    }
+
     /// Whether it reaches what the manifest declares. If not, it passes no stage.
     fn is_declared(&self) -> bool {
         true

@@ -1,9 +1,11 @@
 //! A call and its reply, whatever the protocol.
 //!
-//! A tap wraps what it has parsed in a [`Request`] and a [`Reply`]. Everybody else asks them
-//! through [`Asks`], [`Concerns`] and [`Answers`]. Code that is about one protocol by nature
-//! (checkpoints are HTTP) gets the parsed value back with `get`.
+//! A tap wraps what it has parsed in a [`Request`] and a [`Reply`]. The engine reads them
+//! through [`Asks`], [`Concerns`] and [`Answers`]. Only a protocol's own code gets the parsed
+//! value back with `get`.
 
+mod announcement;
+mod batch;
 mod concern;
 mod proven;
 mod queue;
@@ -11,11 +13,13 @@ mod reply;
 mod request;
 mod subject;
 
+pub use self::announcement::Announcement;
+pub use self::batch::{Batch, BatchEntry, RefusedEntry};
 pub use self::concern::{Concerns, QueueNames, Wire, subjects_of};
 pub use self::proven::ProvenEffect;
 pub use self::queue::{Item, QueueEffect};
-pub use self::reply::{Answers, Reply};
-pub use self::request::{Asks, Request};
+pub use self::reply::{Answers, DurableStatement, Reply};
+pub use self::request::{Asks, Repeater, Request};
 pub use self::subject::is_telling;
 pub use self::subject::{Effect, IdCandidate, Subject};
 use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName};

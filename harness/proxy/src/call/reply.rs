@@ -4,6 +4,8 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use rehearsal_core::sql::Sql;
+
 use super::{QueueEffect, Request};
 
 /// A reply of any protocol, or its absence.
@@ -49,6 +51,11 @@ impl Reply {
 
     pub fn is_success(&self) -> bool {
         self.answers().is_some_and(Answers::is_success)
+    }
+
+    /// Returns the SQL statements that its call made durable, in order.
+    pub fn durable_statements(&self) -> impl Iterator<Item = &dyn DurableStatement> {
+        (0..).map_while(|index| self.answers()?.durable_statement(index))
     }
 
     /// What its call did to queues.
@@ -109,4 +116,21 @@ pub trait Answers: Any + Debug + Send + Sync {
     fn ran_code(&self) -> bool {
         false
     }
+
+    /// Returns one of the SQL statements that its call made durable, or `None` after the last.
+    /// Access by index avoids an allocation for each call.
+    fn durable_statement(&self, _index: usize) -> Option<&dyn DurableStatement> {
+        None
+    }
+}
+
+/// An SQL statement of a committed transaction.
+pub trait DurableStatement {
+    fn sql(&self) -> &Sql;
+
+    /// Returns the number of rows that it wrote, if the database reported one.
+    fn rows_written(&self) -> Option<u64>;
+
+    /// Returns its literal and bound values.
+    fn values(&self) -> Vec<String>;
 }

@@ -2,13 +2,15 @@
 
 use std::any::Any;
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use rehearsal_core::boundary::Said;
 use rehearsal_core::redact::Redactor;
 
-use super::{Concerns, Reply};
+use super::{Announcement, Batch, Concerns, Reply};
 
 /// A request of any protocol.
 #[derive(Clone, Debug)]
@@ -102,8 +104,64 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
         None
     }
 
-    /// The same of a body that hides its messages for too long.
-    fn lengthened(&self) -> Option<Result<Bytes, String>> {
+    /// Returns its body with a visibility timeout of `seconds`, or why it has no such timeout.
+    /// Returns `None` if its protocol has none.
+    fn lengthened(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
         None
     }
+
+    /// Whether its proxy fakes or corrupts it, because that depends on the state of the session.
+    /// If so, [`Self::pretended`] and [`Self::spoilt`] are not used.
+    fn is_altered_by_proxy(&self) -> bool {
+        false
+    }
+
+    /// Returns which part of the harness can send it again later.
+    fn repeater(&self) -> Option<Repeater> {
+        None
+    }
+
+    /// Sends it directly to `address` and ignores the outcome. See [`Repeater::Engine`].
+    fn resend(&self, _address: SocketAddr) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// Whether a proxy sent it as a repetition. See [`Repeater::Proxy`].
+    fn is_repetition(&self) -> bool {
+        false
+    }
+
+    /// Returns it as a batch, if its protocol reports failures for single entries.
+    fn batch(&self) -> Option<&dyn Batch> {
+        None
+    }
+
+    /// Whether it is a request to a service, which has routes, headers and a body.
+    fn is_service_request(&self) -> bool {
+        false
+    }
+
+    /// Returns the headers of a service request, with names in lower case.
+    fn headers(&self) -> &[(String, String)] {
+        &[]
+    }
+
+    /// Reads it as an announcement. Call this only for calls to the checkpoint dependency.
+    fn announcement(&self) -> Option<Announcement> {
+        None
+    }
+
+    /// Returns its SQL without transaction control statements, or `None` if nothing remains.
+    fn query_text(&self) -> Option<String> {
+        None
+    }
+}
+
+/// The part of the harness that sends a request again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repeater {
+    /// The proxy repeats it on behalf of its process, and it is recorded as a new call.
+    Proxy,
+    /// The engine calls [`Asks::resend`], even if the process has died.
+    Engine,
 }

@@ -1,6 +1,5 @@
 //! What one rehearsal has of a server.
 
-use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
@@ -8,6 +7,7 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::{CallId, DependencyName};
+use serde_json::{Map, Value};
 
 use super::runtime::ProtocolRuntime;
 use super::server::{Server, VisitorLog};
@@ -17,7 +17,7 @@ use crate::tap::{Tap, TapContext};
 pub type Visitors = Result<Option<BTreeSet<u16>>, String>;
 
 /// A rehearsal's part of a server. What the harness does there itself goes around the taps.
-pub trait Lease: Any + Send + Sync {
+pub trait Lease: Send + Sync {
     /// Values of the dependency's placeholders (`url`, `user`, …) for one who reaches it at
     /// `at`, but for `host` and `port`.
     fn values(&self, at: SocketAddr) -> Vec<(String, String)>;
@@ -33,6 +33,10 @@ pub trait Lease: Any + Send + Sync {
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
+        None
+    }
+
+    fn database(&self) -> Option<&dyn SqlDatabase> {
         None
     }
 
@@ -67,6 +71,16 @@ pub trait Queues: Send + Sync {
         body: &'a str,
     ) -> BoxFuture<'a, Result<String, QueueFailure>>;
 
+    /// Like [`Self::put`], with the attributes of a delivered message if the protocol has them.
+    fn put_with_attributes<'a>(
+        &'a self,
+        queue: &'a str,
+        body: &'a str,
+        _attributes: &'a Map<String, Value>,
+    ) -> BoxFuture<'a, Result<String, QueueFailure>> {
+        self.put(queue, body)
+    }
+
     /// The copies that other queues got with one that was put: the name of each at the server,
     /// and the id of its copy.
     fn copies_beside(&self, _queue: &str, _copy: &str) -> Vec<(String, String)> {
@@ -80,6 +94,38 @@ pub trait Queues: Send + Sync {
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>>;
 
+    /// Returns the visibility timeout of a queue in seconds, if it has one.
+    fn visibility_timeout(&self, _name_at_server: &str) -> Option<u64> {
+        None
+    }
+
+    /// Moves all visible messages of a dead-letter queue back to their source queues. Returns
+    /// their number.
+    fn redrive<'a>(
+        &'a self,
+        _queue: &'a str,
+        _report: &'a (dyn Fn(RedriveStep<'_>) + Sync),
+    ) -> BoxFuture<'a, Result<usize, QueueFailure>> {
+        let failure =
+            QueueFailure::of("a redrive")("only SQS has one; let the system move its elements");
+        Box::pin(async { Err(failure) })
+    }
+
+    /// Ends a timer of a copy now. Returns whether these queues have that copy and timer.
+    fn end_timer<'a>(
+        &'a self,
+        _name_at_server: &'a str,
+        _copy: &'a str,
+        _timer: CopyTimer,
+    ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    /// Ends the long polls on a queue as if they had timed out, if the server supports that.
+    fn release_polls<'a>(&'a self, _queue: &'a str) -> BoxFuture<'a, Result<(), QueueFailure>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// How many messages were sent and not seen to be taken: an answer that takes one may be
     /// on its way. Queues that count what is in flight need none of this.
     fn seen_waiting(&self, _queue: &str) -> i64 {
@@ -90,6 +136,62 @@ pub trait Queues: Send + Sync {
     fn unlisted(&self, _dependency: &DependencyName) -> Vec<Unlisted> {
         Vec::new()
     }
+}
+
+/// The progress of one message in a redrive. `from` and `to` are the IDs of its old and new copy.
+pub enum RedriveStep<'a> {
+    /// The new copy is on its source queue, which is given by its name at the server.
+    Sent {
+        queue: &'a str,
+        from: &'a str,
+        to: &'a str,
+    },
+    /// The old copy was deleted with this receipt.
+    Deleted {
+        from: &'a str,
+        to: &'a str,
+        receipt: String,
+    },
+}
+
+/// A period that a queue server measures for one copy of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyTimer {
+    /// The time until the copy becomes visible.
+    Delay,
+    /// The time in which the server drops duplicates of the copy.
+    Deduplication,
+}
+
+/// The database of a lease.
+pub trait SqlDatabase: Send + Sync {
+    /// Runs a query with `job` as its only parameter. Returns each row as the text of a JSON object.
+    fn json_rows<'a>(
+        &'a self,
+        query: &'a str,
+        job: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>>;
+
+    /// Reads all tables of the system under test.
+    fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
+
+    /// Advances every sequence by at least `by`, each by a different amount.
+    fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
+}
+
+/// All rows of a table.
+pub struct TableContents {
+    /// Includes the schema unless that is the default one.
+    pub name: String,
+    pub rows: Vec<Map<String, Value>>,
+}
+
+/// A database rejected a query of the harness.
+#[derive(Debug)]
+pub struct QueryFailure {
+    /// The SQL as it was sent.
+    pub query: String,
+    pub reason: String,
 }
 
 /// What a queue holds, by the server's own count.

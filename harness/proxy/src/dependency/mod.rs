@@ -21,7 +21,10 @@ pub mod stub;
 
 pub use self::container::{ContainerSpec, OwnImage};
 pub use self::error::ProvideError;
-pub use self::lease::{Expiry, Lease, QueueCounts, QueueFailure, Queues, Unlisted, Visitors};
+pub use self::lease::{
+    CopyTimer, Expiry, Lease, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
+    SqlDatabase, TableContents, Unlisted, Visitors,
+};
 pub use self::provider::{
     AddressOnly, DatabaseTemplate, Means, Provider, Relays, Site, Tell, Tenancy,
 };

@@ -3,7 +3,9 @@
 use std::io;
 
 use futures::future::BoxFuture;
+use rehearsal_manifest::Dependency;
 use rehearsal_manifest::protocol::{Config, Protocol};
+use rehearsal_process::Registry;
 
 use super::provider::{AddressOnly, Provider};
 use crate::tap::{Tap, TapContext};
@@ -24,4 +26,27 @@ pub trait ProtocolRuntime: Sync {
     /// Opens a proxy that knows only the address of the dependency. Proxies that share state are
     /// opened by their `Lease`.
     fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>>;
+
+    /// Checks the credentials for a dependency that requires TLS.
+    ///
+    /// # Errors
+    /// The name of an environment variable that is missing.
+    fn check_credentials(&self, _: &Dependency, _: &Registry) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    /// Opens the relay through which the harness itself reaches a dependency that requires TLS.
+    fn open_relay(
+        &self,
+        context: TapContext,
+        _: &Dependency,
+        _: &Registry,
+    ) -> BoxFuture<'static, io::Result<Tap>> {
+        self.open(context)
+    }
+
+    /// Returns the port of the HTTPS management API of such a dependency, if it has one.
+    fn tls_management_port(&self, _config: &dyn Config) -> Option<u16> {
+        None
+    }
 }

@@ -1,12 +1,15 @@
 //! What a tap saw of one request and of its response, as plain values.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use rehearsal_core::boundary::Said;
 use rehearsal_core::redact::Redactor;
 use rehearsal_core::url::match_path;
 
 use super::HeaderList;
-use crate::call::{Answers, Asks};
+use crate::call::{Announcement, Answers, Asks, Repeater};
 use crate::protocol::ORDERED;
 use crate::tap::{Reply, Request};
 
@@ -101,6 +104,45 @@ impl Asks for HttpRequest {
         }
         let body = crate::protocol::spoilt(&self.body).map(Bytes::from);
         Some(body.ok_or_else(|| "its body holds no text of any length".to_owned()))
+    }
+
+    fn repeater(&self) -> Option<Repeater> {
+        Some(Repeater::Engine)
+    }
+
+    fn resend(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
+        const OF_CONNECTION: [&str; 4] =
+            ["host", "content-length", "connection", "transfer-encoding"];
+        Box::pin(async move {
+            let query = self.query.as_ref();
+            let query = query.map_or(String::new(), |query| format!("?{query}"));
+            let url = format!("http://{address}{}{query}", self.path);
+            let client = reqwest::Client::builder().no_proxy().build();
+            let (Ok(client), Ok(method)) = (client, self.method.parse()) else {
+                return;
+            };
+            let mut again = client.request(method, url);
+            for (name, value) in self.headers.iter() {
+                if !OF_CONNECTION.contains(&name.as_str()) {
+                    again = again.header(name, value);
+                }
+            }
+            // The service may have stopped by now.
+            let _ = again.body(self.body.clone()).send().await;
+        })
+    }
+
+    fn is_service_request(&self) -> bool {
+        true
+    }
+
+    fn headers(&self) -> &[(String, String)] {
+        &self.headers
+    }
+
+    fn announcement(&self) -> Option<Announcement> {
+        let query = self.query.as_deref().unwrap_or_default();
+        Some(Announcement::parse(&self.path, query, &self.body))
     }
 }
 

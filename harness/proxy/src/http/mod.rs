@@ -47,7 +47,7 @@ use std::io;
 
 pub use self::call::{HttpReply, HttpRequest};
 pub use self::headers::HeaderList;
-pub use self::place::{lookup, lookup_header};
+pub use self::place::{job_in_reply, lookup, lookup_header};
 use crate::tap::{Tap, TapContext};
 pub use rehearsal_manifest::protocol::http::{
     HTTP, HttpConfig, ReplyBody, Route, RouteReply, reads,

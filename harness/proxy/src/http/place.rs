@@ -1,10 +1,11 @@
 //! What a request holds at a place of the manifest.
 
+use bytes::Bytes;
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::Place;
 use rehearsal_manifest::lookup::decoding;
 
-use super::HttpRequest;
+use super::{HeaderList, HttpRequest};
 
 /// The first header with this name (in lower case, as calls record them).
 pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
@@ -46,10 +47,22 @@ pub fn lookup<'a>(
     }
 }
 
+/// Finds the job ID in the body or the headers of a reply.
+pub fn job_in_reply(job: &Place, path: String, headers: HeaderList, body: Bytes) -> Option<String> {
+    let as_request = HttpRequest {
+        method: String::new(),
+        path,
+        query: None,
+        headers,
+        body,
+        is_cut: false,
+    };
+    let found = lookup(job, &as_request, std::iter::empty::<&str>());
+    found.into_iter().next()
+}
+
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use rehearsal_manifest::{PathStep, Pipeline, Reading};
 

@@ -4,10 +4,12 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_core::shape::Asked;
 use rehearsal_core::timeless::timeless;
 use rehearsal_core::url::match_path;
-use rehearsal_manifest::{CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage};
+use rehearsal_manifest::{
+    CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage, Submit,
+};
 
-use super::HttpRequest;
-use crate::call::{Concerns, IdCandidate, Subject, Wire};
+use super::{HttpReply, HttpRequest, ReplyBody, Route, job_in_reply};
+use crate::call::{Concerns, IdCandidate, Reply, Subject, Wire};
 use crate::http::lookup;
 
 impl Concerns for HttpRequest {
@@ -48,6 +50,46 @@ impl Concerns for HttpRequest {
             settles: settles(self).map(Into::into),
             ..Subject::default()
         }]
+    }
+
+    fn is_submission(&self, manifest: &Manifest, dependency: &DependencyName) -> bool {
+        matches!(&manifest.messages.submit, Submit::Request(submit)
+            if dependency.as_str() == submit.role.as_str()
+                && self.method.eq_ignore_ascii_case(&submit.method))
+    }
+
+    fn submitted_job(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Option<String> {
+        let Submit::Request(submit) = &manifest.messages.submit else {
+            return None;
+        };
+        let reply = reply.get::<HttpReply>()?;
+        if !self.is_submission(manifest, dependency) || !(200..300).contains(&reply.status) {
+            return None;
+        }
+        let (path, headers) = (self.path.clone(), reply.headers.clone());
+        job_in_reply(&submit.job, path, headers, reply.body.clone())
+    }
+
+    fn requested_job(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<String> {
+        let service = manifest.dependencies.get(dependency)?;
+        let serves = |route: &&Route| {
+            let replies = &mut route.replies.iter();
+            replies.any(|reply| matches!(reply.body, ReplyBody::Message))
+                && (route.method == "*" || route.method == self.method)
+        };
+        let mut routes = service.routes().iter().filter(serves);
+        routes.find_map(|route| {
+            let captures = match_path(&route.path, &self.path)?;
+            let paths = [route.path.as_str()];
+            let found = route.job.as_ref();
+            let found = found.and_then(|job| lookup(job, self, paths).into_iter().next());
+            found.or_else(|| captures.get("job").map(str::to_owned))
+        })
     }
 
     fn asked(&self, wire: Wire<'_>) -> Asked {

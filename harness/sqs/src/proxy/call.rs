@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use rehearsal_core::boundary::Said;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Answers, Asks};
+use rehearsal_proxy::call::{Answers, Asks, Batch, Repeater};
+use rehearsal_proxy::http::connection::AGAIN;
 use rehearsal_proxy::protocol::ORDERED;
 use rehearsal_proxy::tap::Reply;
 use serde_json::Value;
@@ -48,7 +49,7 @@ pub enum Deletion {
 }
 
 /// Errors by which SQS blames itself.
-pub fn is_the_queues_fault(code: &str) -> bool {
+pub(super) fn is_the_queues_fault(code: &str) -> bool {
     ["InternalError", "InternalFailure", "ServiceUnavailable"].contains(&code)
 }
 
@@ -133,8 +134,20 @@ impl Asks for SqsRequest {
         !self.action.starts_with("Get") && !self.action.starts_with("List")
     }
 
-    fn lengthened(&self) -> Option<Result<Bytes, String>> {
-        Some(super::pretence::lengthened(self))
+    fn lengthened(&self, seconds: u64) -> Option<Result<Bytes, String>> {
+        Some(super::pretence::lengthened(self, seconds))
+    }
+
+    fn repeater(&self) -> Option<Repeater> {
+        Some(Repeater::Proxy)
+    }
+
+    fn is_repetition(&self) -> bool {
+        self.invocation().is_some_and(|id| id.starts_with(AGAIN))
+    }
+
+    fn batch(&self) -> Option<&dyn Batch> {
+        Some(self)
     }
 }
 

@@ -12,6 +12,7 @@
 //!
 //! Toward AWS itself requests are signed anew, at the moment they are forwarded.
 
+mod batch;
 mod bodies;
 mod call;
 mod effects;
@@ -19,7 +20,7 @@ mod error;
 mod names;
 mod pretence;
 mod signer;
-pub mod subject;
+mod subject;
 
 use std::io;
 use std::sync::Arc;
@@ -28,15 +29,11 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use self::bodies::{Audience, Origin, Rewriting, may_name_queues};
-pub use self::call::is_the_queues_fault;
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub use self::names::{QueueNames, Undeclared};
-pub use self::pretence::TOO_LONG;
 pub use self::signer::Signer;
 use rehearsal_core::redact::redactor;
-pub use rehearsal_manifest::protocol::sqs::{
-    DeadLetter, FIFO_NAME, FIFO_QUEUE, Queue, SQS, SqsConfig,
-};
+pub use rehearsal_manifest::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Queue, SQS, SqsConfig};
 use rehearsal_process::sockets;
 use rehearsal_proxy::http::connection::serve;
 use rehearsal_proxy::http::dialect::{Dialect, Plain, Refusal};

@@ -45,15 +45,12 @@ fn taken(entry: &Value) -> Value {
     })
 }
 
-/// So long stays hidden what is hidden too long, in seconds: the most that SQS grants.
-pub const TOO_LONG: u64 = 43_200;
-
-/// The body of a request that hides its messages for too long.
-pub(super) fn lengthened(request: &SqsRequest) -> Result<Bytes, String> {
+/// Returns the body of a request with its visibility timeouts set to `seconds`.
+pub(super) fn lengthened(request: &SqsRequest, seconds: u64) -> Result<Bytes, String> {
     let mut body = request.body.clone();
     let hides = |item: &mut Value| {
         if item.get("VisibilityTimeout").is_some() {
-            item["VisibilityTimeout"] = json!(TOO_LONG);
+            item["VisibilityTimeout"] = json!(seconds);
         }
     };
     match request.action.as_str() {
@@ -62,7 +59,7 @@ pub(super) fn lengthened(request: &SqsRequest) -> Result<Bytes, String> {
             let entries = body.get_mut("Entries").and_then(Value::as_array_mut);
             entries.into_iter().flatten().for_each(hides);
         }
-        "ReceiveMessage" => body["VisibilityTimeout"] = json!(TOO_LONG),
+        "ReceiveMessage" => body["VisibilityTimeout"] = json!(seconds),
         other => return Err(format!("{other} hides nothing")),
     }
     Ok(Bytes::from(body.to_string()))

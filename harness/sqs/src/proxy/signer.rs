@@ -2,13 +2,15 @@
 //! tap's address; the real credentials never reach it.
 
 use std::ffi::OsStr;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
 use rehearsal_core::redact::redactor;
-use rehearsal_process::Variables;
+use rehearsal_manifest::Dependency;
+use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::http::message::RequestMessage;
 
 /// What the system's own signature consists of.
@@ -26,6 +28,17 @@ pub struct Signer {
 }
 
 impl Signer {
+    /// Returns the signer for a dependency at AWS, or the name of a missing credential variable.
+    pub(crate) fn for_dependency(
+        dependency: &Dependency,
+        registry: &Registry,
+    ) -> Result<Option<Arc<Self>>, &'static str> {
+        let tls = &dependency.tls;
+        let region = tls.verification.as_ref().and(tls.region.as_deref());
+        let signer = region.map(|region| Self::new(region, registry.ambient()).map(Arc::new));
+        signer.transpose()
+    }
+
     /// With the credentials of the harness's environment, or the variable that is missing.
     pub fn new(region: &str, ambient: &Variables) -> Result<Self, &'static str> {
         let variable = |name: &'static str| {

@@ -130,7 +130,11 @@ fn items(body: &Value) -> Vec<&Value> {
     vec![body]
 }
 
-pub fn ids(manifest: &Manifest, dependency: &DependencyName, item: &Value) -> Vec<IdCandidate> {
+pub(super) fn ids(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    item: &Value,
+) -> Vec<IdCandidate> {
     let mut ids: Vec<IdCandidate> = ["MessageId", "ReceiptHandle"]
         .iter()
         .filter_map(|member| Some(item.get(member)?.as_str()?.to_owned()))

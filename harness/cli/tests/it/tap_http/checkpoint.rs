@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use rehearsal_core::boundary::CHECKPOINT as DEPENDENCY;
-use rehearsal_proxy::checkpoint::{Announcement, Checkpoint};
+use rehearsal_proxy::call::Asks as _;
+use rehearsal_proxy::checkpoint::Checkpoint;
 use rehearsal_proxy::tap::{Before, Director, Discard, Gate, Recorder};
 
 use crate::tap_http::witness::{HeardOfHttp, Peer, author, soon};
@@ -75,7 +76,7 @@ async fn an_announcement_is_a_call_that_is_held_until_the_director_lets_it_go() 
     assert_eq!(stand.witness.calls()[0].dependency.as_str(), DEPENDENCY);
     let request = &stand.witness.requests()[0];
     assert_eq!(request.path, "/parsing", "the token is a secret");
-    let announcement = Announcement::read(request);
+    let announcement = request.announcement().unwrap();
     assert_eq!(announcement.stage, "parsing");
     assert_eq!(announcement.job.as_deref(), Some("j-1"));
     assert_eq!(announcement.message_id.as_deref(), Some("m-1"));
@@ -85,7 +86,9 @@ async fn an_announcement_is_a_call_that_is_held_until_the_director_lets_it_go() 
         .await;
     client.read_to("\r\n\r\n").await;
     assert_eq!(
-        Announcement::read(&stand.witness.requests()[1])
+        stand.witness.requests()[1]
+            .announcement()
+            .unwrap()
             .job
             .as_deref(),
         Some("j-2")

@@ -10,15 +10,13 @@ use rehearsal_core::redact::redactor;
 use rehearsal_core::shape::Shape;
 use rehearsal_manifest::protocol::Receiving;
 use rehearsal_proxy::call::Answers;
-use rehearsal_proxy::checkpoint;
-use rehearsal_proxy::checkpoint::Announcement;
 use rehearsal_proxy::dependency::stub::Witnessed;
-use rehearsal_proxy::http::{HttpReply, HttpRequest};
 use rehearsal_proxy::tap::{Call, Reply};
 
 use super::message_tracker::MessageTracker;
 use super::queue_recorder::QueueRecorder;
 use super::shared::Shared;
+use super::survey::announcement;
 
 /// Turns calls and replies into history entries.
 pub(crate) struct CallRecorder {
@@ -112,14 +110,11 @@ impl CallRecorder {
     fn attribute(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
         let ids = call.ids(self.shared.manifest());
         let mut state = self.shared.state();
-        let messages = match call.request.get::<HttpRequest>() {
-            Some(request) if call.dependency.as_str() == checkpoint::DEPENDENCY => {
-                let announcement = Announcement::read(request);
-                state
-                    .correlator
-                    .messages_of_values(announcement.job.iter().chain(&announcement.message_id))
-            }
-            _ => state.correlator.messages_of(&ids),
+        let messages = match announcement(call) {
+            Some(announcement) => state
+                .correlator
+                .messages_of_values(announcement.job.iter().chain(&announcement.message_id)),
+            None => state.correlator.messages_of(&ids),
         };
         state
             .correlator
@@ -188,16 +183,11 @@ impl CallRecorder {
 
     /// Records what an external service that is not a stub did, according to its reply.
     fn note_performed(&self, call: &Call, reply: &Reply) {
-        let (Some(request), Some(answer)) =
-            (call.request.get::<HttpRequest>(), reply.get::<HttpReply>())
-        else {
-            return;
-        };
         let services = self.witnessed.get();
         let service = services.and_then(|services| services.get(&call.dependency));
-        let performed = service.and_then(|it| it.performed(request, answer.status));
+        let performed = service.and_then(|it| it.performed_in(&call.request, reply));
         if let Some(performed) = performed {
-            let request = format!("{} {}", request.method, request.path);
+            let request = call.request.asks().describe();
             let subject = performed.job.clone().or_else(|| performed.message.clone());
             self.messages
                 .performed(&call.dependency, request, subject, &performed);

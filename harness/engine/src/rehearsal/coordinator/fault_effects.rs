@@ -14,16 +14,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, Tally};
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{CallId, FaultId, MessageName, RoleName};
 use rehearsal_core::whose::Whose;
-use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::call::{RefusedEntry, Repeater};
 use rehearsal_proxy::tap::{Before, Call, Discard, Reply};
-use rehearsal_sqs::proxy::{SqsReply, SqsRequest, TOO_LONG, is_the_queues_fault};
-use serde_json::{Value, json};
 
 use super::child_kill::ChildKiller;
 use super::fault_log::FaultLog;
@@ -208,7 +205,9 @@ impl FaultEffects {
         let verdict = fate.as_ref().map(|fate| &fate.injection.verdict);
         let injected = match (effect, verdict) {
             // The harness makes this call itself, regardless of the fate of the original.
-            (Effect::Again(later), _) if call.request.get::<HttpRequest>().is_some() => {
+            (Effect::Again(later), _)
+                if call.request.asks().repeater() == Some(Repeater::Engine) =>
+            {
                 if let Some(injector) = self.shared.injector() {
                     tokio::spawn(injector.make_again(Arc::new(call.clone()), *later));
                 }
@@ -240,7 +239,7 @@ impl FaultEffects {
         match injected {
             Ok(injection) => {
                 if *effect == Effect::Lengthen {
-                    let (call, seconds) = (call.id, TOO_LONG);
+                    let (call, seconds) = (call.id, inject::MAX_VISIBILITY_SECONDS);
                     self.shared
                         .history()
                         .append(Event::Lengthened { call, seconds });
@@ -262,41 +261,32 @@ impl FaultEffects {
         code: &str,
         message: Option<&MessageName>,
     ) -> Result<Before, String> {
-        let Some(request) = call.request.get::<SqsRequest>() else {
+        let Some(batch) = call.request.asks().batch() else {
             return Err("only calls to a queue have entries".to_owned());
         };
-        let Some(entries) = request.body.get("Entries").and_then(Value::as_array) else {
+        let Some(entries) = batch.entries(self.shared.manifest(), &call.dependency) else {
             return call.request.asks().refusal(code).map(Before::Answer);
         };
         let mut state = self.shared.state();
         let mut refused = state.interventions.refused_entries(call.id);
-        let mut kept = Vec::new();
+        let mut keeps_any = false;
         for entry in entries {
-            let id = entry.get("Id").and_then(Value::as_str).unwrap_or_default();
-            let ids =
-                rehearsal_sqs::proxy::subject::ids(self.shared.manifest(), &call.dependency, entry);
-            let wanted = state.correlator.messages_of(&ids).iter().next() == message;
-            let known = refused.iter().any(|(refused, _)| refused == id);
-            if wanted && !known {
-                refused.push((id.to_owned(), code.to_owned()));
-            } else if !known {
-                kept.push(entry.clone());
+            if refused.iter().any(|known| known.id == entry.id) {
+                continue;
+            }
+            if state.correlator.messages_of(&entry.candidates).first() == message {
+                let (id, code) = (entry.id, code.to_owned());
+                refused.push(RefusedEntry { id, code });
+            } else {
+                keeps_any = true;
             }
         }
-        if kept.is_empty() {
-            let body = json!({"Successful": [], "Failed": failed(&refused)});
-            let reply = Reply::new(SqsReply {
-                status: 200,
-                error: None,
-                body,
-                deletions: Vec::new(),
-            });
-            return Ok(Before::Answer(reply));
+        if !keeps_any {
+            return Ok(Before::Answer(batch.all_failed(&refused)));
         }
+        let body = batch.body_without(&refused);
         state.interventions.set_refused_entries(call.id, refused);
-        let mut body = request.body.clone();
-        body["Entries"] = Value::Array(kept);
-        Ok(Before::ForwardInstead(Bytes::from(body.to_string())))
+        Ok(Before::ForwardInstead(body))
     }
 
     /// Adds the refused batch entries to a reply as failures.
@@ -306,14 +296,7 @@ impl FaultEffects {
             .state()
             .interventions
             .take_refused_entries(call.id)?;
-        let reply = reply.get::<SqsReply>()?;
-        let mut reply = reply.clone();
-        let mut all = reply.body.get("Failed").cloned().unwrap_or(json!([]));
-        if let Some(all) = all.as_array_mut() {
-            all.extend(failed(&refused));
-        }
-        reply.body["Failed"] = all;
-        Some(Reply::new(reply))
+        call.request.asks().batch()?.add_failures(reply, &refused)
     }
 }
 
@@ -469,16 +452,4 @@ impl Drop for Hold<'_> {
     fn drop(&mut self) {
         self.shared.state().interventions.release(self.call);
     }
-}
-
-fn failed(refused: &[(String, String)]) -> Vec<Value> {
-    refused
-        .iter()
-        .map(|(id, code)| {
-            json!({
-                "Id": id, "Code": code, "SenderFault": !is_the_queues_fault(code),
-                "Message": "refused by rehearsal"
-            })
-        })
-        .collect()
 }

@@ -5,11 +5,8 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::{Event, Other};
 use rehearsal_core::ids::{Author, DependencyName, MessageName};
-use rehearsal_core::url::match_path;
-use rehearsal_manifest::protocol::http::{ReplyBody, Route};
 use rehearsal_proxy::call::IdCandidate;
 use rehearsal_proxy::dependency::stub::Performed;
-use rehearsal_proxy::http::{HttpRequest, lookup};
 use rehearsal_proxy::tap::{Call, Reply};
 
 use super::fault_schedule::FaultSchedule;
@@ -17,7 +14,6 @@ use super::shared::{Shared, State};
 use crate::rehearsal::correlation::Open;
 use crate::rehearsal::correlation::deferred::About;
 use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
-use crate::rehearsal::submission::told_job;
 
 /// Feeds message IDs to the correlator and records message events.
 #[derive(Clone)]
@@ -268,7 +264,8 @@ impl MessageTracker {
         if call.author != Author::Client {
             return;
         }
-        let Some(job) = told_job(self.shared.manifest(), call, reply) else {
+        let (request, manifest) = (call.request.asks(), self.shared.manifest());
+        let Some(job) = request.submitted_job(manifest, &call.dependency, reply) else {
             return;
         };
         if let Some(message) = self.submitted_by(call) {
@@ -277,10 +274,10 @@ impl MessageTracker {
     }
 
     pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
-        let request = call.request.get::<HttpRequest>()?;
+        let request = call.request.asks();
         let state = self.shared.state();
         // A content length may equal the number of another job.
-        let values = request.headers.iter().map(|(_, value)| value);
+        let values = request.headers().iter().map(|(_, value)| value);
         let named = state
             .correlator
             .messages_of_values(values.filter(|value| rehearsal_proxy::call::is_telling(value)));
@@ -324,21 +321,9 @@ impl MessageTracker {
 
     /// Returns the job ID in a request for a message's content to a stub service.
     pub(super) fn job_served(&self, call: &Call) -> Option<String> {
-        let request = call.request.get::<HttpRequest>()?;
-        let service = self.shared.manifest().dependencies.get(&call.dependency)?;
-        let serves = |route: &&Route| {
-            let replies = &mut route.replies.iter();
-            replies.any(|reply| matches!(reply.body, ReplyBody::Message))
-                && (route.method == "*" || route.method == request.method)
-        };
-        let mut routes = service.routes().iter().filter(serves);
-        routes.find_map(|route| {
-            let captures = match_path(&route.path, &request.path)?;
-            let paths = [route.path.as_str()];
-            let found = route.job.as_ref();
-            let found = found.and_then(|job| lookup(job, request, paths).into_iter().next());
-            found.or_else(|| captures.get("job").map(str::to_owned))
-        })
+        call.request
+            .asks()
+            .requested_job(self.shared.manifest(), &call.dependency)
     }
 
     /// Waits until the message of a job is known or no submission is outstanding.

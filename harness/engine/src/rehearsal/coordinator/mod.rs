@@ -33,7 +33,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use rehearsal_checker::history::{Event, Handling, History};
 use rehearsal_core::boundary::{Extent, Side};
@@ -41,7 +40,7 @@ use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, MessageN
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::call::{IdCandidate, QueueEffect};
-use rehearsal_proxy::http::HttpReply;
+use rehearsal_proxy::checkpoint::unknown_stage;
 use rehearsal_proxy::tap::{After, Before, Call, Director, Discard, Gate, Reply};
 
 use self::call_recorder::CallRecorder;
@@ -263,7 +262,7 @@ impl Coordinator {
                     "answered 404",
                     None,
                 );
-                return Before::Answer(no_such_stage(&reason));
+                return Before::Answer(unknown_stage(&reason));
             }
         }
         if let Some(fate) = self.hold(call, Side::Before, matched).await {
@@ -519,14 +518,6 @@ impl Director for Coordinator {
             side,
         });
     }
-}
-
-fn no_such_stage(reason: &str) -> Reply {
-    Reply::new(HttpReply {
-        status: 404,
-        headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
-        body: Bytes::from(format!("{reason}\n")),
-    })
 }
 
 /// A weak handle to a coordinator that does not exist yet. Stub services start before the

@@ -7,14 +7,12 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::boundary::JOB;
 use rehearsal_core::ids::{Incarnation, MessageName, StageName};
 use rehearsal_proxy::call::{Effect, IdCandidate, Subject};
-use rehearsal_proxy::checkpoint::Announcement;
-use rehearsal_proxy::http::HttpRequest;
 use rehearsal_proxy::tap::Call;
 
 use super::fault_schedule::FaultSchedule;
 use super::message_tracker::MessageTracker;
 use super::shared::Shared;
-use super::survey::is_announcement;
+use super::survey::announcement;
 use crate::rehearsal::correlation::deferred::About;
 use crate::rehearsal::correlation::{Correlation, Open};
 use crate::stage;
@@ -43,14 +41,11 @@ impl StageRecorder {
 
     /// Returns the stage hit that a call announces, or the reason why it names no stage.
     pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
-        let request = call
-            .request
-            .get::<HttpRequest>()
-            .filter(|_| is_announcement(&call.dependency));
-        let (Some(request), Some(incarnation)) = (request, call.author.incarnation()) else {
+        let (Some(announcement), Some(incarnation)) =
+            (announcement(call), call.author.incarnation())
+        else {
             return Ok(Vec::new());
         };
-        let announcement = Announcement::read(request);
         let manifest = self.shared.manifest();
         let Some(stage) = stage::announced(manifest, incarnation, &announcement.stage) else {
             let role = &incarnation.role;

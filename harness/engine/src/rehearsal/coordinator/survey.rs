@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
 use rehearsal_core::shape::Shape;
+use rehearsal_proxy::call::Announcement;
 use rehearsal_proxy::call::{Answers, Subject};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::tap::{Call, Reply};
@@ -216,6 +217,11 @@ struct Concerned {
 /// system.
 pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
     dependency.as_str() == checkpoint::DEPENDENCY
+}
+
+/// Returns the announcement in a call to the checkpoint URL.
+pub(super) fn announcement(call: &Call) -> Option<Announcement> {
+    is_announcement(&call.dependency).then(|| call.request.asks().announcement())?
 }
 
 /// Returns whether a call made a durable change.

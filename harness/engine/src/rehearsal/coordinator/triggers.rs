@@ -24,7 +24,6 @@ use super::survey::is_announcement;
 use crate::fault::{Effect, Point, inject};
 use crate::rehearsal::correlation::Correlation;
 use crate::rehearsal::correlation::deferred::{About, Strike, Waiting};
-use crate::rehearsal::submission::is_submission;
 use crate::stage;
 use crate::stage::StageHit;
 
@@ -66,7 +65,12 @@ impl Triggers {
         if awaited.shape && !is_announcement(&call.dependency) {
             targets.extend(self.named_call(call, side, reply));
         }
-        if awaited.submission && is_submission(manifest, call) {
+        if awaited.submission
+            && call
+                .request
+                .asks()
+                .is_submission(manifest, &call.dependency)
+        {
             targets.push(Target::Submission);
         }
         Matched { hits, targets }

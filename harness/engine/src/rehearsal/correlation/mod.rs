@@ -51,9 +51,9 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{Author, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
+use rehearsal_proxy::call::Request;
 use rehearsal_proxy::call::{Effect, IdCandidate, Subject};
 use rehearsal_proxy::dependency::stub::Performed;
-use rehearsal_proxy::http::HttpRequest;
 use rehearsal_proxy::tap::Call;
 
 use self::aliases::Aliases;
@@ -418,12 +418,10 @@ impl Correlator {
         message
     }
 
-    /// Notes whether an HTTP call was correlated by an ID.
+    /// Notes whether a call to a service was correlated by an ID.
     pub(crate) fn note_recognition(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
-        let Some(request) = call.request.get::<HttpRequest>() else {
-            return;
-        };
-        if call.author.incarnation().is_none()
+        if !call.request.asks().is_service_request()
+            || call.author.incarnation().is_none()
             || !self
                 .manifest
                 .messages
@@ -440,7 +438,7 @@ impl Correlator {
             (call.dependency.clone(), Sighting::Called),
             call.author.to_string(),
             ids.to_vec(),
-            || Content::Request(request.clone()),
+            || Content::Request(call.request.clone()),
             self.aliases.known(),
         );
     }
@@ -472,7 +470,7 @@ impl Correlator {
             (dependency.clone(), kind),
             dependency.to_string(),
             IdCandidate::each(performed.job.clone()),
-            || Content::Request(request.clone()),
+            || Content::Request(Request::new(request.clone())),
             self.aliases.known(),
         );
     }

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::lookup as place;
 use rehearsal_manifest::{Dependency, Manifest, Place, Recognise};
-use rehearsal_proxy::call::IdCandidate;
-use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::call::{IdCandidate, Request};
 use serde_json::Value;
 
 use super::aliases::meanings;
@@ -37,7 +36,7 @@ pub(crate) enum Sighting {
 #[derive(Clone, Debug)]
 pub(crate) enum Content {
     Message(Value),
-    Request(HttpRequest),
+    Request(Request),
 }
 
 /// One piece of traffic that was uncorrelated when it passed.
@@ -185,8 +184,8 @@ impl Content {
                 finds
             }
             Self::Request(request) => {
-                let mut finds = search::find(known, &Root::Body, &request.body);
-                for (name, value) in request.headers.iter() {
+                let mut finds = search::find(known, &Root::Body, &request.asks().said().content);
+                for (name, value) in request.asks().headers() {
                     let root = Root::Named("header", name.clone());
                     finds.extend(search::find(known, &root, value.as_bytes()));
                 }
@@ -212,8 +211,8 @@ impl Content {
                 }
             }
             Self::Request(request) => {
-                let body = search::shape(known, &request.body);
-                format!("{} {}: {body}", request.method, request.path)
+                let body = search::shape(known, &request.asks().said().content);
+                format!("{}: {body}", request.asks().describe())
             }
         }
     }

@@ -193,7 +193,10 @@ impl Environment {
             let template = instead
                 .filter(|own| own.dependency() == name)
                 .unwrap_or(&**shared);
-            let relay = encryption.for_prepare(name, template.address()).await;
+            let protocol = self.manifest.protocol_of(name);
+            let relay = encryption
+                .for_prepare(name, protocol, template.address())
+                .await;
             let relay = relay.map_err(ProvideError::Encryption)?;
             let at = relay.as_ref().map_or(template.address(), Tap::address);
             values.extend(encryption.values(name, placeholders(name, at, template.values(at))));

@@ -9,7 +9,6 @@ use rehearsal_checker::history::DeathCause;
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{FaultId, Incarnation};
 use rehearsal_process::{Child, ProcessState};
-use rehearsal_proxy::http::HttpRequest;
 use rehearsal_proxy::tap::Call;
 
 use super::super::coordinator::Injector;
@@ -95,28 +94,8 @@ impl Injector for Processes {
     fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()> {
         let address = self.0.dependencies.address(&call.dependency);
         Box::pin(async move {
-            let Some(request) = call.request.get::<HttpRequest>() else {
-                return;
-            };
             tokio::time::sleep(later).await;
-            let query = request.query.as_ref();
-            let query = query.map_or(String::new(), |query| format!("?{query}"));
-            let url = format!("http://{address}{}{query}", request.path);
-            let client = reqwest::Client::builder().no_proxy().build();
-            let (Ok(client), Ok(method)) = (client, request.method.parse()) else {
-                return;
-            };
-            let mut again = client.request(method, url);
-            for (name, value) in request.headers.iter() {
-                // Those are of the connection, not of the request.
-                if !["host", "content-length", "connection", "transfer-encoding"]
-                    .contains(&name.as_str())
-                {
-                    again = again.header(name, value);
-                }
-            }
-            // Whoever is gone by then hears nothing: the deployment is over.
-            let _ = again.body(request.body.clone()).send().await;
+            call.request.asks().resend(address).await;
         })
     }
 

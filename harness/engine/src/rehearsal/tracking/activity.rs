@@ -8,11 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use rehearsal_core::ids::{Author, CallId, DependencyName, Incarnation, RoleName};
-use rehearsal_core::sql::StatementKind;
 use rehearsal_manifest::protocol::Receiving;
-use rehearsal_manifest::protocol::postgres::PgConfig;
 use rehearsal_manifest::{Manifest, Ready};
-use rehearsal_postgres::proxy::PgRequest;
 use rehearsal_proxy::tap::Call;
 use sha2::{Digest as _, Sha256};
 
@@ -187,29 +184,22 @@ impl Activity {
 
     /// Notes a call that may poll a table queue.
     fn note_rounds(&mut self, call: &Call, began: u64) {
-        let (Some(request), Some(incarnation)) =
-            (call.request.get::<PgRequest>(), call.author.incarnation())
-        else {
+        let Some(incarnation) = call.author.incarnation().filter(|_| self.claims_rows(call)) else {
             return;
         };
-        let dependency = self.manifest.dependencies.get(&call.dependency);
-        let process = self.manifest.processes.get(&incarnation.role);
-        let (Some(PgConfig { queues }), Some(process)) = (
-            dependency.and_then(|dependency| dependency.config.get()),
-            process,
-        ) else {
+        let Some(process) = self.manifest.processes.get(&incarnation.role) else {
             return;
         };
         let consumed: Vec<&String> = process
             .consumes
             .iter()
-            .filter(|(of, queue)| *of == call.dependency && queues.contains_key(queue))
+            .filter(|(of, _)| *of == call.dependency)
             .map(|(_, queue)| queue)
             .collect();
         if consumed.is_empty() {
             return;
         }
-        let Some(text) = text_of(request) else {
+        let Some(text) = call.request.asks().query_text() else {
             return;
         };
         let said = digest(&text);
@@ -243,17 +233,20 @@ impl Activity {
 
     /// Notes that a call has claimed a row.
     fn note_claim(&mut self, call: &Call) {
-        if let Some(request) = call.request.get::<PgRequest>()
-            && self.claiming.note(call, request)
-        {
+        if self.claims_rows(call) && self.claiming.note(call) {
             // A claim may be all the work there is, so its author is not idle.
             self.last_calls.insert(call.author.clone(), Instant::now());
         }
     }
 
+    /// Returns whether the consumers of a call's dependency receive by claiming rows.
+    fn claims_rows(&self, call: &Call) -> bool {
+        self.manifest.protocol_of(&call.dependency).receiving() == Some(Receiving::Claimed)
+    }
+
     /// Returns whether a call asks for messages. An idle consumer makes such calls forever.
     pub(crate) fn is_receive(&self, call: &Call) -> bool {
-        if self.manifest.protocol_of(&call.dependency).receiving() == Some(Receiving::Claimed) {
+        if self.claims_rows(call) {
             return self.is_latest_receive(call.id);
         }
         !self.asked_for(call).is_empty()
@@ -312,12 +305,12 @@ struct Claiming {
 
 impl Claiming {
     /// Stores the text of a call. Returns whether it has one.
-    pub(crate) fn note(&mut self, call: &Call, request: &PgRequest) -> bool {
+    pub(crate) fn note(&mut self, call: &Call) -> bool {
         if self.read.len() >= MAX_TEXTS {
             self.read.clear();
         }
         *self.read.entry(call.id).or_insert_with(|| {
-            let Some(text) = text_of(request) else {
+            let Some(text) = call.request.asks().query_text() else {
                 return false;
             };
             self.texts.insert((call.dependency.clone(), digest(&text)));
@@ -328,23 +321,4 @@ impl Claiming {
 
 fn digest(text: &str) -> Text {
     Sha256::digest(text).into()
-}
-
-/// Returns the SQL of a call without its transaction control statements.
-fn text_of(request: &PgRequest) -> Option<String> {
-    let marks = |kind: &StatementKind| {
-        matches!(
-            kind,
-            StatementKind::Begin
-                | StatementKind::Commit { .. }
-                | StatementKind::Rollback { .. }
-                | StatementKind::Savepoint(_)
-        )
-    };
-    let statements = request.statements.iter();
-    let texts: Vec<&str> = statements
-        .map(|statement| &*statement.sql)
-        .filter(|sql| !marks(&StatementKind::of(sql)))
-        .collect();
-    (!texts.is_empty()).then(|| texts.join("; "))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{Author, CallId, FaultId, RoleName};
+use rehearsal_proxy::call::RefusedEntry;
 use rehearsal_proxy::tap::Call;
 
 use crate::fault::Effect;
@@ -25,7 +26,7 @@ pub(crate) struct Interventions {
     /// Delayed calls. They reach their dependency even if the client disconnects.
     delayed: BTreeSet<CallId>,
     /// Entries that were removed from a batch, with their error codes.
-    refused_entries: BTreeMap<CallId, Vec<(String, String)>>,
+    refused_entries: BTreeMap<CallId, Vec<RefusedEntry>>,
 }
 
 impl Interventions {
@@ -120,15 +121,15 @@ impl Interventions {
         self.delayed.contains(&call)
     }
 
-    pub(crate) fn refused_entries(&self, call: CallId) -> Vec<(String, String)> {
+    pub(crate) fn refused_entries(&self, call: CallId) -> Vec<RefusedEntry> {
         self.refused_entries.get(&call).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn set_refused_entries(&mut self, call: CallId, entries: Vec<(String, String)>) {
+    pub(crate) fn set_refused_entries(&mut self, call: CallId, entries: Vec<RefusedEntry>) {
         self.refused_entries.insert(call, entries);
     }
 
-    pub(crate) fn take_refused_entries(&mut self, call: CallId) -> Option<Vec<(String, String)>> {
+    pub(crate) fn take_refused_entries(&mut self, call: CallId) -> Option<Vec<RefusedEntry>> {
         self.refused_entries.remove(&call)
     }
 }

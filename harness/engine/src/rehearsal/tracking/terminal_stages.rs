@@ -9,8 +9,7 @@ use std::sync::Arc;
 use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
 use rehearsal_manifest::{Binding, Manifest, Pattern, Stage};
-use rehearsal_postgres::proxy::{PgReply, Statement};
-use rehearsal_proxy::call::{Effect, Subject};
+use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
 use rehearsal_proxy::tap::{Call, Reply};
 
 use super::journal::Journal;
@@ -190,9 +189,9 @@ impl TerminalStages {
         reply: &Reply,
         messages_of: impl Fn(&[String]) -> BTreeSet<MessageName>,
     ) {
-        let Some(reply) = reply.get::<PgReply>().filter(|it| !it.durable.is_empty()) else {
+        if reply.durable_statements().next().is_none() {
             return;
-        };
+        }
         let manifest = &self.manifest;
         for end in manifest.terminal.values().map(|end| &end.stage) {
             let Some(stage) = manifest.stages.get(end) else {
@@ -201,34 +200,34 @@ impl TerminalStages {
             if manifest.is_observed(end) {
                 continue;
             }
-            let chosen = |statement: &&Statement| chooses_its_rows(stage, statement);
-            let chosen = reply.durable.iter().find(chosen);
+            let chosen = |statement: &&dyn DurableStatement| chooses_its_rows(stage, *statement);
+            let chosen = reply.durable_statements().find(chosen);
             if manifest.is_claimed(end) {
                 if let Some(statement) = chosen {
-                    let uncertain = counted_alone(end, &statement.sql);
+                    let uncertain = counted_alone(end, statement.sql());
                     self.uncertain.insert(uncertain);
                 }
                 continue;
             }
             if let Some(statement) = chosen {
-                self.journal.doubt_once(&untold(end, &statement.sql));
+                self.journal.doubt_once(&untold(end, statement.sql()));
             }
-            let unqualified = |statement: &&Statement| {
-                statement.wrote.is_some_and(|rows| rows > 0)
-                    && text_of(stage).and_then(|text| statement.sql.find(text))
+            let unqualified = |statement: &&dyn DurableStatement| {
+                statement.rows_written().is_some_and(|rows| rows > 0)
+                    && text_of(stage).and_then(|text| statement.sql().find(text))
                         == Some(Found::Unqualified)
             };
-            if let Some(statement) = reply.durable.iter().find(unqualified) {
+            if let Some(statement) = reply.durable_statements().find(unqualified) {
                 self.journal
-                    .doubt_once(&in_which_schema(end, &statement.sql));
+                    .doubt_once(&in_which_schema(end, statement.sql()));
             }
             let Some(deletion) = deletion_of(stage) else {
                 continue;
             };
-            let deletes = |statement: &&Statement| {
-                statement.wrote != Some(0) && statement.sql.find(&deletion).is_some()
+            let deletes = |statement: &&dyn DurableStatement| {
+                statement.rows_written() != Some(0) && statement.sql().find(&deletion).is_some()
             };
-            for statement in reply.durable.iter().filter(deletes) {
+            for statement in reply.durable_statements().filter(deletes) {
                 let ids = statement.values();
                 let gone = {
                     let messages = messages_of(&ids);
@@ -256,18 +255,18 @@ impl TerminalStages {
 
 /// Returns whether an insert of this stage is conditional. Its values then do not show which rows
 /// it wrote.
-fn chooses_its_rows(stage: &Stage, statement: &Statement) -> bool {
+fn chooses_its_rows(stage: &Stage, statement: &dyn DurableStatement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;
     };
     let is_conditional = || {
-        let written = statement.sql.to_ascii_lowercase();
+        let written = statement.sql().to_ascii_lowercase();
         written.trim_start().starts_with("insert") && written.contains(" where ")
     };
-    statement.wrote.is_some_and(|rows| rows > 0)
-        && statement.sql.values().is_empty()
-        && !statement.sql.takes_lists_apart()
-        && statement.sql.find(text) == Some(Found::Main)
+    statement.rows_written().is_some_and(|rows| rows > 0)
+        && statement.sql().values().is_empty()
+        && !statement.sql().takes_lists_apart()
+        && statement.sql().find(text) == Some(Found::Main)
         && is_conditional()
 }
 

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use crate::context::Context;
 use crate::node::{Node, Value};
 use crate::placeholders::Placeholders;
-use crate::protocol::Config;
+use crate::protocol::{Config, DeadLetter};
 use crate::table::Table;
 use crate::value::{named, named_things, template};
 use crate::{Defect, Noun, Section, Template, keys, nearest};
@@ -32,6 +32,10 @@ impl Config for SqsConfig {
                 .as_ref()
                 .is_some_and(|policy| policy.queue == queue)
         })
+    }
+
+    fn redrive_policy(&self, queue: &str) -> Option<&DeadLetter> {
+        self.queues.get(queue)?.dead_letter.as_ref()
     }
 
     fn is_unconsumed(&self, queue: &str) -> bool {
@@ -77,19 +81,6 @@ impl Queue {
         let lacks_end = self.is_fifo(name) && !name.ends_with(FIFO_NAME);
         format!("{name}{}", if lacks_end { FIFO_NAME } else { "" })
     }
-}
-
-/// A redrive policy.
-#[derive(Clone, Debug)]
-pub struct DeadLetter {
-    /// The dead-letter queue's name in the manifest.
-    pub queue: String,
-    /// `maxReceiveCount`.
-    pub max_receives: Template,
-    /// How many failed attempts the system allows before it gives a message up itself.
-    pub attempts: Option<Template>,
-    /// How many receives beyond those are to be expected.
-    pub setbacks: Option<Template>,
 }
 
 /// The attributes of a queue that a client may set.

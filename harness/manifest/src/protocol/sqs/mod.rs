@@ -4,7 +4,7 @@ mod config;
 
 use std::sync::Arc;
 
-pub use self::config::{DeadLetter, FIFO_NAME, FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
+pub use self::config::{FIFO_NAME, FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::Section;
 use crate::protocol::config::STARTED;
 use crate::protocol::{

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::contents::Contents;
 use super::performed::Performed;
 use super::routes::{PlayedRoute, Routes};
-use crate::http;
-use crate::http::HttpRequest;
+use crate::call::{Reply, Request};
+use crate::http::{self, HttpReply, HttpRequest};
 
 /// The routes of a service that somebody else, or a process of the system, plays.
 pub struct Witnessed {
@@ -23,10 +23,15 @@ impl Witnessed {
         }
     }
 
+    /// Returns what the service did in a call, according to its reply.
+    pub fn performed_in(&self, request: &Request, reply: &Reply) -> Option<Performed> {
+        self.performed(request.get()?, reply.get::<HttpReply>()?.status)
+    }
+
     /// What it performed when it gave this answer; nothing where it answered with an error, or
     /// where no route fits and the method only reads. Of a process of the system (`is_own`)
     /// without a route nothing was asked.
-    pub fn performed(&self, request: &HttpRequest, status: u16) -> Option<Performed> {
+    fn performed(&self, request: &HttpRequest, status: u16) -> Option<Performed> {
         if status >= 400 {
             return None;
         }

@@ -1,0 +1,41 @@
+//! A stage that a process announces at its checkpoint URL.
+
+use rehearsal_core::url::decode;
+use rehearsal_manifest::PathStep;
+use rehearsal_manifest::lookup::lookup_body;
+use serde_json::Value;
+
+/// A stage that was announced, as the process said it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Announcement {
+    /// The stage's name.
+    pub stage: String,
+    /// The job in hand.
+    pub job: Option<String>,
+    /// The copy in hand.
+    pub message_id: Option<String>,
+}
+
+impl Announcement {
+    /// Reads the stage from the path, and the IDs from the JSON body or the query.
+    pub(crate) fn parse(path: &str, query: &str, body: &[u8]) -> Self {
+        let body = serde_json::from_slice(body).unwrap_or(Value::Null);
+        let find = |name: &str| {
+            lookup_body(&body, &[PathStep::Member(name.to_owned())])
+                .or_else(|| parameter(query, name))
+        };
+        Self {
+            stage: decode(path.trim_start_matches('/')),
+            job: find("job"),
+            message_id: find("message_id"),
+        }
+    }
+}
+
+fn parameter(query: &str, name: &str) -> Option<String> {
+    query
+        .split('&')
+        .filter_map(|pair| pair.split_once('='))
+        .find(|(known, _)| *known == name)
+        .map(|(_, value)| decode(&value.replace('+', " ")))
+}

@@ -1,0 +1,39 @@
+//! Requests whose entries can fail one by one.
+
+use bytes::Bytes;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_manifest::Manifest;
+
+use super::{IdCandidate, Reply};
+
+/// A request of a protocol that reports failures for single entries.
+pub trait Batch {
+    /// Returns the entries, or `None` if this request can only fail as a whole.
+    fn entries(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<Vec<BatchEntry>>;
+
+    /// Returns the request body without the refused entries.
+    fn body_without(&self, refused: &[RefusedEntry]) -> Bytes;
+
+    /// Returns the reply for a batch in which every entry was refused.
+    fn all_failed(&self, refused: &[RefusedEntry]) -> Reply;
+
+    /// Adds the refused entries to the dependency's reply as failures. Returns `None` if the
+    /// dependency did not reply.
+    fn add_failures(&self, reply: &Reply, refused: &[RefusedEntry]) -> Option<Reply>;
+}
+
+/// One entry of a batch.
+pub struct BatchEntry {
+    /// Identifies the entry within its batch.
+    pub id: String,
+    /// The values that may identify its message.
+    pub candidates: Vec<IdCandidate>,
+}
+
+/// An entry that a fault removed from its batch.
+#[derive(Clone, Debug)]
+pub struct RefusedEntry {
+    pub id: String,
+    /// The error code to report for it.
+    pub code: String,
+}
