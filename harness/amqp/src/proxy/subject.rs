@@ -57,7 +57,7 @@ impl Concerns for AmqpRequest {
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        self.passed(wire, stage, pattern, None)
+        passed(self, wire, stage, pattern, None)
     }
 
     fn passes_after(
@@ -67,8 +67,7 @@ impl Concerns for AmqpRequest {
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        self.passed(wire, stage, pattern, Some(reply))
-            .filter(|_| reply.took_place())
+        passed(self, wire, stage, pattern, Some(reply)).filter(|_| reply.took_place())
     }
 
     fn ids_in_item(
@@ -92,53 +91,51 @@ impl Concerns for AmqpRequest {
     }
 }
 
-impl AmqpRequest {
-    fn passed(
-        &self,
-        wire: Wire<'_>,
-        stage: &Stage,
-        pattern: &Pattern,
-        reply: Option<&Reply>,
-    ) -> Option<Vec<Subject>> {
-        let Pattern::Action { action, queue } = pattern else {
-            return None;
-        };
-        let mut subjects: Vec<Subject> = Vec::new();
-        for operation in self.meant(action, queue.as_deref()) {
-            let item = item(operation, reply);
-            let captured = stage
-                .capture
-                .iter()
-                .filter_map(|(name, place)| match place {
-                    CapturePlace::Place(place) => {
-                        Some((name.clone(), at_place(item?, place).into_iter().next()?))
-                    }
-                    CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
-                });
-            let ids = ids(wire.manifest, wire.dependency, item);
-            match subjects.first_mut() {
-                // A commit is passed once, however much it does for one message.
-                Some(commit) if operation.method != action => {
-                    commit.ids.extend(ids);
-                    commit.captured.extend(captured);
+fn passed(
+    request: &AmqpRequest,
+    wire: Wire<'_>,
+    stage: &Stage,
+    pattern: &Pattern,
+    reply: Option<&Reply>,
+) -> Option<Vec<Subject>> {
+    let Pattern::Action { action, queue } = pattern else {
+        return None;
+    };
+    let mut subjects: Vec<Subject> = Vec::new();
+    for operation in request.meant(action, queue.as_deref()) {
+        let item = item(operation, reply);
+        let captured = stage
+            .capture
+            .iter()
+            .filter_map(|(name, place)| match place {
+                CapturePlace::Place(place) => {
+                    Some((name.clone(), at_place(item?, place).into_iter().next()?))
                 }
-                _ => subjects.push(Subject {
-                    ids,
-                    captured: captured.collect(),
-                    ..Subject::default()
-                }),
+                CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
+            });
+        let ids = ids(wire.manifest, wire.dependency, item);
+        match subjects.first_mut() {
+            // A commit is passed once, however much it does for one message.
+            Some(commit) if operation.method != action => {
+                commit.ids.extend(ids);
+                commit.captured.extend(captured);
             }
+            _ => subjects.push(Subject {
+                ids,
+                captured: captured.collect(),
+                ..Subject::default()
+            }),
         }
-        if subjects.is_empty() {
-            return None;
-        }
-        let of_nobody = stage.is_nobodys() && pattern.is_receive();
-        Some(if of_nobody {
-            vec![Subject::of_nobody(subjects)]
-        } else {
-            subjects
-        })
     }
+    if subjects.is_empty() {
+        return None;
+    }
+    let of_nobody = stage.is_nobodys() && pattern.is_receive();
+    Some(if of_nobody {
+        vec![Subject::of_nobody(subjects)]
+    } else {
+        subjects
+    })
 }
 
 /// The message of an operation. That of a `basic.get` stands in its reply.

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use rehearsal_core::boundary::Said;
 use rehearsal_core::redact::{Redactor, Source};
+use rehearsal_core::shape;
 use rehearsal_core::sql::{Lexer, Sql, StatementKind, Token};
 use rehearsal_proxy::call::{Answers, Asks, DurableStatement, QueueEffect};
 use rehearsal_proxy::protocol::{ORDERED, shortened};
@@ -56,6 +57,15 @@ impl Statement {
             let before = self.returned.as_deref().unwrap_or_default();
             self.returned = Some([before, more].concat().into());
         }
+    }
+
+    pub fn shape(&self) -> String {
+        self.sql.shape(shape::statement::shape).to_owned()
+    }
+
+    /// Whether it calls a function or procedure that may write: no command tag would tell.
+    pub(crate) fn calls_function(&self) -> bool {
+        shape::calls_function(self.sql.written())
     }
 
     /// A statement that has not completed.

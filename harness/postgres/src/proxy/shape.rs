@@ -1,6 +1,5 @@
 //! Shapes of round trips: statements without their values.
 
-use rehearsal_core::shape;
 use rehearsal_core::shape::{Asked, statement};
 
 use super::{PgRequest, Statement};
@@ -16,15 +15,4 @@ pub(super) fn of_round_trip(request: &PgRequest) -> Asked {
     written.retain(|shape| statement::may_write(shape));
     written.dedup();
     Asked::Commit(written.join("; "))
-}
-
-impl Statement {
-    pub fn shape(&self) -> String {
-        self.sql.shape(statement::shape).to_owned()
-    }
-
-    /// Whether it calls a function or procedure that may write: no command tag would tell.
-    pub(crate) fn calls_function(&self) -> bool {
-        shape::calls_function(self.sql.written())
-    }
 }

@@ -21,30 +21,30 @@ use crate::proxy::PgReply;
 
 type Captured = BTreeMap<String, String>;
 
-impl PgRequest {
-    /// All that its transaction executed so far, with what it executes itself.
-    fn of_transaction(&self) -> impl Iterator<Item = &Statement> {
-        self.transaction
-            .in_order()
-            .into_iter()
-            .chain(&self.statements)
-    }
+/// All that its transaction executed so far, with what it executes itrequest.
+fn of_transaction(request: &PgRequest) -> impl Iterator<Item = &Statement> {
+    request
+        .transaction
+        .in_order()
+        .into_iter()
+        .chain(&request.statements)
+}
 
-    /// Whether it works on a table that is this queue, or on any.
-    pub(crate) fn works_on(&self, wire: Wire<'_>, queue: Option<&str>) -> bool {
-        let known = wire.manifest.dependencies.get(wire.dependency);
-        let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
-            return false;
-        };
-        let mut meant = queues
+/// Whether it works on a table that is this queue, or on any.
+fn works_on(request: &PgRequest, wire: Wire<'_>, queue: Option<&str>) -> bool {
+    let known = wire.manifest.dependencies.get(wire.dependency);
+    let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
+        return false;
+    };
+    let mut meant = queues
+        .iter()
+        .filter(|(name, _)| queue.is_none_or(|queue| queue == name.as_str()));
+    meant.any(|(_, meant)| {
+        request
+            .statements
             .iter()
-            .filter(|(name, _)| queue.is_none_or(|queue| queue == name.as_str()));
-        meant.any(|(_, meant)| {
-            self.statements
-                .iter()
-                .any(|one| crate::table::is_named_in(meant, one))
-        })
-    }
+            .any(|one| crate::table::is_named_in(meant, one))
+    })
 }
 
 impl Concerns for PgRequest {
@@ -100,10 +100,10 @@ impl Concerns for PgRequest {
         match pattern {
             Pattern::Statement(text) => self.statements.iter().any(|one| has(one, text)),
             Pattern::Transaction(text) => {
-                self.commits && self.of_transaction().any(|one| has(one, text))
+                self.commits && of_transaction(self).any(|one| has(one, text))
             }
-            Pattern::Action { queue, .. } => self.works_on(wire, queue.as_deref()),
-            Pattern::Row { queue, .. } => self.works_on(wire, Some(queue)),
+            Pattern::Action { queue, .. } => works_on(self, wire, queue.as_deref()),
+            Pattern::Row { queue, .. } => works_on(self, wire, Some(queue)),
             _ => false,
         }
     }
@@ -117,7 +117,7 @@ impl Concerns for PgRequest {
         match pattern {
             Pattern::Statement(text) => executed(wire, stage, &self.statements, text),
             Pattern::Transaction(text) if self.commits => {
-                let all: Vec<&Statement> = self.of_transaction().collect();
+                let all: Vec<&Statement> = of_transaction(self).collect();
                 transaction(wire, stage, &all, text)
             }
             _ => None,
