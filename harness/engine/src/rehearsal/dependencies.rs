@@ -149,13 +149,14 @@ impl Dependencies {
         dependency: &DependencyName,
         queue: &str,
         body: &str,
-        attributes: &Map<String, Value>,
+        attributes: Option<&Map<String, Value>>,
     ) -> Result<String, DependencyError> {
-        let put = self
-            .queues(dependency)
-            .put_with_attributes(queue, body, attributes);
-        put.await
-            .map_err(|failure| refused(dependency, queue, failure))
+        let queues = self.queues(dependency);
+        let put = match attributes {
+            Some(attributes) => queues.put_with_attributes(queue, body, attributes).await,
+            None => queues.put(queue, body).await,
+        };
+        put.map_err(|failure| refused(dependency, queue, failure))
     }
 
     /// See [`Queues::redrive`].

@@ -10,7 +10,6 @@ use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{DependencyName, MessageName};
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::dependency::{CopyTimer, RedriveStep};
-use serde_json::Map;
 
 use super::coordinator::Coordinator;
 use super::dependencies::{Dependencies, DependencyError};
@@ -96,7 +95,7 @@ impl QueueAdmin {
         self.coordinator
             .messages()
             .putting_copy(message, &delivered.body);
-        let (body, attributes) = (&delivered.body, &delivered.attributes);
+        let (body, attributes) = (&delivered.body, Some(&delivered.attributes));
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         let message_id = sent.await?;
         let copies = self
@@ -186,8 +185,7 @@ impl QueueAdmin {
     ) -> Result<(), RehearsalError> {
         let dependency = self.service_of(queue);
         self.coordinator.messages().putting(message, body);
-        let attributes = Map::new();
-        let sent = self.dependencies.put(&dependency, queue, body, &attributes);
+        let sent = self.dependencies.put(&dependency, queue, body, None);
         let message_id = sent.await?;
         let copies = self
             .dependencies

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_proxy::call::DurableStatement as _;
 
 use crate::proxy::Statement;
 

@@ -4,8 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
 use rehearsal_core::shape::Shape;
-use rehearsal_proxy::call::Announcement;
-use rehearsal_proxy::call::{Answers, Subject};
+use rehearsal_proxy::call::{Announcement, Answers, Subject};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::tap::{Call, Reply};
 

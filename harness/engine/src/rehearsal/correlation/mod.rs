@@ -51,8 +51,7 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{Author, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
-use rehearsal_proxy::call::Request;
-use rehearsal_proxy::call::{Effect, IdCandidate, Subject};
+use rehearsal_proxy::call::{Effect, IdCandidate, Request, Subject};
 use rehearsal_proxy::dependency::stub::Performed;
 use rehearsal_proxy::tap::Call;
 
