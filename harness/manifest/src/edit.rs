@@ -6,8 +6,8 @@ mod flow;
 use std::fmt::Write as _;
 
 use self::flow::{closing, put_in_flow};
-use super::node::{Node, Value};
-use super::source::Source;
+use crate::yaml::node::{Node, Value};
+use crate::yaml::source::Source;
 
 /// Something that is put under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
 use rehearsal_gherkin::Exit;
-use rehearsal_manifest::{REFERENCE, nearest, schema as of_manifest};
+use rehearsal_manifest::{nearest, reference_page, schema as of_manifest};
 
 use super::{Arguments, Halt, Surroundings};
 
@@ -71,7 +71,7 @@ pub(super) fn help(
 ) -> Result<Exit, Halt> {
     command.build();
     let text = match arguments.topic.as_deref() {
-        Some("manifest") => REFERENCE.to_owned(),
+        Some("manifest") => reference_page(),
         None => command.render_long_help().to_string(),
         Some(name) => find(&command, name)?.clone().render_long_help().to_string(),
     };

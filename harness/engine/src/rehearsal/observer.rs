@@ -9,7 +9,8 @@ use rehearsal_checker::judge::{Account, Evidence, Ledger, count_each};
 use rehearsal_core::ids::{Author, CallId, Incarnation, MessageName, RoleName, StageName};
 use rehearsal_core::shape::Shape;
 use rehearsal_manifest::built_in_totals::{OUTSIDE_REPETITIONS, OUTSIDE_REQUESTS};
-use rehearsal_manifest::protocol::{Wanted, instead};
+use rehearsal_manifest::instead;
+use rehearsal_manifest::protocol::Wanted;
 use rehearsal_manifest::{Binding, Manifest};
 use rehearsal_process::Logs;
 

@@ -19,8 +19,6 @@ pub struct Grammar {
     pub port: Option<u16>,
     /// Whether the harness builds an image for it where the manifest names none.
     pub has_image: bool,
-    /// Keys of a dependency that it alone has, each with the words for where it belongs.
-    pub keys: &'static [(&'static str, &'static str)],
     /// The keys that describe its calls.
     pub patterns: &'static [&'static str],
     /// What its actions are called.
@@ -43,7 +41,6 @@ impl Grammar {
             example_url,
             port: None,
             has_image: false,
-            keys: &[],
             patterns: &["action"],
             action: Noun::Action,
             holder: Some(Holder::QueueMessage),

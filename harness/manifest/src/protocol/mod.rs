@@ -1,4 +1,4 @@
-//! The protocols that a manifest can name: their keys, their call names and the faults they support.
+//! The protocols that a manifest can name: their configuration, their call names and the faults they support.
 //!
 //! This module only describes protocols. Their proxies and servers are in the protocol crates.
 
@@ -20,5 +20,5 @@ pub use self::config::{Config, DeadLetter, Grammar};
 pub use self::registry::movement;
 pub use self::registry::{KeyTaken, all, named, register};
 pub use self::spec::{Ability, Misdeed, Movement, Objection, Protocol, Receiving};
-pub use self::wanted::{NotAShape, Wanted, instead};
+pub use self::wanted::{NotAShape, Wanted};
 pub use self::wording::Wording;

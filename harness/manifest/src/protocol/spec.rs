@@ -6,7 +6,6 @@ use std::sync::Arc;
 use rehearsal_core::shape::{Asked, Form};
 
 use super::{Config, Grammar, NotAShape, Wording};
-use crate::Section;
 
 /// A protocol that a manifest can name. Its `ProtocolRuntime` opens its proxies and starts its servers.
 ///
@@ -25,9 +24,10 @@ pub trait Protocol: Sync {
         &[]
     }
 
-    /// Reads its own keys of a dependency. None: a mistake was reported.
-    fn read(&self, _section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
-        Some(Arc::new(()))
+    /// Returns the configuration of its dependencies. This is not called for the built-in
+    /// protocols, whose configuration is read from the manifest.
+    fn fixed_config(&self) -> Arc<dyn Config> {
+        Arc::new(())
     }
 
     /// The names that a pattern's `action` may have.

@@ -1,50 +1,22 @@
 //! Slips of spelling: a text that names no call, and would name one that was made if one word
 //! of it were spelt as that call spells it.
 
-use rehearsal_core::shape::Shape;
-
-use super::Wanted;
-
 /// Shorter words differ in one letter by chance.
 const SHORTEST: usize = 4;
 
 /// From this many letters on a word may have two slips.
 const LONG: usize = 10;
 
-impl Wanted {
-    /// What was probably meant, where this names none of the shapes and one slip keeps it from
-    /// naming one.
-    pub fn respelt(&self, shapes: &[&Shape]) -> Option<Self> {
-        if shapes.iter().any(|shape| self.is(shape)) {
-            return None;
-        }
-        let written = self.to_string();
-        let texts: Vec<String> = shapes.iter().map(ToString::to_string).collect();
-        // `state` is no slip for `stage` where the system has both.
-        let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
-        let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
-        shapes.iter().zip(&texts).find_map(|(shape, seen)| {
-            let slips = unused.iter().flat_map(|word| {
-                let meant = words(seen).filter(move |meant| is_slip(word, meant));
-                meant.map(move |meant| (*word, meant))
-            });
-            slips
-                .filter_map(|(word, meant)| Self::parse(&replaced(&written, word, meant)).ok())
-                .find(|respelt| respelt.is(shape))
-        })
-    }
-}
-
 fn is_of_word(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter| !is_of_word(letter))
 }
 
 /// With whole words replaced: `job` is also a part of `job_id`.
-fn replaced(text: &str, word: &str, by: &str) -> String {
+pub(super) fn replaced(text: &str, word: &str, by: &str) -> String {
     let pieces = text.split_inclusive(|letter| !is_of_word(letter));
     pieces
         .map(|piece| match piece.strip_prefix(word) {
@@ -56,7 +28,7 @@ fn replaced(text: &str, word: &str, by: &str) -> String {
 
 /// Words that differ in their first letter (`failed`, `mailed`), in a digit (`shard1`,
 /// `shard2`) or in a last part of one letter (`queue_a`, `queue_b`) are two words.
-fn is_slip(written: &str, seen: &str) -> bool {
+pub(super) fn is_slip(written: &str, seen: &str) -> bool {
     // Nearly all pairs of words end here, before anything is copied.
     let first = |word: &str| word.chars().flat_map(char::to_lowercase).next();
     if first(written) != first(seen) {
@@ -78,7 +50,9 @@ fn is_slip(written: &str, seen: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use rehearsal_core::shape::Shape;
+
+    use crate::protocol::Wanted;
     use rehearsal_core::shape::Asked;
 
     fn respelt(written: &str, made: &[Asked]) -> Option<String> {

@@ -5,8 +5,8 @@ use std::fmt;
 
 use rehearsal_core::shape::{Form, Shape};
 
+use super::spelling::{is_slip, replaced, words};
 use super::{Objection, Protocol};
-use crate::{Binding, Stage};
 
 /// A shape as a person names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,39 +104,32 @@ impl Wanted {
         shapes.truncate(at_most);
         shapes
     }
+
+    /// What was probably meant, where this names none of the shapes and one slip keeps it from
+    /// naming one.
+    pub fn respelt(&self, shapes: &[&Shape]) -> Option<Self> {
+        if shapes.iter().any(|shape| self.is(shape)) {
+            return None;
+        }
+        let written = self.to_string();
+        let texts: Vec<String> = shapes.iter().map(ToString::to_string).collect();
+        // `state` is no slip for `stage` where the system has both.
+        let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
+        let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
+        shapes.iter().zip(&texts).find_map(|(shape, seen)| {
+            let slips = unused.iter().flat_map(|word| {
+                let meant = words(seen).filter(move |meant| is_slip(word, meant));
+                meant.map(move |meant| (*word, meant))
+            });
+            slips
+                .filter_map(|(word, meant)| Self::parse(&replaced(&written, word, meant)).ok())
+                .find(|respelt| respelt.is(shape))
+        })
+    }
 }
 
 impl fmt::Display for Wanted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.written)
     }
-}
-
-/// So many of the nearest calls are told.
-const SHOWN: usize = 3;
-
-/// The calls of these that are nearest to the one that a stage is bound to: what somebody
-/// meant who wrote it otherwise. None where it is announced, or nothing was called there.
-pub fn instead<'s>(stage: &Stage, shapes: impl Iterator<Item = &'s Shape>) -> Option<String> {
-    let Binding::Boundary {
-        dependency,
-        pattern,
-        ..
-    } = &stage.binding
-    else {
-        return None;
-    };
-    let wanted = Wanted::parse(&pattern.written()).ok()?;
-    let there = shapes.filter(|shape| shape.dependency == *dependency);
-    let nearest: Vec<String> = wanted
-        .nearest(there, SHOWN)
-        .into_iter()
-        .map(|shape| format!("\"{shape}\""))
-        .collect();
-    (!nearest.is_empty()).then(|| {
-        format!(
-            "the nearest calls to the {dependency} that were seen: {}",
-            nearest.join(", ")
-        )
-    })
 }

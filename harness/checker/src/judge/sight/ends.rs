@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{Author, CallId, DependencyName, MessageName, StageName};
 use rehearsal_core::shape::Shape;
-use rehearsal_manifest::protocol::instead;
+use rehearsal_manifest::instead;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::{Binding, Pattern, Terminal};
 use rustc_hash::FxHashSet;

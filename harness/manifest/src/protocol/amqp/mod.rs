@@ -4,15 +4,13 @@ mod config;
 pub mod method;
 pub mod refusal;
 
-use std::sync::Arc;
-
 pub use self::config::{AmqpConfig, AmqpQueue};
 use self::method::{ACK, PUBLISH};
+use crate::Noun;
 use crate::protocol::config::STARTED;
 use crate::protocol::{
-    Ability, Config, Grammar, Misdeed, Movement, NotAShape, Objection, Protocol, Receiving, Wording,
+    Ability, Grammar, Misdeed, Movement, NotAShape, Objection, Protocol, Receiving, Wording,
 };
-use crate::{Noun, Section};
 use rehearsal_core::shape::{Asked, Form};
 
 pub const AMQP: &dyn Protocol = &Amqp;
@@ -52,15 +50,10 @@ impl Protocol for Amqp {
             provisions: STARTED,
             port: Some(PORT),
             default_ports: &[("amqp", PORT), ("amqps", TLS_PORT)],
-            keys: &[config::MANAGEMENT_PORT],
             action: Noun::Method,
             placeholders: &["user", "password", "vhost"],
             ..Grammar::new(&["amqp", "amqps"], "amqp://user:password@127.0.0.1:5672")
         }
-    }
-
-    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
-        Some(Arc::new(config::read(section)?))
     }
 
     fn actions(&self) -> Vec<&'static str> {

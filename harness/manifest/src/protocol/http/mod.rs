@@ -2,11 +2,10 @@
 
 mod config;
 
-use std::sync::Arc;
-
+pub(crate) use self::config::writes_by_method;
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
-use crate::protocol::{Ability, Config, Grammar, Misdeed, NotAShape, Protocol, Wording};
-use crate::{Holder, Section};
+use crate::Holder;
+use crate::protocol::{Ability, Grammar, Misdeed, NotAShape, Protocol, Wording};
 use rehearsal_core::shape::{Asked, Form, path};
 
 pub const HTTP: &dyn Protocol = &Http;
@@ -46,15 +45,10 @@ impl Protocol for Http {
     fn grammar(&self) -> Grammar {
         Grammar {
             provisions: &["stub", "process", "container", "external"],
-            keys: &[("routes", "a dependency with `protocol: http`")],
             patterns: &["request"],
             holder: Some(Holder::Request),
             ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
         }
-    }
-
-    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
-        Some(Arc::new(config::read(section)?))
     }
 
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {

@@ -1,12 +1,10 @@
-//! What a manifest says of a database.
+//! The configuration of a PostgreSQL dependency.
 
 use indexmap::IndexMap;
 
-use super::table::{TableQueue, read_queues};
-use crate::Section;
 use crate::protocol::Config;
 
-/// See the module.
+/// The tables of a database that serve as queues.
 #[derive(Clone, Debug)]
 pub struct PgConfig {
     /// Tables that serve as queues.
@@ -34,11 +32,38 @@ impl Config for PgConfig {
     }
 }
 
-pub(super) fn read(section: &mut Section<'_, '_>) -> Option<PgConfig> {
-    let Section { cx, table, .. } = section;
-    let queues = match table.get("queues") {
-        None => IndexMap::new(),
-        Some(node) => read_queues(cx, node, &table.what("queues"))?,
-    };
-    Some(PgConfig { queues })
+/// A table, or some rows of one, that serve as a queue. All but names are SQL.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableQueue {
+    pub table: String,
+    /// What tells its rows apart.
+    pub id: String,
+    /// Which of its rows belong to the queue.
+    pub only: Option<String>,
+    /// Which of them wait.
+    pub waiting: String,
+    /// Which of them somebody works on; without it those that a transaction has locked.
+    pub in_hand: Option<String>,
+    /// Whether a row that waits can be claimed now.
+    pub due: Option<String>,
+    /// What is another with each claim.
+    pub claim: Option<String>,
+    /// Parts of names of functions that work on its rows.
+    pub calls: Vec<String>,
+    /// How the harness puts something there: `$1` is the body; it returns the id.
+    pub put: Option<String>,
+    /// How the harness makes a row due whose owner is dead: `$1` is its id as text.
+    pub expire: Option<String>,
+    /// The queue of the manifest that takes what was given up.
+    pub dead_letter: Option<String>,
+    /// Whether the manifest says that no process takes messages from it.
+    pub unconsumed: bool,
+}
+
+impl TableQueue {
+    /// The column that holds the id, if it is one.
+    pub fn id_column(&self) -> &str {
+        let name = self.id.rsplit('.').next().unwrap_or_default();
+        name.trim_matches('"')
+    }
 }

@@ -1,16 +1,11 @@
 //! How a manifest and a scenario describe PostgreSQL.
 
 mod config;
-mod table;
 
-use std::sync::Arc;
-
-pub use self::config::PgConfig;
-pub use self::table::TableQueue;
-use crate::Section;
+pub use self::config::{PgConfig, TableQueue};
 use crate::protocol::config::STARTED;
 use crate::protocol::{
-    Ability, Config, Grammar, Misdeed, NotAShape, Objection, Protocol, Receiving, Wording,
+    Ability, Grammar, Misdeed, NotAShape, Objection, Protocol, Receiving, Wording,
 };
 use rehearsal_core::shape::{Asked, Form};
 
@@ -52,10 +47,6 @@ impl Protocol for Postgres {
                 "postgres://user:password@127.0.0.1:5432/name",
             )
         }
-    }
-
-    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
-        Some(Arc::new(config::read(section)?))
     }
 
     /// Any words may be part of a statement.

@@ -2,20 +2,18 @@
 
 pub mod commands;
 mod config;
-mod key;
+
 mod queue;
 pub mod shape;
 
-use std::sync::Arc;
-
 pub use self::commands::{is_receive, known};
 pub use self::config::RedisConfig;
-pub(crate) use self::config::read_key;
-pub use self::key::KeyPattern;
+
 pub use self::queue::{KeyKind, RedisQueue};
+use crate::Holder;
 use crate::protocol::config::STARTED;
-use crate::protocol::{Config, Grammar, Misdeed, NotAShape, Protocol, Receiving, Wording};
-use crate::{Holder, Section};
+use crate::protocol::{Grammar, Misdeed, NotAShape, Protocol, Receiving, Wording};
+pub use crate::values::key_pattern::KeyPattern;
 use rehearsal_core::shape::{Asked, Form};
 
 pub const REDIS: &dyn Protocol = &Redis;
@@ -51,10 +49,6 @@ impl Protocol for Redis {
             holder: Some(Holder::Command),
             ..Grammar::new(&["redis", "rediss"], "redis://127.0.0.1:6379")
         }
-    }
-
-    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
-        Some(Arc::new(config::read(section)?))
     }
 
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {

@@ -1,6 +1,6 @@
 //! What a queue is in Redis, as a manifest describes it.
 
-use super::key::KeyPattern;
+use super::KeyPattern;
 
 /// A queue: a key, and how what waits there is taken and done with.
 #[derive(Clone, Debug, PartialEq)]

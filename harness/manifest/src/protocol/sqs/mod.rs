@@ -2,13 +2,10 @@
 
 mod config;
 
-use std::sync::Arc;
-
 pub use self::config::{FIFO_NAME, FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
-use crate::Section;
 use crate::protocol::config::STARTED;
 use crate::protocol::{
-    Ability, Config, Grammar, Misdeed, Movement, NotAShape, Protocol, Receiving, Wording,
+    Ability, Grammar, Misdeed, Movement, NotAShape, Protocol, Receiving, Wording,
 };
 use rehearsal_core::shape::{Asked, Form};
 
@@ -44,10 +41,6 @@ impl Protocol for Sqs {
             queue_placeholders: &["url", "name"],
             ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
         }
-    }
-
-    fn read(&self, section: &mut Section<'_, '_>) -> Option<Arc<dyn Config>> {
-        Some(Arc::new(config::read(section)?))
     }
 
     fn actions(&self) -> Vec<&'static str> {

@@ -1,0 +1,369 @@
+//! From a file to a checked [`Manifest`].
+
+use std::path::{Path, PathBuf};
+
+use indexmap::IndexMap;
+use rehearsal_core::driver::DRIVERS;
+
+use super::Manifest;
+use super::names::{declared_names, has_build};
+use super::remarks::{misplaced_ends, remarks, unbacked_totals};
+use crate::error::problem::{Defect, Mistake};
+use crate::error::{Invalid, ManifestError};
+use crate::keys::keys;
+use crate::reader::context::Context;
+use crate::reader::placeholders::Placeholders;
+use crate::reader::table::Table;
+use crate::reader::value::{choice, text, wrong_type};
+use crate::sections::attempts::{AttemptsKeys, read_attempts};
+use crate::sections::background::{BackgroundKeys, read_background};
+use crate::sections::command::{COMMAND_LIST, CommandKeys, read_commands};
+use crate::sections::consumption::{ConsumptionKeys, read_consumption};
+use crate::sections::defects::{DefectsKeys, OwnDefect, read_defects, read_named_defects};
+use crate::sections::dependencies::{DependencyKeys, read_dependencies};
+use crate::sections::explore::{ExploreKeys, read_explore};
+use crate::sections::findings::{FindingsKeys, read_findings};
+use crate::sections::limits::{LimitsKeys, read_limits};
+use crate::sections::messages::{MessagesKeys, read_messages};
+use crate::sections::operator::{ObservationKeys, read_observations, read_operator};
+use crate::sections::processes::{ProcessKeys, read_processes};
+use crate::sections::profiles::{ProfileKeys, read_profiles};
+use crate::sections::secrets::{SecretsKeys, read_secrets};
+use crate::sections::settings::{SettingKeys, read_settings};
+use crate::sections::stages::{StageKeys, read_stages};
+use crate::sections::totals::{
+    OrderKeys, TerminalKeys, TotalKeys, read_order, read_resting, read_stage_name, read_terminal,
+    read_totals,
+};
+use crate::yaml::node::{Node, Value};
+use crate::yaml::source::Source;
+
+pub(super) fn read_defects_file(path: &Path) -> Result<IndexMap<String, OwnDefect>, ManifestError> {
+    let content = std::fs::read_to_string(path).map_err(|source| ManifestError::Unreadable {
+        path: path.to_owned(),
+        source,
+    })?;
+    read_file(path, &content, read_named_defects)
+}
+
+/// The version of the manifest that is read here.
+const VERSION: &str = "1";
+
+keys! {
+    RootKeys: "manifest", "The whole file";
+
+    /// The version of this format.
+    VERSION("version") { shape: AnyOf(&[Integer, Word("1")]), default: Required, example: "1" }
+    /// The system's name.
+    NAME("name") { shape: Text, default: Required, example: "shop" }
+    /// Commands that build the system, once per run, in order. See `command`.
+    BUILD("build") {
+        shape: COMMAND_LIST,
+        default: Described("none"),
+        example: "[cargo build --quiet]",
+    }
+    /// Commands that prepare a fresh database, once per run; every rehearsal gets a copy. See
+    /// `command`.
+    PREPARE("prepare") {
+        shape: COMMAND_LIST,
+        default: Described("none"),
+        example: r#"[{ command: [bin/shop, migrate], environment: { DATABASE_URL: "${database.url}" } }]"#,
+    }
+    /// What processes talk to, by name. See `dependency`.
+    DEPENDENCIES("dependencies") { shape: Map(&Table(DependencyKeys::ALL)), default: Required }
+    /// The system's processes by name, in the order in which they start. See `process`.
+    PROCESSES("processes") { shape: Map(&Table(ProcessKeys::ALL)), default: Required }
+    /// Values that a scenario may set, by name. See `setting`.
+    SETTINGS("settings") {
+        shape: Map(&Table(SettingKeys::ALL)),
+        default: Described("none"),
+        example: "attempt limit: { default: 3 }",
+    }
+    /// How a message is submitted and recognised. See `messages`.
+    MESSAGES("messages") { shape: Table(MessagesKeys::ALL), default: Required }
+    /// Named points in the handling of a message. See `stage`. `rehearse explore` needs none.
+    STAGES("stages") { shape: Map(&Table(StageKeys::ALL)), default: Described("none") }
+    /// How figures are counted, by name. See `total`.
+    TOTALS("totals") { shape: Map(&Table(TotalKeys::ALL)), default: Described("none") }
+    /// What ends a job for good, by name; at least one where it stands. See `terminal`. Without it
+    /// nothing but `rehearse explore` tells whether a message is lost, and every run warns.
+    TERMINAL("terminal") {
+        shape: Map(&Table(TerminalKeys::ALL)),
+        default: Described("none"),
+        example: "completed: { stage: packed }",
+    }
+    /// The stage whose passage begins a new series for its message: an operator's replay. A job may
+    /// end once in each series.
+    REPLAY("replay") { shape: Text, default: Described("none"), example: "replay: replayed" }
+    /// Stages that need another one before them, for each message. See `order`.
+    ORDER("order") {
+        shape: List(&Table(OrderKeys::ALL)),
+        default: Described("none"),
+        example: "[{ stage: marked, after: accepted }]",
+    }
+    /// Stages with which a job comes to rest outside of all queues, where a person sees it: nothing
+    /// is lost then, and its message may be deleted. An inbox that a process works off is a queue
+    /// in a table (docs/queues.md).
+    RESTING("resting") { shape: List(&Text), default: Described("none"), example: "[unsendable]" }
+    /// What is known of attempts, and what a record at their limit must hold. See `attempts`.
+    ATTEMPTS("attempts") {
+        shape: Table(AttemptsKeys::ALL),
+        default: Described("not judged"),
+        example: "{ started: attempts started }",
+    }
+    /// What an operator can do, by name: commands. See `command`.
+    OPERATOR("operator") {
+        shape: Map(&Table(CommandKeys::ALL)),
+        default: Described("none"),
+        example: r#"show: { command: [bin/shop, show, "${message.job}"] }"#,
+    }
+    /// What can be read about one message, by name. See `observation`.
+    OBSERVATIONS("observations") {
+        shape: Map(&Table(ObservationKeys::ALL)),
+        default: Described("none"),
+    }
+    /// Timers that must tick before the system counts as quiet: a list. See `background`.
+    BACKGROUND("background") {
+        shape: AnyOf(&[Table(BackgroundKeys::ALL), List(&Table(BackgroundKeys::ALL))]),
+        default: Described("none"),
+    }
+    /// What consumers may do at a time. See `consumption`.
+    CONSUMPTION("consumption") {
+        shape: Table(ConsumptionKeys::ALL),
+        default: Described("not known"),
+    }
+    /// What is told, or convicts, although a system may do it and be right. See `findings`.
+    FINDINGS("findings") {
+        shape: Table(FindingsKeys::ALL),
+        default: Described("each is told"),
+        example: "{ two_owners: fail }",
+    }
+    /// What exploring takes as it is. See `explore`.
+    EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("nothing") }
+    /// Defects of one's own, for `rehearse prove`. See `defects`.
+    DEFECTS("defects") { shape: Table(DefectsKeys::ALL), default: Described("none") }
+    /// How long things may take. See `limits`.
+    LIMITS("limits") { shape: Table(LimitsKeys::ALL), default: Described("see there") }
+    /// How processes are run: `processes` of this machine or `containers`. `--driver` says
+    /// otherwise.
+    DRIVER("driver") { shape: Words(DRIVERS), default: Literal("processes"), example: "containers" }
+    /// Options of a run by the name of a profile, which `--profile` or `$REHEARSE_PROFILE` chooses.
+    /// See `profile`.
+    PROFILES("profiles") {
+        shape: Map(&Table(ProfileKeys::ALL)),
+        default: Described("none"),
+        example: "{ ci: { jobs: 2, fail_fast: 3 } }",
+    }
+    /// Values that logs and reports must not contain. See `secrets`.
+    SECRETS("secrets") {
+        shape: Table(SecretsKeys::ALL),
+        default: Described("none"),
+        example: "{ environment: [API_TOKEN] }",
+    }
+}
+
+pub(super) fn read_manifest<'n>(
+    cx: &mut Context<'n>,
+    file: &'n Node,
+    path: &Path,
+) -> Option<Manifest> {
+    let table = read_root(cx, file)?;
+    let name = table.need_text(cx, RootKeys::NAME);
+    let build = table.optional(cx, RootKeys::BUILD, |cx, node| {
+        read_commands(cx, node, "`build`", &Placeholders::of_build())
+    });
+    let prepare = table.optional(cx, RootKeys::PREPARE, |cx, node| {
+        let placeholders = Placeholders::of_prepare(&cx.names);
+        read_commands(cx, node, "`prepare`", &placeholders)
+    });
+    let dependencies = table.required(cx, RootKeys::DEPENDENCIES, read_dependencies);
+    let processes = table.required(cx, RootKeys::PROCESSES, read_processes);
+    let settings = table.optional(cx, RootKeys::SETTINGS, read_settings);
+    let messages = table.required(cx, RootKeys::MESSAGES, read_messages);
+    let stages = table.optional(cx, RootKeys::STAGES, read_stages);
+    let totals = table.optional(cx, RootKeys::TOTALS, read_totals);
+    let terminal = table.optional(cx, RootKeys::TERMINAL, read_terminal);
+    let replay = table.optional(cx, RootKeys::REPLAY, |cx, node| {
+        read_stage_name(cx, node, "`replay`").map(Some)
+    });
+    let order = table.optional(cx, RootKeys::ORDER, read_order);
+    let resting = table.optional(cx, RootKeys::RESTING, read_resting);
+    let attempts = table.optional(cx, RootKeys::ATTEMPTS, |cx, node| {
+        read_attempts(cx, node).map(Some)
+    });
+    let operator = table.optional(cx, RootKeys::OPERATOR, read_operator);
+    let observations = table.optional(cx, RootKeys::OBSERVATIONS, read_observations);
+    let background = table.optional(cx, RootKeys::BACKGROUND, read_background);
+    let consumption = table.optional(cx, RootKeys::CONSUMPTION, |cx, node| {
+        read_consumption(cx, node).map(Some)
+    });
+    let findings = table.optional(cx, RootKeys::FINDINGS, read_findings);
+    let explore = table.optional(cx, RootKeys::EXPLORE, read_explore);
+    let defects = table.optional(cx, RootKeys::DEFECTS, read_defects);
+    let secrets = table.optional(cx, RootKeys::SECRETS, read_secrets);
+    let limits = table.optional(cx, RootKeys::LIMITS, read_limits);
+    let driver = read_driver(cx, &table);
+    let profiles = table.optional(cx, RootKeys::PROFILES, read_profiles);
+    let (dependencies, processes, background) = (dependencies?, processes?, background?);
+    let (terminal, subscribers) = terminal.unzip();
+    let name_of_file = path.display().to_string();
+    let (remarks, unused_settings) = remarks(cx, &table, &dependencies, &processes, &name_of_file);
+    let mut manifest = Manifest {
+        path: path.to_owned(),
+        root: cx.root.clone(),
+        name: name?.0.to_owned(),
+        build: build?,
+        prepare: prepare?,
+        dependencies,
+        processes,
+        settings: settings?,
+        messages: messages?,
+        stages: stages?,
+        totals: totals?,
+        terminal: terminal?,
+        subscribers: subscribers?,
+        replay: replay?,
+        order: order?,
+        resting: resting?,
+        attempts: attempts?,
+        operator: operator?,
+        observations: observations?,
+        background: background.timers,
+        settle: background.settle,
+        consumption: consumption?,
+        findings: findings?,
+        explore: explore?,
+        defects: defects?,
+        secrets: secrets?,
+        limits: limits?,
+        driver: driver?,
+        profiles: profiles?,
+        unused_settings,
+        remarks,
+        objections: Vec::new(),
+        queries: std::mem::take(&mut cx.queries),
+        text: cx.source.masked(SecretsKeys::ALL.names),
+    };
+    add_warnings(cx, &table, &mut manifest);
+    Some(manifest)
+}
+
+/// Adds the warnings that depend on the whole manifest.
+fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Manifest) {
+    let misplaced = misplaced_ends(cx, table, manifest);
+    manifest.remarks.extend(misplaced);
+    if let Some(why) = manifest.blind_to_quiet() {
+        manifest
+            .remarks
+            .push(format!("{}: {why}", manifest.path.display()));
+    }
+    manifest.objections = unbacked_totals(cx, table, manifest);
+}
+
+/// The keys of the file, if it is of this version.
+fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
+    let version = version_of(file);
+    if let Some((node, written)) = version
+        && written != VERSION
+    {
+        // Another version may have other keys: complaining of them would mislead.
+        cx.report(node.span, Defect::Version(written.to_owned()));
+        return None;
+    }
+    let table = Table::read(cx, file, RootKeys::ALL, "the manifest")?;
+    if let Some(node) = table.need(cx, RootKeys::VERSION)
+        && !matches!(&node.value, Value::Number(written) | Value::Text(written) if written == VERSION)
+    {
+        wrong_type::<()>(cx, node, table.what(RootKeys::VERSION), "the number 1");
+    }
+    Some(table)
+}
+
+fn read_driver<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<&'static str> {
+    let Some(node) = table.get(RootKeys::DRIVER) else {
+        return Some(RootKeys::ALL.key(RootKeys::DRIVER).default_literal());
+    };
+    let what = table.what(RootKeys::DRIVER);
+    let written = text(cx, node, &what)?;
+    choice(cx, node.span, what, written, DRIVERS)
+}
+
+/// The value under `version`, if the file has one.
+fn version_of(file: &Node) -> Option<(&Node, &str)> {
+    let Value::Table(entries) = &file.value else {
+        return None;
+    };
+    entries
+        .iter()
+        .find_map(|(key, value)| match (&key.value, &value.value) {
+            (Value::Text(key), Value::Number(version) | Value::Text(version))
+                if key == RootKeys::VERSION =>
+            {
+                Some((value, version.as_str()))
+            }
+            _ => None,
+        })
+}
+
+/// Parses YAML and runs a reader on it. Returns all errors that the reader reported.
+pub(super) fn read_file<T>(
+    path: &Path,
+    text: &str,
+    read: impl for<'n> FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
+) -> Result<T, ManifestError> {
+    let source = Source::new(text);
+    let invalid = |problems: Vec<Mistake>| {
+        let name = path.display().to_string();
+        let masked = source.masked(SecretsKeys::ALL.names);
+        ManifestError::Invalid(Box::new(Invalid::new(name, masked, problems)))
+    };
+    let file = Node::parse(&source, text).map_err(|(span, error)| {
+        invalid(vec![Mistake {
+            spot: source.spot(span),
+            defect: Defect::Yaml(error),
+            earlier: None,
+        }])
+    })?;
+    let root = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
+        _ => PathBuf::from("."),
+    };
+    let mut cx = Context::new(&source, root, declared_names(&file), has_build(&file));
+    match read(&mut cx, &file) {
+        Some(value) if cx.problems.is_empty() => Ok(value),
+        _ => Err(invalid(cx.problems)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::Defects;
+
+    #[test]
+    fn a_file_of_defects_is_read_and_its_mistakes_have_places() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("defects.yaml");
+        let good = "no-brake:\n  rules: [29, brake]\n  what: It never stops.\n  scenarios: [\"brake: full\"]\n\
+                    other: { environment: { X: 1 }, scenarios: features/a.feature }\n";
+        std::fs::write(&path, good).unwrap();
+        let defects = read_defects_file(&path).unwrap();
+        assert_eq!(defects["no-brake"].rules, ["29", "brake"]);
+        assert_eq!(defects["other"].scenarios, ["features/a.feature"]);
+        let all = Defects {
+            environment: BTreeMap::from([("DEFECT".to_owned(), "${defect}".to_owned())]),
+            ..Defects::default()
+        };
+        let chosen = all.variables("no-brake", &defects["no-brake"]);
+        assert_eq!(chosen["DEFECT"], "no-brake");
+        assert_eq!(all.variables("other", &defects["other"])["X"], "1");
+        std::fs::write(&path, "no-brake: { rule: 29 }\n").unwrap();
+        let error = read_defects_file(&path).unwrap_err();
+        let first = &error.problems()[0];
+        assert!(matches!(&first.defect, Defect::UnknownKey { key, .. } if key == "rule"));
+        assert_eq!(first.spot.line, 1);
+        assert!(read_defects_file(Path::new("/nowhere.yaml")).is_err());
+    }
+}

@@ -1,0 +1,158 @@
+//! Collects the names that a manifest declares, before any section is read.
+
+use super::load::RootKeys;
+use crate::keys::Keys;
+use crate::protocol::{self, http};
+use crate::reader::context::{DeclaredNames, DependencyNames, ProcessNames};
+use crate::reader::tls::is_encrypted;
+use crate::sections::dependencies::DependencyKeys;
+use crate::sections::dependencies::http::RouteKeys;
+use crate::sections::processes::ProcessKeys;
+use crate::sections::stages::StageKeys;
+use crate::sections::totals::{TerminalKeys, TotalKeys};
+use crate::yaml::node::{Node, Value};
+
+/// Collects the names that a manifest declares.
+pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
+    let dependencies = entries(child(file, RootKeys::ALL, RootKeys::DEPENDENCIES))
+        .map(|(name, node)| (name, dependency_names(node)))
+        .collect();
+    let processes = entries(child(file, RootKeys::ALL, RootKeys::PROCESSES))
+        .map(|(name, node)| {
+            // A value that is no flag is reported elsewhere, and probably meant as `true`.
+            let listens = child(node, ProcessKeys::ALL, ProcessKeys::LISTENS)
+                .is_some_and(|listens| !matches!(listens.value, Value::Flag(false, _)));
+            (name, ProcessNames { listens })
+        })
+        .collect();
+    let stages = entries(child(file, RootKeys::ALL, RootKeys::STAGES))
+        .map(|(name, node)| {
+            (
+                name,
+                entries(child(node, StageKeys::ALL, StageKeys::CAPTURE))
+                    .map(|(name, _)| name)
+                    .collect(),
+            )
+        })
+        .collect();
+    let passed_before = entries(child(file, RootKeys::ALL, RootKeys::STAGES))
+        .filter(|(_, node)| child(node, StageKeys::ALL, StageKeys::BEFORE).is_some())
+        .map(|(name, _)| name)
+        .collect();
+    let totals = entries(child(file, RootKeys::ALL, RootKeys::TOTALS))
+        .map(|(name, node)| {
+            (
+                name,
+                child(node, TotalKeys::ALL, TotalKeys::WITNESS).is_some(),
+            )
+        })
+        .collect();
+    let ends = entries(child(file, RootKeys::ALL, RootKeys::TERMINAL))
+        .map(|(name, node)| {
+            let stage = match child(node, TerminalKeys::ALL, TerminalKeys::STAGE)
+                .map(|stage| &stage.value)
+            {
+                Some(Value::Text(stage)) => Some(stage.as_str()),
+                _ => None,
+            };
+            (name, stage)
+        })
+        .collect();
+    let of = |key| {
+        entries(child(file, RootKeys::ALL, key))
+            .map(|(name, _)| name)
+            .collect()
+    };
+    DeclaredNames {
+        dependencies,
+        processes,
+        stages,
+        settings: of(RootKeys::SETTINGS),
+        operator: of(RootKeys::OPERATOR),
+        observations: of(RootKeys::OBSERVATIONS),
+        totals,
+        passed_before,
+        ends,
+    }
+}
+
+/// Returns whether the manifest has build commands.
+pub(super) fn has_build(file: &Node) -> bool {
+    match child(file, RootKeys::ALL, RootKeys::BUILD).map(|build| &build.value) {
+        Some(Value::List(commands)) => !commands.is_empty(),
+        Some(_) => true,
+        None => false,
+    }
+}
+
+fn dependency_names(node: &Node) -> DependencyNames<'_> {
+    let protocol = match child(node, DependencyKeys::ALL, DependencyKeys::PROTOCOL)
+        .map(|protocol| &protocol.value)
+    {
+        Some(Value::Text(text)) => protocol::named(text),
+        _ => None,
+    };
+    let value = |key| child(node, DependencyKeys::ALL, key).map(|node| &node.value);
+    let tls = match (value(DependencyKeys::TLS), value(DependencyKeys::URL)) {
+        (Some(tls), _) => !matches!(tls, Value::Flag(false, _)),
+        (None, Some(Value::Text(url))) => is_encrypted(url),
+        (None, _) => false,
+    };
+    let mut names = DependencyNames {
+        protocol,
+        tls,
+        ..DependencyNames::default()
+    };
+    names.queues = entries(child(node, DependencyKeys::ALL, DependencyKeys::QUEUES))
+        .map(|(name, _)| name)
+        .collect();
+    if let Some(Value::List(routes)) =
+        child(node, DependencyKeys::ALL, DependencyKeys::ROUTES).map(|routes| &routes.value)
+    {
+        for route in routes {
+            let flag = |key| match child(route, RouteKeys::ALL, key).map(|node| &node.value) {
+                Some(Value::Flag(flag, _)) => Some(*flag),
+                _ => None,
+            };
+            let Some(Value::Text(on)) =
+                child(route, RouteKeys::ALL, RouteKeys::ON).map(|on| &on.value)
+            else {
+                continue;
+            };
+            names.routes.push(on);
+            let reads = on.split_whitespace().next().is_some_and(http::reads);
+            if flag(RouteKeys::WRITE).unwrap_or(!reads && flag(RouteKeys::STORE) != Some(true)) {
+                names.writes.push(on);
+            }
+        }
+    }
+    names
+}
+
+/// The value under a key, if the node is a table that has it; where it has not, the value
+/// under the key that was probably meant, as [`Table::read`](super::table::Table::read)
+/// takes it.
+fn child<'n>(node: &'n Node, keys: &Keys, wanted: &str) -> Option<&'n Node> {
+    let Value::Table(entries) = &node.value else {
+        return None;
+    };
+    let under = |is_it: &dyn Fn(&str) -> bool| {
+        entries.iter().find_map(|(key, value)| match &key.value {
+            Value::Text(key) if is_it(key) => Some(value),
+            _ => None,
+        })
+    };
+    under(&|key| key == wanted).or_else(|| under(&|key| keys.suggest(key) == Some(wanted)))
+}
+
+/// The entries of a table whose keys are names. What is not is reported elsewhere.
+fn entries(node: Option<&Node>) -> impl Iterator<Item = (&str, &Node)> {
+    let entries = match node.map(|node| &node.value) {
+        Some(Value::Table(entries)) => entries.as_slice(),
+        _ => &[],
+    };
+    entries.iter().filter_map(|(key, value)| match &key.value {
+        Value::Text(key) | Value::Number(key) | Value::Flag(_, key) => Some((key.as_str(), value)),
+        _ => None,
+    })
+}

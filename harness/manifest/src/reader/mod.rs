@@ -1,0 +1,8 @@
+//! The tools that every section reader uses: typed access to values, name lookup and error reporting.
+
+pub(crate) mod context;
+pub(crate) mod placeholders;
+pub(crate) mod query;
+pub(crate) mod table;
+pub(crate) mod tls;
+pub(crate) mod value;

@@ -1,0 +1,277 @@
+//! Reading one table of the file: its keys, and the plain values under them.
+
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use rehearsal_core::duration::{DurationError, parse_nonzero};
+
+use super::context::Context;
+use super::value::{json_path, named, number, text, wrong_type};
+use crate::error::problem::Defect;
+use crate::keys::Keys;
+use crate::values::json_path::PathStep;
+use crate::yaml::node::{Node, Value};
+use crate::yaml::source::Span;
+
+/// A table whose keys are known beforehand.
+pub(crate) struct Table<'n> {
+    /// What messages call it: ``process `worker` ``.
+    pub(crate) title: String,
+    /// Where something that is missing from it is shown.
+    pub(crate) anchor: Span,
+    keys: &'static Keys,
+    entries: IndexMap<&'n str, &'n Node>,
+}
+
+impl<'n> Table<'n> {
+    /// Reads the node as such a table. Unknown and repeated keys are reported; one that was
+    /// probably meant as another is read as that, any other is passed over.
+    pub(crate) fn read(
+        cx: &mut Context<'n>,
+        node: &'n Node,
+        keys: &'static Keys,
+        title: impl Into<String>,
+    ) -> Option<Self> {
+        let title = title.into();
+        let mut entries = IndexMap::new();
+        let mut meant = Vec::new();
+        for (name, key, value) in named(cx, node, &title)? {
+            if keys.names.contains(&name) {
+                entries.insert(name, value);
+                continue;
+            }
+            let nearest = keys.suggest(name);
+            meant.extend(nearest.map(|nearest| (nearest, value)));
+            let defect = Defect::UnknownKey {
+                key: name.to_owned(),
+                table: title.clone(),
+                nearest: nearest.map(str::to_owned),
+                known: keys.names,
+            };
+            cx.report(key, defect);
+        }
+        // A slip of the pen is one mistake: what stands under it is read all the same.
+        for (name, value) in meant {
+            entries.entry(name).or_insert(value);
+        }
+        Some(Self {
+            title,
+            anchor: node.anchor(),
+            keys,
+            entries,
+        })
+    }
+
+    /// The value under a key.
+    pub(crate) fn get(&self, key: &'static str) -> Option<&'n Node> {
+        self.entries.get(self.keys.key(key).name).copied()
+    }
+
+    /// The value under a key that must be there.
+    pub(crate) fn need(&self, cx: &mut Context<'n>, key: &'static str) -> Option<&'n Node> {
+        let found = self.get(key);
+        if found.is_none() {
+            cx.report(
+                self.anchor,
+                Defect::MissingKey {
+                    key,
+                    table: self.title.clone(),
+                },
+            );
+        }
+        found
+    }
+
+    /// A section that must be there.
+    pub(crate) fn required<T>(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        read: impl FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
+    ) -> Option<T> {
+        let node = self.need(cx, key)?;
+        read(cx, node)
+    }
+
+    /// A section that has its default where it is missing.
+    pub(crate) fn optional<T: Default>(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        read: impl FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
+    ) -> Option<T> {
+        match self.get(key) {
+            None => Some(T::default()),
+            Some(node) => read(cx, node),
+        }
+    }
+
+    /// The keys of the table under a key, each with its place; none if it is no table.
+    pub(crate) fn keys_of(&self, key: &'static str) -> Vec<(&'n str, Span)> {
+        let entries = match self.get(key).map(|node| &node.value) {
+            Some(Value::Table(entries)) => entries.as_slice(),
+            _ => &[],
+        };
+        let named = entries.iter().filter_map(|(key, _)| match &key.value {
+            Value::Text(name) => Some((name.as_str(), key.span)),
+            _ => None,
+        });
+        named.collect()
+    }
+
+    /// What messages call the value under a key.
+    pub(crate) fn what(&self, key: &str) -> String {
+        format!("`{key}` of {}", self.title)
+    }
+
+    /// The one key of several that is there, or a report.
+    pub(crate) fn exactly_one(
+        &self,
+        cx: &mut Context<'n>,
+        keys: &[&'static str],
+    ) -> Option<(&'static str, &'n Node)> {
+        let mut there = keys.iter().filter_map(|&key| Some((key, self.get(key)?)));
+        let Some(first) = there.next() else {
+            let (keys, table) = (keys.to_vec(), self.title.clone());
+            cx.report(self.anchor, Defect::MissingOneOf { keys, table });
+            return None;
+        };
+        if let Some(second) = there.next() {
+            let table = self.title.clone();
+            let defect = Defect::Excluding {
+                first: first.0,
+                second: second.0,
+                table,
+            };
+            cx.report_clash(second.1.anchor(), first.1.anchor(), defect);
+            return None;
+        }
+        Some(first)
+    }
+
+    /// Reports each of the keys that is there though it means nothing.
+    pub(crate) fn refuse(
+        &self,
+        cx: &mut Context<'n>,
+        keys: &[&'static str],
+        belongs: &'static str,
+    ) {
+        for &key in keys {
+            if let Some(node) = self.get(key) {
+                let table = self.title.clone();
+                cx.report(
+                    node.anchor(),
+                    Defect::KeyDoesNotFit {
+                        key,
+                        table,
+                        belongs,
+                    },
+                );
+            }
+        }
+    }
+
+    /// A text that must be there.
+    pub(crate) fn need_text(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+    ) -> Option<(&'n str, Span)> {
+        let node = self.need(cx, key)?;
+        Some((text(cx, node, &self.what(key))?, node.span))
+    }
+
+    /// A text, outer none when it is wrong.
+    #[expect(
+        clippy::option_option,
+        reason = "wrong and absent are different things"
+    )]
+    pub(crate) fn text(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+    ) -> Option<Option<(&'n str, Span)>> {
+        match self.get(key) {
+            None => Some(None),
+            Some(node) => Some(Some((text(cx, node, &self.what(key))?, node.span))),
+        }
+    }
+
+    /// Returns the fixed strings that the declaration of a key allows.
+    pub(crate) fn words(&self, key: &'static str) -> Vec<&'static str> {
+        self.keys.key(key).shape.words()
+    }
+
+    /// Reads a boolean. An absent key has its declared default.
+    pub(crate) fn flag(&self, cx: &mut Context<'n>, key: &'static str) -> Option<bool> {
+        let default = self.keys.key(key).default_literal().parse();
+        self.flag_or(cx, key, default.expect("the default is a boolean"))
+    }
+
+    /// Reads a boolean whose default is not a declared literal.
+    pub(crate) fn flag_or(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+        default: bool,
+    ) -> Option<bool> {
+        let Some(node) = self.get(key) else {
+            return Some(default);
+        };
+        match node.value {
+            Value::Flag(flag, _) => Some(flag),
+            _ => wrong_type(cx, node, self.what(key), "true or false"),
+        }
+    }
+
+    /// Reads an integer in a range. An absent key has its declared default.
+    pub(crate) fn number(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+
+        (least, most): (u64, u64),
+    ) -> Option<u64> {
+        let Some(node) = self.get(key) else {
+            let default = self.keys.key(key).default_literal().parse();
+            return Some(default.expect("the default is an integer"));
+        };
+        number(cx, node, self.what(key), (least, most))
+    }
+
+    /// Reads a duration. An absent key has its declared default.
+    pub(crate) fn duration(&self, cx: &mut Context<'n>, key: &'static str) -> Option<Duration> {
+        let Some(node) = self.get(key) else {
+            return Some(self.keys.key(key).default_duration());
+        };
+        let (Value::Text(written) | Value::Number(written)) = &node.value else {
+            return wrong_type(cx, node, self.what(key), "a duration like `2s`");
+        };
+        match parse_nonzero(written) {
+            Ok(duration) => Some(duration),
+            Err(fault) => {
+                // YAML lets `1_0` and `0x10` be numbers; either way a unit is missing.
+                let number = matches!(node.value, Value::Number(_));
+                let fault = if number { DurationError::NoUnit } else { fault };
+                cx.report(
+                    node.span,
+                    Defect::Duration {
+                        written: written.clone(),
+                        fault,
+                    },
+                );
+                None
+            }
+        }
+    }
+
+    /// A JSON path that must be there.
+    pub(crate) fn need_json_path(
+        &self,
+        cx: &mut Context<'n>,
+        key: &'static str,
+    ) -> Option<Vec<PathStep>> {
+        let (written, span) = self.need_text(cx, key)?;
+        json_path(cx, span, written)
+    }
+}

@@ -1,0 +1,237 @@
+//! Reading tables that serve as queues, and the profiles that describe those of a library.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use indexmap::IndexMap;
+use serde::Deserialize;
+
+use super::{DependencyKeys, check_dead_letter, read_queues};
+use crate::error::problem::Defect;
+use crate::keys::keys;
+use crate::protocol::postgres::{PgConfig, TableQueue};
+use crate::reader::context::Context;
+use crate::reader::table::Table;
+use crate::reader::value::text;
+use crate::yaml::node::{Node, Value};
+
+pub(super) fn read_postgres<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<PgConfig> {
+    let queues = match table.get(DependencyKeys::QUEUES) {
+        None => IndexMap::new(),
+        Some(node) => read_queues(cx, node, &table.what(DependencyKeys::QUEUES), read_queue)?,
+    };
+    Some(PgConfig { queues })
+}
+
+/// What is known of libraries, by the name of the file.
+const BUILT_IN: [&str; 4] = [
+    include_str!("profiles/graphile_worker.yaml"),
+    include_str!("profiles/pgmq.yaml"),
+    include_str!("profiles/pgqueuer.yaml"),
+    include_str!("profiles/procrastinate.yaml"),
+];
+
+/// What a profile says of a queue; the manifest's own words go before it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Profile {
+    table: Option<String>,
+    id: Option<String>,
+    #[serde(rename = "where")]
+    only: Option<String>,
+    waiting: Option<String>,
+    in_hand: Option<String>,
+    due: Option<String>,
+    claim: Option<String>,
+    calls: Option<Words>,
+    put: Option<String>,
+    expire: Option<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged)]
+enum Words {
+    One(String),
+    Several(Vec<String>),
+}
+
+type Profiles = BTreeMap<String, Profile>;
+
+keys! {
+    TableQueueKeys: "queue of PostgreSQL", "One queue in PostgreSQL";
+
+    /// A profile that says the other keys: `procrastinate`, `pgqueuer`, `graphile_worker`, `pgmq`,
+    /// or `FILE#NAME`.
+    USES("uses") { shape: Text, default: Described("none"), example: "procrastinate" }
+    /// The table.
+    TABLE("table") {
+        shape: Text,
+        default: Described("required, unless the profile says it"),
+        example: "jobs",
+    }
+    /// What tells its rows apart.
+    ID("id") { shape: Text, default: Literal("id"), example: "job_id" }
+    /// Which rows are the queue's.
+    WHERE("where") { shape: Text, default: Described("all"), example: "queue_name = 'mails'" }
+    /// Which rows wait.
+    WAITING("waiting") {
+        shape: Text,
+        default: Described("required, unless the profile says it"),
+        example: "status = 'new'",
+    }
+    /// Which rows somebody works on.
+    IN_HAND("in_hand") {
+        shape: Text,
+        default: Described("those that an open transaction holds and was handed"),
+        example: "status = 'taken'",
+    }
+    /// Whether a row that waits can be claimed now.
+    DUE("due") { shape: Text, default: Described("always"), example: "run_at <= now()" }
+    /// What is another with each claim.
+    CLAIM("claim") {
+        shape: Text,
+        default: Described("what replies hand over"),
+        example: "locked_at",
+    }
+    /// Parts of the names of functions whose arguments are ids of rows, one or a list.
+    CALLS("calls") {
+        shape: AnyOf(&[Text, List(&Text)]),
+        default: Described("none"),
+        example: "finish_job",
+    }
+    /// How the harness puts a message there: `$1` is the body as text, the id is returned. Needed
+    /// for `submit: { queue: … }`.
+    PUT("put") {
+        shape: Text,
+        default: Described("none"),
+        example: "insert into jobs (body) values ($1::jsonb) returning id",
+    }
+    /// How a row of the dead is made due at once: `$1` is its id as text.
+    EXPIRE("expire") {
+        shape: Text,
+        default: Described("the system's own timers run"),
+        example: "update jobs set status = 'new' where id = $1::bigint",
+    }
+    /// The queue of the manifest that takes what was given up.
+    DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
+    /// Whether some process takes messages from it. While it holds any and no `consumes` names it,
+    /// it is not quiet, and in the end an `error`; dead letters aside.
+    CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
+}
+
+fn read_queue<'n>(
+    cx: &mut Context<'n>,
+    name: &str,
+    node: &'n Node,
+    names: &[&str],
+) -> Option<TableQueue> {
+    let table = Table::read(cx, node, TableQueueKeys::ALL, format!("queue `{name}`"))?;
+    let profile = match table.text(cx, TableQueueKeys::USES)? {
+        None => Profile::default(),
+        Some((uses, span)) => match profile(cx, uses) {
+            Ok(profile) => profile,
+            Err(why) => {
+                let uses = uses.to_owned();
+                cx.report(span, Defect::QueueProfile { uses, why });
+                return None;
+            }
+        },
+    };
+    let own = |cx: &mut Context<'n>, key: &'static str| -> Option<Option<String>> {
+        Some(table.text(cx, key)?.map(|(text, _)| text.to_owned()))
+    };
+    let needed = |cx: &mut Context<'n>, key: &'static str, of_profile: Option<String>| match (
+        own(cx, key)?,
+        of_profile,
+    ) {
+        (Some(own), _) => Some(own),
+        (None, Some(of_profile)) => Some(of_profile),
+        (None, None) => table.need_text(cx, key).map(|(text, _)| text.to_owned()),
+    };
+    let calls = match table.get(TableQueueKeys::CALLS) {
+        Some(node) => Some(read_words(cx, node, &table.what(TableQueueKeys::CALLS))?),
+        None => profile.calls.map(|words| match words {
+            Words::One(word) => vec![word],
+            Words::Several(words) => words,
+        }),
+    };
+    let dead_letter = match table.text(cx, TableQueueKeys::DEAD_LETTER)? {
+        None => None,
+        Some(target) => Some(check_dead_letter(cx, name, target, names)?),
+    };
+    let put = own(cx, TableQueueKeys::PUT)?.or(profile.put);
+    if put.is_none() {
+        cx.without_put.insert(name.to_owned());
+    }
+    Some(TableQueue {
+        table: needed(cx, TableQueueKeys::TABLE, profile.table)?,
+        waiting: needed(cx, TableQueueKeys::WAITING, profile.waiting)?,
+        id: own(cx, TableQueueKeys::ID)?
+            .or(profile.id)
+            .unwrap_or("id".to_owned()),
+        only: own(cx, TableQueueKeys::WHERE)?.or(profile.only),
+        in_hand: own(cx, TableQueueKeys::IN_HAND)?.or(profile.in_hand),
+        due: own(cx, TableQueueKeys::DUE)?.or(profile.due),
+        claim: own(cx, TableQueueKeys::CLAIM)?.or(profile.claim),
+        calls: calls.unwrap_or_default(),
+        put,
+        expire: own(cx, TableQueueKeys::EXPIRE)?.or(profile.expire),
+        dead_letter,
+        unconsumed: !table.flag(cx, TableQueueKeys::CONSUMED)?,
+    })
+}
+
+/// One text, or a list of them.
+fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Vec<String>> {
+    let nodes = match &node.value {
+        Value::List(items) => items.as_slice(),
+        _ => std::slice::from_ref(node),
+    };
+    let words: Vec<_> = nodes
+        .iter()
+        .map(|node| text(cx, node, what).map(str::to_owned))
+        .collect();
+    words.into_iter().collect()
+}
+
+/// A profile by its name: one that is built in, or `FILE#NAME`, relative to the manifest.
+fn profile(cx: &Context<'_>, uses: &str) -> Result<Profile, String> {
+    if let Some((file, name)) = uses.split_once('#') {
+        let path = cx.root.join(file);
+        let text = fs::read_to_string(&path)
+            .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+        let profiles: Profiles = serde_yaml::from_str(&text)
+            .map_err(|error| format!("{} describes no queues: {error}", path.display()))?;
+        return named(&profiles, name);
+    }
+    named(&built_in(), uses)
+}
+
+fn named(profiles: &Profiles, name: &str) -> Result<Profile, String> {
+    profiles.get(name).cloned().ok_or_else(|| {
+        let known: Vec<&str> = profiles.keys().map(String::as_str).collect();
+        format!("there is no such profile; there are {}", known.join(", "))
+    })
+}
+
+fn built_in() -> Profiles {
+    let read = |text: &&str| -> Profiles {
+        serde_yaml::from_str(text).expect("the profiles that are built in are tested")
+    };
+    BUILT_IN.iter().flat_map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_profile_that_is_built_in_describes_a_queue() {
+        let profiles = built_in();
+        assert!(profiles.contains_key("procrastinate"));
+        for (name, profile) in profiles {
+            assert!(profile.waiting.is_some(), "{name}");
+            assert!(profile.table.is_some() || name == "pgmq", "{name}");
+        }
+    }
+}

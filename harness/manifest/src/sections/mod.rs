@@ -1,0 +1,23 @@
+//! One module for each section of the manifest, with its types, its key declarations and its reader.
+
+pub(crate) mod attempts;
+pub(crate) mod background;
+pub(crate) mod command;
+pub(crate) mod consumption;
+pub(crate) mod container;
+pub(crate) mod defects;
+pub(crate) mod dependencies;
+pub(crate) mod explore;
+pub(crate) mod findings;
+pub(crate) mod limits;
+pub(crate) mod messages;
+pub(crate) mod operator;
+pub(crate) mod pattern;
+pub(crate) mod place;
+pub(crate) mod processes;
+pub(crate) mod profiles;
+pub(crate) mod secrets;
+pub(crate) mod settings;
+pub(crate) mod stages;
+pub(crate) mod subscribers;
+pub(crate) mod totals;

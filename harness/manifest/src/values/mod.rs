@@ -1,0 +1,10 @@
+//! Value types and their parsers. They do not depend on YAML or on any section.
+
+pub(crate) mod command_line;
+pub(crate) mod json_path;
+pub(crate) mod key_pattern;
+pub(crate) mod noun;
+pub(crate) mod pipeline;
+pub(crate) mod place;
+pub(crate) mod route;
+pub(crate) mod template;
