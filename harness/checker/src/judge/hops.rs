@@ -8,11 +8,12 @@ use rustc_hash::FxHashMap;
 use super::account::{Account, Deletion};
 use super::{Evidence, Ledger, Share};
 use crate::history::{Event, Text};
+use crate::model::{Deliveries, DeliveryRecord};
 
 /// Where copies were sent and received, by whom.
 pub(super) struct Hops<'e> {
     sends: FxHashMap<&'e MessageName, Vec<Send<'e>>>,
-    received: FxHashMap<&'e str, Vec<Receive<'e>>>,
+    deliveries: &'e Deliveries,
 }
 
 pub(super) struct Send<'e> {
@@ -22,12 +23,6 @@ pub(super) struct Send<'e> {
     pub(super) queue: &'e str,
     /// Who sent it; none: the harness itself, or somebody who was not seen.
     pub(super) by: Option<&'e Author>,
-}
-
-pub(super) struct Receive<'e> {
-    pub(super) at: u64,
-    queue: &'e str,
-    pub(super) by: &'e Author,
 }
 
 impl<'e> Hops<'e> {
@@ -41,7 +36,7 @@ impl<'e> Hops<'e> {
         let mut callers: FxHashMap<CallId, &Author> = FxHashMap::default();
         let mut hops = Self {
             sends: FxHashMap::default(),
-            received: FxHashMap::default(),
+            deliveries: ledger.deliveries(),
         };
         for entry in evidence.entries {
             match &entry.event {
@@ -64,19 +59,6 @@ impl<'e> Hops<'e> {
                         });
                     }
                 }
-                Event::Delivered {
-                    author,
-                    queue,
-                    message_id,
-                    ..
-                } => {
-                    let received = hops.received.entry(message_id).or_default();
-                    received.push(Receive {
-                        at: entry.seq,
-                        queue,
-                        by: author,
-                    });
-                }
                 _ => {}
             }
         }
@@ -92,8 +74,8 @@ impl<'e> Hops<'e> {
         sends.iter().any(|send| send.queue != sends[0].queue)
     }
 
-    pub(super) fn receives(&self, copy: &str) -> &[Receive<'e>] {
-        self.received.get(copy).map_or(&[], Vec::as_slice)
+    pub(super) fn receives(&self, copy: &str) -> impl Iterator<Item = &'e DeliveryRecord> + use<'e> {
+        self.deliveries.of_copy(copy)
     }
 
     /// Whether a queue had taken a copy of this account that carries the job on when this
@@ -134,13 +116,13 @@ impl<'e> Hops<'e> {
             return false;
         };
         let is_held = |copy: &Text| {
-            let mut receives = self.receives(copy).iter();
+            let mut receives = self.receives(copy);
             Some(copy) != deletion.copy.as_ref()
                 && whole
                     .deleted
                     .get(copy)
                     .is_none_or(|at| *at > deletion.began)
-                && receives.any(|it| it.at < first.at && role(Some(it.by)) == Some(&by.role))
+                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&by.role))
         };
         first.at > deletion.began
             && first.call != deletion.call
@@ -158,13 +140,13 @@ impl<'e> Hops<'e> {
         deletion: &Deletion,
     ) -> impl Iterator<Item = &Send<'e>> {
         let copy = deletion.copy.as_deref().unwrap_or_default();
-        let received = self.receives(copy);
+        let received: Vec<_> = self.receives(copy).collect();
         let first = received.first().map_or(u64::MAX, |receive| receive.at);
         self.sends(message).iter().filter(move |send| {
-            let other_queue = received.iter().all(|receive| receive.queue != send.queue);
+            let other_queue = received.iter().all(|receive| receive.queue != *send.queue);
             let by_receiver = || {
                 let sender = role(send.by);
-                sender.is_none() || received.iter().any(|one| role(Some(one.by)) == sender)
+                sender.is_none() || received.iter().any(|one| role(Some(&one.receiver)) == sender)
             };
             send.copy != copy
                 && send.at > first

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, MessageName, StageName};
 use rehearsal_manifest::Manifest;
-use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use self::queues::QueueCalls;
 use self::subscribers::Subscribers;
@@ -18,6 +18,7 @@ use super::account::{Happened, Write};
 use super::names::{ById, IdMeanings};
 use super::{Account, Deletion, Evidence, Share, work};
 use crate::history::{Entry, Event, Text};
+use crate::model::Deliveries;
 
 /// The accounts of all declared messages.
 #[derive(Clone, Debug, Default)]
@@ -37,9 +38,7 @@ pub struct Ledger {
     awaited: FxHashMap<Text, Vec<Text>>,
     /// Writes and repetitions by the job that no client knows yet.
     unclaimed: FxHashMap<Text, Vec<(u64, Write)>>,
-    /// Receipts that are no longer in force: outdated, expired or given back.
-    over: FxHashSet<Text>,
-    redelivered: bool,
+    deliveries: Deliveries,
     calls: QueueCalls,
     subscribers: Subscribers,
 }
@@ -49,8 +48,6 @@ pub struct Ledger {
 struct Copy {
     /// Whether it was deleted.
     deleted: bool,
-    /// Where its latest delivery stands, and by which receipt.
-    latest: Option<(u64, Text)>,
     /// Whether it may be another way: its deletion was asked for by a receipt that was no
     /// longer in force. A queue answers that with success, whatever it does.
     undecided: bool,
@@ -105,7 +102,7 @@ impl Ledger {
                 self.subscribers.feed(&self.calls, evidence, entry);
             }
         }
-        self.subscribers.divide_changed(evidence, &self.accounts);
+        self.subscribers.divide_changed(evidence, &self.accounts, &self.deliveries);
         if self.accounts.len() > known {
             // An account is large: so each is moved once.
             self.accounts
@@ -116,6 +113,7 @@ impl Ledger {
 
     fn feed(&mut self, manifest: &Manifest, entry: &Entry) {
         work::note();
+        self.deliveries.apply(entry);
         let seq = entry.seq;
         match &entry.event {
             Event::Declared { message, .. } => {
@@ -201,13 +199,12 @@ impl Ledger {
             Event::Delivered {
                 message_id,
                 message,
-                receipt,
                 ..
             } => {
                 if let Some(named) = message {
                     self.name(message_id, named);
                 }
-                self.received(message_id, seq, receipt);
+                self.received(message_id);
                 self.happened(message_id, Happened::Delivered(seq));
             }
             Event::Alias { id, message } => self.name(id, message),
@@ -229,14 +226,6 @@ impl Ledger {
                 if *kept == Some(false) || !self.is_outdated(&deletion, receipt) {
                     self.deleted(message.as_ref(), deletion);
                 }
-            }
-            Event::Expired { receipt, .. }
-            | Event::VisibilityChanged {
-                receipt,
-                seconds: 0,
-                ..
-            } => {
-                self.over.insert(receipt.clone());
             }
             _ => {}
         }
@@ -281,13 +270,13 @@ impl Ledger {
         let carried = copy.carries.get_or_insert_default();
         // A receiver may have had it before its sender had the answer.
         if let Some(first) = self.names.of_copy(id)
-            && let Some((at, _)) = copy.latest
+            && let Some(latest) = self.deliveries.of_copy(id).next_back()
             && carried.insert(first.clone())
         {
             let account = self.accounts.get(first).into_iter();
             let deletions = account.flat_map(|account| &account.deletions);
             let of_copy = deletions.filter(|one| one.copy.as_ref() == Some(id));
-            copy.unnamed.push(Happened::Delivered(at));
+            copy.unnamed.push(Happened::Delivered(latest.at));
             copy.unnamed.extend(of_copy.cloned().map(Happened::Deleted));
         }
         self.name_one(id, message, &[]);
@@ -298,29 +287,25 @@ impl Ledger {
 
     /// A copy that is handed over again is in its queue again, whatever was answered to a
     /// deletion before.
-    fn received(&mut self, id: &Text, seq: u64, receipt: &Text) {
+    fn received(&mut self, id: &Text) {
         let copy = self.copies.entry(id.clone()).or_default();
         copy.deleted = false;
         copy.undecided = false;
-        if let Some((_, earlier)) = copy.latest.replace((seq, receipt.clone())) {
-            self.over.insert(earlier);
-            self.redelivered = true;
-        }
     }
 
     /// Whether a deletion came by a receipt that a later delivery had outdated when it
     /// began: nothing was deleted.
     fn is_outdated(&mut self, deletion: &Deletion, receipt: &str) -> bool {
-        if !self.over.contains(receipt) {
+        let Some(id) = &deletion.copy else {
             return false;
-        }
-        let copy = deletion.copy.as_ref();
-        let Some(copy) = copy.and_then(|copy| self.copies.get_mut(copy)) else {
+        };
+        let copy = self.copies.get_mut(id);
+        let Some(copy) = copy.filter(|_| self.deliveries.is_stale(receipt)) else {
             return false;
         };
         copy.undecided = true;
-        let latest = copy.latest.as_ref();
-        latest.is_some_and(|(at, latest)| latest != receipt && *at < deletion.began)
+        let latest = self.deliveries.of_copy(id).next_back();
+        latest.is_some_and(|it| it.receipt != *receipt && it.at < deletion.began)
     }
 
     fn deleted(&mut self, message: Option<&MessageName>, deletion: Deletion) {
@@ -423,13 +408,13 @@ impl Ledger {
         )
     }
 
-    /// Whether any copy was handed over more than once.
-    pub(in crate::judge) fn has_redelivered(&self) -> bool {
-        self.redelivered
+    /// The delivery table of the entries that were read.
+    pub(crate) fn deliveries(&self) -> &Deliveries {
+        &self.deliveries
     }
 
     /// The messages of each delivery, by its entry.
-    pub(in crate::judge) fn deliveries(&self) -> FxHashMap<u64, Vec<&MessageName>> {
+    pub(in crate::judge) fn messages_by_delivery(&self) -> FxHashMap<u64, Vec<&MessageName>> {
         let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
         for (message, account) in &self.accounts {
             for at in &account.delivered {

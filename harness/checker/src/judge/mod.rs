@@ -44,16 +44,6 @@ pub const COPIES: &str = "copies in queues";
 /// The total under which attempts are counted that are open and have no living owner.
 pub const OWNERLESS: &str = "attempts without an owner";
 
-/// What a broken rule rests on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ground {
-    /// On something that was seen: no doubt about anything else undoes it.
-    Seen,
-    /// On something that was not seen: whoever doubts the harness's own sight may have
-    /// overlooked it.
-    Missed,
-}
-
 /// A history with the manifest that gives its stages their meaning.
 #[derive(Clone, Copy)]
 pub struct Evidence<'a> {

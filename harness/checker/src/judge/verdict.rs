@@ -9,7 +9,7 @@ use rehearsal_manifest::Level;
 use rustc_hash::FxHashSet;
 
 use super::invariant::{claims, deaths};
-use super::{Evidence, Finding, FindingKind, Ground, Ledger, Violation, invariant, sight};
+use super::{Evidence, Finding, FindingKind, Ledger, Violation, invariant, sight};
 use crate::history::{DeathCause, Entry, Event};
 
 /// What a rehearsal proves.
@@ -32,13 +32,10 @@ impl Verdict {
         let Judgement {
             violations,
             errors,
-            doubts,
-            unproven,
-            ..
+unproven,
+..
         } = judgement;
-        let stands =
-            |violation: &Violation| doubts.is_empty() || violation.rule.ground() == Ground::Seen;
-        if violations.iter().any(stands) {
+        if violations.iter().any(|it| !judgement.is_in_doubt(it)) {
             Self::Failed
         } else if !errors.is_empty() {
             Self::Error
@@ -94,6 +91,14 @@ pub struct Judgement {
     pub faults: BTreeMap<FaultId, Fault>,
 }
 
+impl Judgement {
+    /// Whether a violation may be caused by a gap in the harness's observations. Such a violation
+    /// does not make the verdict `Failed`.
+    pub fn is_in_doubt(&self, violation: &Violation) -> bool {
+        !self.doubts.is_empty() && violation.rule.rests_on_absence()
+    }
+}
+
 /// Judges a whole history. A broken promise outweighs what the harness could not do, and
 /// that outweighs what was not proven. A doubt about the harness's own sight outweighs a
 /// promise that seems broken because something was not seen.
@@ -108,7 +113,7 @@ pub fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
     let read_rest = || {
         let faults = faults(evidence);
         (
-            deaths::unexpected(evidence),
+            deaths::unexpected(evidence, ledger),
             unproven(evidence, &faults),
             faults,
         )

@@ -1,5 +1,8 @@
-//! The delivery table: which process holds which queue message. The engine keeps one up to date
-//! during a run. Rules and the timeline replay the history into their own.
+//! The delivery table: which process holds which queue message, and when and why each delivery
+//! ended. The engine keeps one up to date during a run. Rules and the timeline read the ledger's.
+//!
+//! Every delivery has a permanent [`DeliveryRecord`], and every receipt has a list of [`End`]s.
+//! Readers differ in which ends count for them, so each such rule is a named query here.
 //!
 //! A delivery is **unsettled** until it is deleted, released (visibility 0), orphaned or followed
 //! by another delivery of the same queue message, or until its owner is drained or suspended
@@ -8,14 +11,15 @@
 //! An unsettled delivery is **in flight** until its owner exits or the harness expires it. A
 //! changed or revoked visibility timeout does not end this, because the owner may still be working.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
-use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, Incarnation, MessageName};
+use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, Incarnation, MessageName};
 use rehearsal_core::index::Index;
+use rustc_hash::FxHashMap;
 
-use crate::history::{Entry, Event, Text};
+use crate::history::{DeathCause, Entry, Event, Text};
 
-/// One receive of one copy.
+/// An unsettled delivery to a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     pub dependency: DependencyName,
@@ -78,25 +82,67 @@ pub enum DeliveryState {
     Touched,
 }
 
-/// All deliveries of a rehearsal. Only those that are not over are ever searched, each by
-/// its owner or its copy: a call costs the same however many came before it.
+/// One delivery to any receiver. The table keeps it after the delivery has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DeliveryRecord {
+    /// The sequence number of its entry.
+    pub at: u64,
+    pub call: CallId,
+    pub receiver: Author,
+    pub queue: Text,
+    pub message_id: Text,
+    pub receipt: Text,
+    pub message: Option<MessageName>,
+}
+
+/// An entry that ended a delivery. A receipt can have several, such as an expiry and a late delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct End {
+    at: u64,
+    cause: EndCause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum EndCause {
+    /// The queue confirmed a delete. It may have kept the message anyway.
+    Deleted { call: CallId, by: Author },
+    /// The visibility timeout was set to 0.
+    Released { call: CallId },
+    /// The harness made the message visible again.
+    Expired,
+    /// The queue delivered the same message again.
+    Redelivered,
+    /// The owner never got the message or can no longer work on it.
+    Orphaned,
+}
+
+/// The history of one receipt. A receipt has ends but no record if its delivery was not observed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct ReceiptLog {
+    /// Positions in `Deliveries::records`. There are several only if a queue reuses the receipt.
+    records: Vec<usize>,
+    ends: Vec<End>,
+}
+
+/// All deliveries of a rehearsal. The engine's queries use indexes, so their cost does not grow
+/// with the length of the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deliveries {
-    /// By receipt.
-    open: BTreeMap<String, Delivery>,
-    of_owner: Index<Incarnation, String>,
+    /// In the order of the history.
+    records: Vec<DeliveryRecord>,
+    /// Positions in `records`, by the queue's message ID.
+    records_by_copy: FxHashMap<Text, Vec<usize>>,
+    receipts: FxHashMap<Text, ReceiptLog>,
+    /// The unsettled deliveries, by receipt.
+    open: BTreeMap<Text, Delivery>,
+    of_owner: Index<Incarnation, Text>,
     /// Those of them that are not [`DeliveryState::Touched`].
-    held_by: Index<Incarnation, String>,
+    held_by: Index<Incarnation, Text>,
     /// Those of them that the harness made visible again.
-    expired: Index<Incarnation, String>,
-    of_message: Index<MessageName, String>,
-    of_copy: HashMap<String, String>,
-    /// By receipt, for good: a receiver may still speak of a delivery that is over.
-    known: HashMap<Text, DeliveredCopy>,
-    /// Receipts by the entry of their delivery, while nobody knows whose it is.
-    unnamed: HashMap<u64, String>,
-    /// Those that were reaped: what they had is settled when they are drained.
-    exited: BTreeSet<Incarnation>,
+    expired: Index<Incarnation, Text>,
+    of_message: Index<MessageName, Text>,
+    /// When and why each process exited. Its deliveries are settled when it is drained.
+    exits: BTreeMap<Incarnation, (u64, DeathCause)>,
     /// Those that are stopped and never go on.
     left_standing: BTreeSet<Incarnation>,
 }
@@ -110,92 +156,137 @@ pub struct DeliveredCopy {
 
 impl Deliveries {
     /// Updates the table with the next entry of a history.
-    pub fn apply(&mut self, entry: &Entry) {
+    pub(crate) fn apply(&mut self, entry: &Entry) {
+        let at = entry.seq;
         match &entry.event {
-            Event::Delivered { .. } => self.apply_delivered(entry),
+            Event::Delivered { .. } => self.deliver(entry),
             Event::Named { entry, message } => self.name(*entry, message),
-            Event::Deleted { receipt, .. }
-            | Event::VisibilityChanged {
+            Event::Deleted {
+                call,
+                author,
+                receipt,
+                ..
+            } => {
+                let (call, by) = (*call, author.clone());
+                self.end(receipt, at, EndCause::Deleted { call, by });
+            }
+            Event::VisibilityChanged {
+                call,
                 receipt,
                 seconds: 0,
                 ..
-            } => self.end(receipt),
+            } => self.end(receipt, at, EndCause::Released { call: *call }),
             Event::VisibilityChanged { receipt, .. } => self.touch(receipt),
-            Event::Expired { receipt, .. } => {
-                if let Some(delivery) = self.open.get(receipt.as_str()) {
-                    self.expired
-                        .insert(delivery.owner.clone(), delivery.receipt.clone());
+            Event::Expired { receipt, .. } => self.end(receipt, at, EndCause::Expired),
+            Event::Orphaned { receipts } => {
+                for receipt in receipts {
+                    self.end(&receipt.as_str().into(), at, EndCause::Orphaned);
                 }
             }
-            Event::Orphaned { receipts } => receipts.iter().for_each(|it| self.end(it)),
             Event::Revoked { receipts } => receipts.iter().for_each(|it| self.touch(it)),
             Event::LeftStanding { incarnation } => {
                 self.left_standing.insert(incarnation.clone());
-                self.end_all_of(incarnation);
+                for receipt in self.of_owner.get(incarnation).clone() {
+                    self.end(&receipt, at, EndCause::Orphaned);
+                }
             }
-            Event::Exited { incarnation, .. } => {
+            Event::Exited {
+                incarnation, cause, ..
+            } => {
                 self.left_standing.remove(incarnation);
-                self.exited.insert(incarnation.clone());
+                self.exits.insert(incarnation.clone(), (at, *cause));
             }
-            Event::Drained { incarnation } => self.end_all_of(incarnation),
+            Event::Drained { incarnation } => {
+                for receipt in self.of_owner.get(incarnation).clone() {
+                    self.settle(&receipt);
+                }
+            }
             _ => {}
         }
     }
 
-    fn apply_delivered(&mut self, entry: &Entry) {
-        let Some((delivery, deliverable)) = Delivery::of(&entry.event) else {
-            return;
-        };
-        if let Event::Delivered {
-            receipt,
+    fn deliver(&mut self, entry: &Entry) {
+        let Event::Delivered {
+            call,
+            author,
+            queue,
             message_id,
+            receipt,
             message,
             ..
         } = &entry.event
-        {
-            let copy = DeliveredCopy {
-                message_id: message_id.clone(),
-                message: message.clone(),
-            };
-            self.known.insert(receipt.clone(), copy);
+        else {
+            return;
+        };
+        let latest = self.of_copy(message_id).next_back();
+        if let Some(earlier) = latest.map(|it| it.receipt.clone()) {
+            self.end(&earlier, entry.seq, EndCause::Redelivered);
         }
-        let receipt = delivery.receipt.clone();
-        if delivery.message.is_none() {
-            self.unnamed.insert(entry.seq, receipt.clone());
+        if let Some((delivery, deliverable)) = Delivery::of(&entry.event) {
+            let is_lost = self.is_lost(&delivery.owner, deliverable);
+            self.open(receipt, delivery);
+            if is_lost {
+                self.end(receipt, entry.seq, EndCause::Orphaned);
+            }
         }
-        let is_lost = self.is_lost(&delivery.owner, deliverable);
-        self.deliver(delivery);
-        if is_lost {
-            self.end(&receipt);
+        let position = self.records.len();
+        self.records.push(DeliveryRecord {
+            at: entry.seq,
+            call: *call,
+            receiver: author.clone(),
+            queue: queue.clone(),
+            message_id: message_id.clone(),
+            receipt: receipt.clone(),
+            message: message.clone(),
+        });
+        let of_copy = self.records_by_copy.entry(message_id.clone()).or_default();
+        of_copy.push(position);
+        let log = self.receipts.entry(receipt.clone()).or_default();
+        log.records.push(position);
+    }
+
+    fn end(&mut self, receipt: &Text, at: u64, cause: EndCause) {
+        match cause {
+            EndCause::Deleted { .. } | EndCause::Released { .. } | EndCause::Orphaned => {
+                self.settle(receipt);
+            }
+            EndCause::Expired => {
+                if let Some(delivery) = self.open.get(receipt.as_str()) {
+                    self.expired
+                        .insert(delivery.owner.clone(), receipt.clone());
+                }
+            }
+            // `open` settles it, because only a delivery to a process replaces it.
+            EndCause::Redelivered => {}
         }
+        let ends = &mut self.receipts.entry(receipt.clone()).or_default().ends;
+        ends.reserve_exact(1);
+        ends.push(End { at, cause });
     }
 
     /// Whether what is handed over now is nobody's at once: its caller lives and went away, or
     /// never goes on. What a dead one had is settled with its death.
     pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
-        (!deliverable || self.is_left_standing(owner)) && !self.exited.contains(owner)
+        (!deliverable || self.is_left_standing(owner)) && !self.exits.contains_key(owner)
     }
 
     pub(super) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
         self.left_standing.contains(incarnation)
     }
 
-    /// A copy was handed over; an earlier delivery of the same copy is over.
-    fn deliver(&mut self, delivery: Delivery) {
-        if let Some(earlier) = self.of_copy.get(&delivery.message_id).cloned() {
-            self.end(&earlier);
+    /// Adds an unsettled delivery and settles the previous one of the same queue message.
+    fn open(&mut self, receipt: &Text, delivery: Delivery) {
+        if let Some(earlier) = self.latest_to_process(&delivery.message_id) {
+            self.settle(&earlier.receipt.clone());
         }
-        let receipt = delivery.receipt.clone();
-        self.end(&receipt);
-        self.of_copy
-            .insert(delivery.message_id.clone(), receipt.clone());
+        self.settle(receipt);
         self.of_owner
             .insert(delivery.owner.clone(), receipt.clone());
         self.held_by.insert(delivery.owner.clone(), receipt.clone());
         if let Some(message) = &delivery.message {
             self.of_message.insert(message.clone(), receipt.clone());
         }
-        self.open.insert(receipt, delivery);
+        self.open.insert(receipt.clone(), delivery);
     }
 
     /// A delivery that is not over.
@@ -205,18 +296,18 @@ impl Deliveries {
 
     /// The delivery of this queue message that is in flight, if any.
     pub fn in_flight(&self, message_id: &str) -> Option<&Delivery> {
-        let delivery = &self.open[self.of_copy.get(message_id)?];
-        let is_over = self.exited.contains(&delivery.owner)
+        let delivery = self.get(&self.latest_to_process(message_id)?.receipt)?;
+        let is_over = self.exits.contains_key(&delivery.owner)
             || self
                 .expired
                 .get(&delivery.owner)
-                .contains(&delivery.receipt);
+                .contains(delivery.receipt.as_str());
         (!is_over).then_some(delivery)
     }
 
     /// The number of deliveries that are in flight in this process.
     pub fn in_flight_count(&self, owner: &Incarnation) -> usize {
-        if self.exited.contains(owner) {
+        if self.exits.contains_key(owner) {
             return 0;
         }
         self.of_owner.get(owner).len() - self.expired.get(owner).len()
@@ -224,25 +315,28 @@ impl Deliveries {
 
     /// What is known of a delivery, also if it is over.
     pub fn known(&self, receipt: &str) -> Option<DeliveredCopy> {
-        self.known.get(receipt).cloned()
+        let mut records = self.of_receipt(receipt);
+        let record = records.rfind(|it| it.receiver.incarnation().is_some())?;
+        Some(DeliveredCopy {
+            message_id: record.message_id.clone(),
+            message: record.message.clone(),
+        })
     }
 
     /// It became known whose delivery an entry told of.
     fn name(&mut self, entry: u64, message: &MessageName) {
-        let Some(receipt) = self.unnamed.remove(&entry) else {
+        let record = self.position(entry).map(|at| &mut self.records[at]);
+        let Some(record) = record.filter(|it| it.message.is_none()) else {
             return;
         };
-        if let Some(known) = self.known.get_mut(receipt.as_str()) {
-            known.message.get_or_insert_with(|| message.clone());
-        }
-        if let Some(open) = self.open.get_mut(&receipt) {
+        record.message = Some(message.clone());
+        if let Some(open) = self.open.get_mut(record.receipt.as_str()) {
             let whose = open.message.get_or_insert_with(|| message.clone());
-            self.of_message.insert(whose.clone(), receipt);
+            self.of_message.insert(whose.clone(), record.receipt.clone());
         }
     }
 
-    /// Deleted, or given back at once.
-    fn end(&mut self, receipt: &str) {
+    fn settle(&mut self, receipt: &str) {
         let Some(delivery) = self.open.remove(receipt) else {
             return;
         };
@@ -251,13 +345,6 @@ impl Deliveries {
         self.held_by.remove(&delivery.owner, receipt);
         if let Some(message) = &delivery.message {
             self.of_message.remove(message, receipt);
-        }
-        self.of_copy.remove(&delivery.message_id);
-    }
-
-    fn end_all_of(&mut self, owner: &Incarnation) {
-        for receipt in self.of_owner.get(owner).clone() {
-            self.end(&receipt);
         }
     }
 
@@ -313,178 +400,265 @@ impl Deliveries {
         let held = |delivery: &&Delivery| delivery.state == DeliveryState::Held;
         self.open.values().filter(held)
     }
+
+    /// All deliveries, in the order of the history.
+    pub(crate) fn records(&self) -> &[DeliveryRecord] {
+        &self.records
+    }
+
+    /// The delivery in the entry with this sequence number.
+    pub(crate) fn at(&self, seq: u64) -> Option<&DeliveryRecord> {
+        Some(&self.records[self.position(seq)?])
+    }
+
+    fn position(&self, seq: u64) -> Option<usize> {
+        self.records.binary_search_by_key(&seq, |it| it.at).ok()
+    }
+
+    /// The deliveries of a queue message, oldest first.
+    pub(crate) fn of_copy<'t>(
+        &'t self,
+        message_id: &str,
+    ) -> impl DoubleEndedIterator<Item = &'t DeliveryRecord> + use<'t> {
+        let positions = self.records_by_copy.get(message_id).into_iter().flatten();
+        positions.map(|position| &self.records[*position])
+    }
+
+    /// The deliveries with this receipt, oldest first.
+    pub(crate) fn of_receipt<'t>(
+        &'t self,
+        receipt: &str,
+    ) -> impl DoubleEndedIterator<Item = &'t DeliveryRecord> + use<'t> {
+        let log = self.receipts.get(receipt).into_iter();
+        log.flat_map(|log| &log.records)
+            .map(|position| &self.records[*position])
+    }
+
+    /// The last delivery of a queue message before the entry `seq`.
+    pub(crate) fn latest_before(&self, message_id: &str, seq: u64) -> Option<&DeliveryRecord> {
+        self.of_copy(message_id).rfind(|it| it.at < seq)
+    }
+
+    fn latest_to_process(&self, message_id: &str) -> Option<&DeliveryRecord> {
+        self.of_copy(message_id)
+            .rfind(|it| it.receiver.incarnation().is_some())
+    }
+
+    /// Whether any queue message was delivered more than once.
+    pub(crate) fn has_redelivery(&self) -> bool {
+        self.records.len() > self.records_by_copy.len()
+    }
+
+    fn ends<'t>(&'t self, receipt: &str) -> impl Iterator<Item = &'t End> + use<'t> {
+        let log = self.receipts.get(receipt).into_iter();
+        log.flat_map(|log| &log.ends)
+    }
+
+    /// Whether the queue may ignore a delete with this receipt, because the message became visible
+    /// or was delivered again. The queue does not know about orphans or exits.
+    pub(crate) fn is_stale(&self, receipt: &str) -> bool {
+        self.ends(receipt).any(|end| {
+            matches!(
+                end.cause,
+                EndCause::Released { .. } | EndCause::Expired | EndCause::Redelivered
+            )
+        })
+    }
+
+    /// The deletes and releases with this receipt: the sequence number and the call of each.
+    pub(crate) fn settling_calls(&self, receipt: &str) -> impl Iterator<Item = (u64, CallId)> {
+        self.ends(receipt).filter_map(|end| match end.cause {
+            EndCause::Deleted { call, .. } | EndCause::Released { call } => Some((end.at, call)),
+            _ => None,
+        })
+    }
+
+    /// The deliveries that a process received and did not delete itself before the entry `seq`.
+    /// Other ends do not count, because the message may still affect the process.
+    pub(crate) fn undeleted_by(
+        &self,
+        owner: &Incarnation,
+        seq: u64,
+    ) -> impl Iterator<Item = &DeliveryRecord> {
+        let before = self.records.iter().take_while(move |it| it.at < seq);
+        before.filter(move |record| {
+            let is_own_delete = |end: &End| {
+                (record.at..seq).contains(&end.at)
+                    && matches!(&end.cause, EndCause::Deleted { by, .. } if *by == record.receiver)
+            };
+            record.receiver.incarnation() == Some(owner)
+                && !self.ends(&record.receipt).any(is_own_delete)
+        })
+    }
+
+    /// The entry at which the receiver stopped holding a delivery, as the timeline draws it. A
+    /// redelivery with a new receipt does not count, so two owners appear side by side. An orphan
+    /// is drawn until it expires.
+    pub(crate) fn held_until(&self, record: &DeliveryRecord) -> Option<u64> {
+        let ends = self
+            .ends(&record.receipt)
+            .filter(|end| !matches!(end.cause, EndCause::Redelivered | EndCause::Orphaned));
+        let reuses = self.of_receipt(&record.receipt).map(|it| it.at);
+        let owner = record.receiver.incarnation();
+        let exit = owner.and_then(|it| self.exits.get(it)).map(|(at, _)| *at);
+        let all = ends.map(|end| end.at).chain(reuses).chain(exit);
+        all.filter(|at| *at > record.at).min()
+    }
+
+    /// The process in which a queue message was in flight when the harness shut the system down.
+    pub(crate) fn holder_at_shutdown(&self, message_id: &str) -> Option<&Incarnation> {
+        let record = self.latest_to_process(message_id)?;
+        let owner = record.receiver.incarnation()?;
+        let exit = self.exits.get(owner);
+        let is_gone =
+            exit.is_some_and(|(at, cause)| *cause != DeathCause::Shutdown || *at < record.at);
+        let mut ends = self.ends(&record.receipt);
+        let has_ended = ends.any(|end| end.at >= record.at && end.cause != EndCause::Redelivered);
+        (!is_gone && !has_ended).then_some(owner)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::judge::story::{Story, packer};
 
-    fn delivery(receipt: &str, message_id: &str, start: u32) -> Delivery {
-        Delivery {
-            dependency: "queue".into(),
-            queue: "jobs".to_owned(),
-            message_id: message_id.to_owned(),
-            receipt: receipt.to_owned(),
-            message: None,
-            owner: Incarnation {
-                role: "worker".into(),
-                instance: 1,
-                start,
-            },
+    fn delivered(receipt: &str, message_id: &str, start: u32) -> Event {
+        Event::Delivered {
             call: CallId(1),
-            connection: ConnectionId(1),
-            state: DeliveryState::Held,
+            via: (ConnectionId(1), "queue".into()),
+            author: Author::Process(packer(start)),
+            queue: "jobs".into(),
+            message_id: message_id.into(),
+            receipt: receipt.into(),
+            message: None,
+            deliverable: true,
+            body: None,
         }
     }
 
-    #[test]
-    fn a_later_delivery_of_a_copy_ends_the_earlier_one() {
-        let mut deliveries = Deliveries::default();
-        let (first, second) = (delivery("r1", "m", 1), delivery("r2", "m", 2));
-        deliveries.deliver(first.clone());
-        assert_eq!(deliveries.held_by(&first.owner).count(), 1);
-        deliveries.deliver(second.clone());
-        assert!(deliveries.held_by(&first.owner).next().is_none());
-        assert_eq!(deliveries.held_by(&second.owner).count(), 1);
+    fn deleted(receipt: &str, start: u32) -> Event {
+        Event::Deleted {
+            call: CallId(2),
+            author: Author::Process(packer(start)),
+            receipt: receipt.into(),
+            message_id: None,
+            message: None,
+            kept: None,
+        }
     }
 
-    #[test]
-    fn events_end_flight_and_settle_deliveries() {
-        let one = delivery("r1", "m", 1);
-        let owner = || one.owner.clone();
-        let receipts = || vec!["r1".to_owned()];
-        let visibility = |seconds| Event::VisibilityChanged {
+    fn visibility(seconds: i64) -> Event {
+        Event::VisibilityChanged {
             call: CallId(2),
             receipt: "r1".into(),
             message: None,
             seconds,
-        };
+        }
+    }
+
+    fn exited(cause: DeathCause) -> Event {
+        Event::Exited {
+            incarnation: packer(1),
+            code: Some(1),
+            signal: None,
+            cause,
+            in_hand: Vec::new(),
+        }
+    }
+
+    fn table(events: impl IntoIterator<Item = Event>) -> Deliveries {
+        let mut table = Deliveries::default();
+        for entry in Story::of(events.into_iter().collect()).entries() {
+            table.apply(&entry);
+        }
+        table
+    }
+
+    /// Lists the queries by which the first process still has the receipt `r1` after this event.
+    fn remaining(event: Event) -> String {
+        let (table, owner) = (table([delivered("r1", "m", 1), event]), packer(1));
+        let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");
+        assert_eq!(table.in_flight_count(&owner), usize::from(in_flight));
+        let answers = [
+            ("in-flight", in_flight),
+            ("unsettled", table.get("r1").is_some()),
+            ("valid", !table.is_stale("r1")),
+            ("undeleted", table.undeleted_by(&owner, 3).next().is_some()),
+            ("drawn", table.held_until(&table.records[0]).is_none()),
+            ("holder", table.holder_at_shutdown("m") == Some(&owner)),
+        ];
+        let names = answers.into_iter().filter(|it| it.1).map(|it| it.0);
+        names.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn each_query_counts_its_own_ends() {
+        let receipts = || vec!["r1".to_owned()];
+        let revoked = Event::Revoked { receipts: receipts() };
+        let orphaned = Event::Orphaned { receipts: receipts() };
+        let suspended = Event::LeftStanding { incarnation: packer(1) };
+        let drained = Event::Drained { incarnation: packer(1) };
         let expired = Event::Expired {
             receipt: "r1".into(),
             message_id: "m".into(),
             message: None,
-            owner: owner(),
+            owner: packer(1),
             allowed: None,
         };
-        let exited = Event::Exited {
-            incarnation: owner(),
-            code: Some(1),
-            signal: None,
-            cause: crate::history::DeathCause::Ordered,
-            in_hand: Vec::new(),
-        };
-        for (event, in_flight, unsettled) in [
-            (visibility(30), true, true),
-            (
-                Event::Revoked {
-                    receipts: receipts(),
-                },
-                true,
-                true,
-            ),
-            (expired, false, true),
-            (exited, false, true),
-            (visibility(0), false, false),
-            (
-                Event::Orphaned {
-                    receipts: receipts(),
-                },
-                false,
-                false,
-            ),
-            (
-                Event::LeftStanding {
-                    incarnation: owner(),
-                },
-                false,
-                false,
-            ),
-            (
-                Event::Drained {
-                    incarnation: owner(),
-                },
-                false,
-                false,
-            ),
+        let all = "in-flight unsettled valid undeleted drawn holder";
+        for (event, expected) in [
+            (visibility(30), all),
+            (revoked, all),
+            (expired, "unsettled undeleted"),
+            (exited(DeathCause::Ordered), "unsettled valid undeleted"),
+            (exited(DeathCause::Shutdown), "unsettled valid undeleted holder"),
+            (drained, "valid undeleted drawn holder"),
+            (visibility(0), "undeleted"),
+            (orphaned, "valid undeleted drawn"),
+            (suspended, "valid undeleted drawn"),
+            (deleted("r1", 1), "valid"),
+            (deleted("r1", 2), "valid undeleted"),
+            (delivered("r2", "m", 2), "undeleted drawn"),
         ] {
-            let mut table = Deliveries::default();
-            table.deliver(one.clone());
-            let entry = Entry {
-                seq: 1,
-                at_us: 0,
-                event,
-            };
-            table.apply(&entry);
-            let seen = (
-                table.in_flight("m").is_some(),
-                table.in_flight_count(&one.owner),
-                table.get("r1").is_some(),
-            );
-            assert_eq!(
-                seen,
-                (in_flight, usize::from(in_flight), unsettled),
-                "{entry:?}"
-            );
-            table.deliver(delivery("r2", "m", 2));
-            assert_eq!(table.in_flight("m").unwrap().receipt, "r2");
-            assert_eq!(table.in_flight_count(&one.owner), 0);
+            assert_eq!(remaining(event.clone()), expected, "{event:?}");
+            let again = table([delivered("r1", "m", 1), event, delivered("r3", "m", 3)]);
+            assert_eq!(again.in_flight("m").unwrap().receipt, "r3");
+            assert_eq!(again.in_flight_count(&packer(1)), 0);
         }
     }
 
     #[test]
     fn a_touched_delivery_is_unsettled_and_not_surely_held() {
-        let mut deliveries = Deliveries::default();
-        let one = delivery("r1", "m", 1);
-        deliveries.deliver(one.clone());
-        deliveries.touch("r1");
-        assert!(deliveries.held_by(&one.owner).next().is_none());
-        assert_eq!(deliveries.unsettled_of(&one.owner).count(), 1);
-        deliveries.end("r1");
-        assert!(deliveries.unsettled_of(&one.owner).next().is_none());
+        let table = table([delivered("r1", "m", 1), visibility(30)]);
+        assert!(table.held_by(&packer(1)).next().is_none());
+        assert_eq!(table.unsettled_of(&packer(1)).count(), 1);
     }
 
     #[test]
-    fn what_is_over_is_known_and_searched_no_more() {
-        let mut deliveries = Deliveries::default();
-        let owner = delivery("", "", 1).owner;
-        for number in 0..1_000 {
-            let (receipt, copy) = (format!("r{number}"), format!("m{number}"));
-            let event = Event::Delivered {
-                call: CallId(1),
-                via: (ConnectionId(1), "queue".into()),
-                author: rehearsal_core::ids::Author::Process(owner.clone()),
-                queue: "jobs".into(),
-                message_id: copy.into(),
-                receipt: receipt.into(),
-                message: None,
-                deliverable: true,
-                body: None,
-            };
-            let (seq, at_us) = (number + 1, 0);
-            deliveries.apply(&Entry { seq, at_us, event });
-            if number > 0 {
-                deliveries.end(&format!("r{}", number - 1));
-            }
-            assert_eq!(deliveries.open.len(), 1);
-            assert_eq!(deliveries.unsettled_of(&owner).count(), 1);
-        }
-        assert_eq!(deliveries.of_copy.len(), 1);
-        assert!(deliveries.get("r1").is_none());
-        assert_eq!(deliveries.known("r1").unwrap().message_id.as_str(), "m1");
-        deliveries.touch("r1");
-        assert!(deliveries.get("r1").is_none());
-        deliveries.end("r999");
-        assert_eq!(deliveries.of_owner, Index::default());
+    fn a_settled_delivery_keeps_its_record_and_leaves_the_indexes() {
+        let table = table([delivered("r1", "m", 1), deleted("r1", 1), visibility(30)]);
+        assert_eq!(table.known("r1").unwrap().message_id.as_str(), "m");
+        assert!(table.open.is_empty());
+        assert_eq!(table.of_owner, Index::default());
+        assert_eq!(table.held_by, Index::default());
     }
 
     #[test]
     fn the_end_of_an_earlier_delivery_leaves_the_later_one_alone() {
-        let mut deliveries = Deliveries::default();
-        deliveries.deliver(delivery("r1", "m", 1));
-        deliveries.deliver(delivery("r2", "m", 1));
-        deliveries.end("r1");
-        assert_eq!(deliveries.held().count(), 1);
-        deliveries.deliver(delivery("r3", "m", 1));
-        assert!(deliveries.get("r2").is_none());
+        let twice = [delivered("r1", "m", 1), delivered("r2", "m", 1)];
+        let events = || twice.clone().into_iter().chain([deleted("r1", 1)]);
+        assert_eq!(table(events()).held().count(), 1);
+        let third = table(events().chain([delivered("r3", "m", 1)]));
+        assert!(third.get("r2").is_none());
+    }
+
+    #[test]
+    fn a_late_name_reaches_the_record_and_the_unsettled_delivery() {
+        let message = MessageName::new("M1");
+        let named = Event::Named { entry: 1, message: message.clone() };
+        let table = table([delivered("r1", "m", 1), named]);
+        assert_eq!(table.unsettled_for(&message).len(), 1);
+        assert_eq!(table.known("r1").unwrap().message, Some(message));
     }
 }

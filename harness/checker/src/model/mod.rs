@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use nix::sys::signal::Signal;
 
 pub use self::calls::OpenCalls;
+pub(crate) use self::deliveries::DeliveryRecord;
 pub use self::deliveries::{DeliveredCopy, Deliveries, Delivery, DeliveryState};
 use crate::history::{Entry, Event, History};
 use rehearsal_core::ids::{Author, DependencyName, FaultId, Incarnation, MessageName, RoleName};

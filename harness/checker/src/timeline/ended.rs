@@ -9,7 +9,7 @@ use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
 use rehearsal_manifest::protocol::sqs::SqsConfig;
 use serde::{Deserialize, Serialize};
 
-use crate::history::{DeathCause, Entry, Event};
+use crate::history::{Entry, Event};
 use crate::judge::{Evidence, Ledger, Share};
 use crate::model::Deliveries;
 
@@ -58,7 +58,7 @@ struct Copy<'e> {
 
 /// Where every message was when the rehearsal's deployment was ended.
 pub(super) fn ended(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Whereabouts> {
-    let mut copies = copies(evidence.entries);
+    let mut copies = copies(evidence.entries, ledger.deliveries());
     move_dead_letters(evidence, &mut copies);
     let mut places: BTreeMap<(Part, String), BTreeMap<MessageName, u32>> = BTreeMap::new();
     // What is empty is part of the picture, too.
@@ -127,9 +127,8 @@ fn whereabouts(
 }
 
 /// The copies that were not deleted, as they lay before the harness ended the deployment.
-fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
+fn copies<'e>(entries: &'e [Entry], table: &Deliveries) -> BTreeMap<&'e str, Copy<'e>> {
     let mut copies: BTreeMap<&str, Copy<'_>> = BTreeMap::new();
-    let mut table = Deliveries::default();
     for entry in entries {
         match &entry.event {
             Event::Sent {
@@ -166,18 +165,11 @@ fn copies(entries: &[Entry]) -> BTreeMap<&str, Copy<'_>> {
             } => {
                 copies.remove(copy.as_str());
             }
-            // The harness's own shutdown does not change the picture.
-            Event::Exited {
-                cause: DeathCause::Shutdown,
-                ..
-            }
-            | Event::Drained { .. } => continue,
             _ => {}
         }
-        table.apply(entry);
     }
     for (id, copy) in &mut copies {
-        copy.hand = table.in_flight(id).map(|delivery| delivery.owner.clone());
+        copy.hand = table.holder_at_shutdown(id).cloned();
     }
     copies
 }
@@ -261,10 +253,7 @@ mod tests {
 
     #[test]
     fn what_the_queue_moved_by_itself_is_a_dead_letter() {
-        let path = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../cli/tests/explore/debits-twice/rehearsal.yaml"
-        );
+        let path = "../fixtures/judge/dead-letters.yaml";
         let manifest = Manifest::load(std::path::Path::new(path)).unwrap();
         let story = Story::new()
             .sent("M1", "a")

@@ -197,7 +197,7 @@ impl Record {
                 marks.extend((is_wanted || line.weight == Weight::Grave).then_some(mark));
             }
         }
-        let spans = spans::of(evidence, &mut lanes, &positions);
+        let spans = spans::of(evidence, ledger.deliveries(), &mut lanes, &positions);
         let mut record = Self {
             version: 1,
             took_us: evidence.entries.last().map_or(0, |entry| entry.at_us),

@@ -11,6 +11,7 @@ use super::ended::queue_of;
 use super::record::{LaneOf, Lanes, is_followed};
 use crate::history::{Entry, Event, Text};
 use crate::judge::Evidence;
+use crate::model::{Deliveries, DeliveryRecord};
 
 /// What lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +61,6 @@ struct Open {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Life(Incarnation),
-    Hand(Text),
     Waiting(Text),
     Held(CallId),
     Outage(FaultId),
@@ -70,21 +70,21 @@ enum Key {
 
 struct SpanBuilder<'a, 'l> {
     evidence: Evidence<'a>,
+    deliveries: &'a Deliveries,
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
     open: HashMap<Key, Open>,
-    /// The deliveries and held calls that began on each lane, and end with its process.
+    /// The held calls that began on each lane, and end with its process.
     of_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
     /// Of the calls that met the trigger of a fault: who made each, once it was made.
     callers: HashMap<CallId, Option<Incarnation>>,
-    /// Where each copy lies.
-    queues: HashMap<Text, Text>,
 }
 
 pub(super) fn of(
     evidence: Evidence<'_>,
+    deliveries: &Deliveries,
     lanes: &mut Lanes,
     positions: &HashMap<MessageName, usize>,
 ) -> Vec<Span> {
@@ -97,6 +97,7 @@ pub(super) fn of(
         });
     let mut course = SpanBuilder {
         evidence,
+        deliveries,
         lanes,
         positions,
         open: HashMap::new(),
@@ -104,7 +105,6 @@ pub(super) fn of(
         spans: Vec::new(),
         outages: HashMap::new(),
         callers: triggers.map(|call| (call, None)).collect(),
-        queues: HashMap::new(),
     };
     for entry in evidence.entries {
         course.process(entry);
@@ -151,6 +151,11 @@ pub(super) fn lane_of_dependency(
 }
 
 impl SpanBuilder<'_, '_> {
+    fn positions_of(&self, messages: &[MessageName]) -> Vec<usize> {
+        let positions = messages.iter().filter_map(|it| self.positions.get(it));
+        positions.copied().collect()
+    }
+
     fn begin(
         &mut self,
         key: Key,
@@ -159,10 +164,7 @@ impl SpanBuilder<'_, '_> {
         (what, text): (Lasting, String),
         messages: &[MessageName],
     ) {
-        let messages: Vec<usize> = messages
-            .iter()
-            .filter_map(|message| self.positions.get(message).copied())
-            .collect();
+        let messages = self.positions_of(messages);
         self.end(&key, entry);
         if what != Lasting::Held && !is_followed(&messages) {
             return;
@@ -174,7 +176,7 @@ impl SpanBuilder<'_, '_> {
             text,
             messages,
         };
-        if matches!(key, Key::Hand(_) | Key::Held(_)) {
+        if matches!(key, Key::Held(_)) {
             self.of_lane.entry(lane).or_default().push(key.clone());
         }
         self.open.insert(key, open);
@@ -198,7 +200,6 @@ impl SpanBuilder<'_, '_> {
                 self.end(&Key::Stopped(incarnation.clone()), entry);
                 self.end(&Key::Life(incarnation.clone()), entry);
                 let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
-                // What it had in hand, it has no more.
                 for key in self.of_lane.remove(&lane).unwrap_or_default() {
                     if self.open.get(&key).is_some_and(|open| open.lane == lane) {
                         self.end(&key, entry);
@@ -231,53 +232,53 @@ impl SpanBuilder<'_, '_> {
                 message,
                 ..
             } => self.waits(entry, message_id, queue, message.as_ref()),
-            Event::Delivered {
-                author,
-                queue,
-                message_id,
-                receipt,
-                message,
-                ..
-            } => {
-                self.queues.insert(message_id.clone(), queue.clone());
+            Event::Delivered { message_id, .. } => {
                 self.end(&Key::Waiting(message_id.clone()), entry);
-                if let Some(holder) = author.incarnation() {
-                    let lane = self.lanes.at(LaneOf::Process, &holder.to_string());
-                    let (_, name) = queue_of(self.evidence.manifest, queue);
-                    let text = format!("in the hand of {holder}, from {name}");
-                    let key = Key::Hand(receipt.clone());
-                    let of = message.as_slice();
-                    self.begin(key, lane, entry, (Lasting::Hand, text), of);
+                if let Some(delivery) = self.deliveries.at(entry.seq) {
+                    self.add_delivery(entry, delivery);
                 }
             }
             Event::Deleted {
-                receipt,
-                message_id,
-                kept,
+                message_id: Some(copy),
+                kept: None | Some(false),
                 ..
-            } => {
-                self.end(&Key::Hand(receipt.clone()), entry);
-                if let Some(copy) = message_id.as_ref().filter(|_| *kept != Some(true)) {
-                    self.end(&Key::Waiting(copy.clone()), entry);
-                }
-            }
+            } => self.end(&Key::Waiting(copy.clone()), entry),
             Event::Expired {
-                receipt,
                 message_id,
                 message,
                 ..
             } => {
-                self.end(&Key::Hand(receipt.clone()), entry);
-                let queue = self.queues.get(message_id).cloned().unwrap_or_default();
-                self.waits(entry, message_id, &queue, message.as_ref());
+                let delivery = self.deliveries.latest_before(message_id, entry.seq);
+                let queue = delivery.map_or("", |it| &it.queue);
+                self.waits(entry, message_id, queue, message.as_ref());
             }
-            Event::VisibilityChanged {
-                receipt,
-                seconds: 0,
-                ..
-            } => self.end(&Key::Hand(receipt.clone()), entry),
             _ => {}
         }
+    }
+
+    fn add_delivery(&mut self, entry: &Entry, delivery: &DeliveryRecord) {
+        let Some(holder) = delivery.receiver.incarnation() else {
+            return;
+        };
+        let lane = self.lanes.at(LaneOf::Process, &holder.to_string());
+        let messages = self.positions_of(delivery.message.as_slice());
+        if !is_followed(&messages) {
+            return;
+        }
+        let (_, name) = queue_of(self.evidence.manifest, &delivery.queue);
+        let open = Open {
+            lane,
+            began: (entry.seq, entry.at_us),
+            what: Lasting::Hand,
+            text: format!("in the hand of {holder}, from {name}"),
+            messages,
+        };
+        let entries = self.evidence.entries;
+        let ended = match self.deliveries.held_until(delivery) {
+            Some(seq) => (seq, entries[entries.partition_point(|it| it.seq < seq)].at_us),
+            None => (0, entries.last().map_or(0, |last| last.at_us)),
+        };
+        self.spans.push(span(open, ended));
     }
 
     fn waits(&mut self, entry: &Entry, copy: &Text, queue: &str, message: Option<&MessageName>) {

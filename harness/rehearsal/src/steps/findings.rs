@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 use rehearsal_checker::history::{Conclusion, Entry};
-use rehearsal_checker::judge::{Finding, Ground, Judgement, Rule, Verdict, Violation};
+use rehearsal_checker::judge::{Finding, Judgement, Rule, Verdict, Violation};
 use rehearsal_checker::timeline;
 use rehearsal_gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
 
@@ -34,7 +34,7 @@ pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> V
                 violation.text,
                 entries.join(", ")
             );
-            let doubted = !judgement.doubts.is_empty() && violation.rule.ground() == Ground::Missed;
+            let doubted = judgement.is_in_doubt(violation);
             let exit = if doubted { Exit::Broken } else { Exit::Failed };
             Evidence::new(exit, message)
                 .with_rule(violation.rule.id())

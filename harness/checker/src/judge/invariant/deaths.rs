@@ -11,7 +11,7 @@ use rehearsal_core::ids::{Incarnation, RoleName};
 use rustc_hash::FxHashSet;
 
 use crate::history::{DeathCause, Event};
-use crate::judge::{Evidence, Finding, FindingKind, Rule, Violation};
+use crate::judge::{Evidence, Finding, FindingKind, Ledger, Rule, Violation};
 
 /// What unexpected deaths come to.
 #[derive(Default)]
@@ -43,34 +43,14 @@ struct Group<'a> {
     evidence: Vec<u64>,
 }
 
-pub(in crate::judge) fn unexpected(evidence: Evidence<'_>) -> Deaths {
+pub(in crate::judge) fn unexpected(evidence: Evidence<'_>, ledger: &Ledger) -> Deaths {
     let mut callers: FxHashSet<(&RoleName, u32)> = FxHashSet::default();
     let mut words: BTreeMap<&Incarnation, String> = BTreeMap::new();
     let mut groups: BTreeMap<Alike<'_>, Group<'_>> = BTreeMap::new();
     let kinds = evidence.manifest.messages.kinds.values();
     let killed: BTreeSet<&RoleName> = kinds.filter_map(|kind| kind.kills.as_ref()).collect();
-    // What each has in hand and nobody can name, by receipt.
-    let mut unnamed: BTreeMap<&Incarnation, BTreeSet<&str>> = BTreeMap::new();
     for entry in evidence.entries {
         match &entry.event {
-            Event::Delivered {
-                author,
-                receipt,
-                message: None,
-                ..
-            } => {
-                if let Some(incarnation) = author.incarnation() {
-                    unnamed.entry(incarnation).or_default().insert(receipt);
-                }
-            }
-            Event::Deleted {
-                author, receipt, ..
-            } => {
-                let of = author.incarnation().and_then(|of| unnamed.get_mut(of));
-                if let Some(receipts) = of {
-                    receipts.remove(receipt.as_str());
-                }
-            }
             Event::Called { author, .. } => {
                 if let Some(incarnation) = author.incarnation() {
                     callers.insert(instance(incarnation));
@@ -96,7 +76,10 @@ pub(in crate::judge) fn unexpected(evidence: Evidence<'_>) -> Deaths {
                     (None, None) => "died unseen".to_owned(),
                 };
                 let of = instance(incarnation);
-                let holds_unnamed = || unnamed.get(incarnation).is_some_and(|it| !it.is_empty());
+                let holds_unnamed = || {
+let mut held = ledger.deliveries().undeleted_by(incarnation, entry.seq);
+held.any(|delivery| delivery.message.is_none())
+};
                 let doubt = if !callers.contains(&of) {
                     Doubt::NeverCalled
                 } else if killed.contains(&incarnation.role) && holds_unnamed() {
@@ -239,7 +222,7 @@ mod tests {
             manifest: &manifest,
             entries: &entries,
         };
-        let deaths = unexpected(evidence);
+        let deaths = unexpected(evidence, &Ledger::of(evidence));
         assert!(deaths.violations.is_empty(), "{:?}", deaths.violations);
         let told = &deaths.errors[0].text;
         assert!(told.contains("that nothing names"), "{told}");
@@ -250,6 +233,6 @@ mod tests {
             manifest: &manifest,
             entries: &entries,
         };
-        assert_eq!(unexpected(evidence).violations.len(), 1);
+        assert_eq!(unexpected(evidence, &Ledger::of(evidence)).violations.len(), 1);
     }
 }

@@ -24,13 +24,11 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     if !evidence.entries.iter().any(is_placed) {
         return Vec::new();
     }
-    let received = received(evidence);
+    let table = ledger.deliveries();
     let mut batches: FxHashMap<CallId, Vec<&str>> = FxHashMap::default();
-    for (copy, deliveries) in &received {
-        for (_, call) in deliveries {
-            batches.entry(*call).or_default().push(copy);
-        }
-    }
+    for delivery in table.records() {
+ batches.entry(delivery.call).or_default().push(&delivery.message_id);
+ }
     let calls = calls_of_ends(evidence);
     let first_end = |place: &GroupPosition<'_>| {
         let mut shares = ledger.shares_of(place.message);
@@ -45,11 +43,11 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let Some((ended, end)) = first_end(later) else {
                 continue;
             };
-            let Some((_, call)) = last_receive(&received, later.copy, *ended) else {
+            let Some(receive) = table.latest_before(later.copy, *ended) else {
                 continue;
             };
             // Only who came with it can be overtaken: a group may have thousands.
-            let with_it = batches[call].iter().filter_map(|copy| numbers.get(copy));
+            let with_it = batches[&receive.call].iter().filter_map(|copy| numbers.get(copy));
             let with_it: BTreeSet<usize> = with_it.copied().collect();
             for earlier in with_it.range(..number).map(|number| &places[*number]) {
                 let before = first_end(earlier);
@@ -66,8 +64,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 if in_order || gone || earlier.message == later.message {
                     continue;
                 }
-                let together = received_together(&received, earlier.copy, later.copy, *ended);
-                let Some(together) = together else { continue };
+                let other = table.latest_before(earlier.copy, *ended);
+                if other.is_none_or(|other| other.call != receive.call) {
+                    continue;
+                }
                 violations.push(Violation {
                     rule: Rule::GroupOutOfOrder,
                     text: format!(
@@ -75,7 +75,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                          of {queue} and was received with it",
                         later.message, earlier.message
                     ),
-                    evidence: vec![together, *ended],
+                    evidence: vec![receive.at, *ended],
                 });
             }
         }
@@ -131,44 +131,6 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
         places.sort_by_key(|place| place.sequence);
     }
     groups
-}
-
-/// By copy: where it was delivered, and by which call.
-fn received(evidence: Evidence<'_>) -> BTreeMap<&str, Vec<(u64, CallId)>> {
-    let mut received: BTreeMap<&str, Vec<(u64, CallId)>> = BTreeMap::new();
-    for entry in evidence.entries {
-        if let Event::Delivered {
-            call, message_id, ..
-        } = &entry.event
-        {
-            received
-                .entry(message_id)
-                .or_default()
-                .push((entry.seq, *call));
-        }
-    }
-    received
-}
-
-/// Where the later copy was delivered by the same call as the earlier one, before this
-/// place, and the earlier one not again since.
-fn received_together(
-    received: &BTreeMap<&str, Vec<(u64, CallId)>>,
-    earlier: &str,
-    later: &str,
-    before: u64,
-) -> Option<u64> {
-    let last = |copy| last_receive(received, copy, before);
-    let ((_, first_call), (seq, call)) = (last(earlier)?, last(later)?);
-    (first_call == call).then_some(*seq)
-}
-
-fn last_receive<'r>(
-    received: &'r BTreeMap<&str, Vec<(u64, CallId)>>,
-    copy: &str,
-    before: u64,
-) -> Option<&'r (u64, CallId)> {
-    received.get(copy)?.iter().rfind(|(seq, _)| *seq < before)
 }
 
 /// The call of each passage.

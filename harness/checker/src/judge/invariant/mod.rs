@@ -34,10 +34,19 @@ use std::fmt;
 
 use rehearsal_manifest::{Findings, Level};
 
-use super::{Evidence, Ground, Ledger, Violation};
+use super::{Evidence, Ledger, Violation};
 
 /// Returns the violations of one rule.
 type Check = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
+
+/// The kind of evidence for a violation.
+#[derive(PartialEq, Eq)]
+enum Ground {
+    /// An observed event.
+    Seen,
+    /// The absence of an event.
+    Missed,
+}
 
 /// When a rule is checked.
 enum Checked {
@@ -68,10 +77,10 @@ macro_rules! rules {
                 }
             }
 
-            /// Whether a violation rests on an observed event or on a missing one.
-            pub fn ground(self) -> Ground {
+            /// Whether a violation rests on the absence of an event, which the harness may have missed.
+            pub(super) fn rests_on_absence(self) -> bool {
                 match self {
-                    $(Self::$rule => Ground::$ground,)*
+                    $(Self::$rule => Ground::$ground == Ground::Missed,)*
                 }
             }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_core::ids::{Author, CallId};
+use rehearsal_core::ids::CallId;
 use rustc_hash::FxHashMap;
 
 use crate::history::Event;
@@ -14,50 +14,40 @@ use crate::judge::{Evidence, Ledger, Rule, Violation};
 /// How many calls may have been on their way.
 const ON_THEIR_WAY: usize = 1;
 
-pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let unheard = unheard(evidence);
-    let mut owners: FxHashMap<&str, &Author> = FxHashMap::default();
-    let mut ended: FxHashMap<&str, u64> = FxHashMap::default();
-    let mut touched: FxHashMap<&str, Vec<u64>> = FxHashMap::default();
+    let table = ledger.deliveries();
+    // By receipt: the entry that settled it, and its owner's later calls with it.
+    let mut touched: FxHashMap<&str, (u64, Vec<u64>)> = FxHashMap::default();
     for entry in evidence.entries {
-        match &entry.event {
-            Event::Delivered {
-                receipt, author, ..
-            } => {
-                owners.insert(receipt, author);
+        let Event::Called {
+            receipts, author, ..
+        } = &entry.event
+        else {
+            continue;
+        };
+        for receipt in receipts {
+            let delivery = table.of_receipt(receipt).rfind(|it| it.at < entry.seq);
+            let mut settling = table.settling_calls(receipt);
+            if let Some((ended, _)) = settling.find(|(_, call)| !unheard.contains(call))
+                && ended < entry.seq
+                && delivery.is_some_and(|it| it.receiver == *author)
+            {
+                let (_, places) = touched.entry(receipt).or_insert((ended, Vec::new()));
+                places.push(entry.seq);
             }
-            Event::Deleted { call, receipt, .. }
-            | Event::VisibilityChanged {
-                call,
-                receipt,
-                seconds: 0,
-                ..
-            } if !unheard.contains(call) => {
-                ended.entry(receipt).or_insert(entry.seq);
-            }
-            Event::Called {
-                receipts, author, ..
-            } => {
-                for receipt in receipts {
-                    let own = owners.get(receipt.as_str()) == Some(&author);
-                    if own && ended.contains_key(receipt.as_str()) {
-                        touched.entry(receipt).or_default().push(entry.seq);
-                    }
-                }
-            }
-            _ => {}
         }
     }
     let mut violations: Vec<Violation> = touched
-        .into_iter()
+        .into_values()
         .filter(|(_, places)| places.len() > ON_THEIR_WAY)
-        .map(|(receipt, places)| Violation {
+        .map(|(ended, places)| Violation {
             rule: Rule::StaleReceiptReused,
             text: format!(
                 "a receipt was touched {} times after it was deleted or given back",
                 places.len()
             ),
-            evidence: std::iter::once(ended[receipt])
+            evidence: std::iter::once(ended)
                 .chain(places.iter().copied().take(5))
                 .collect(),
         })
@@ -88,7 +78,7 @@ mod tests {
     use super::*;
     use crate::judge::story::{Story, packer};
     use rehearsal_core::boundary::Side;
-    use rehearsal_core::ids::Incarnation;
+    use rehearsal_core::ids::{Author, Incarnation};
 
     /// M1 was received and deleted; by which receipt.
     fn ended() -> (Story, CallId, String) {

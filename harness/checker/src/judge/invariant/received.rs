@@ -17,26 +17,21 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .filter_map(|stage| evidence.manifest.stages.get(stage))
         .flat_map(|stage| &stage.roles)
         .collect();
-    let mut by_others = Vec::new();
+    let is_by_worker = |at: &u64| {
+        let by = ledger.deliveries().at(*at).and_then(|it| it.receiver.incarnation());
+        by.is_some_and(|by| roles.contains(&by.role))
+    };
     // With the place of its account first, the starts of a message come to stand together.
     let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
     for entry in evidence.entries {
-        match &entry.event {
-            Event::Delivered { author, .. }
-                if author
-                    .incarnation()
-                    .is_none_or(|by| !roles.contains(&by.role)) =>
-            {
-                by_others.push(entry.seq);
-            }
-            Event::Stage {
-                stage,
-                message: Some(message),
-                ..
-            } if witness.add.contains(stage) => {
-                starts.push((ledger.accounts.get_index_of(message), message, entry.seq));
-            }
-            _ => {}
+        if let Event::Stage {
+            stage,
+            message: Some(message),
+            ..
+        } = &entry.event
+            && witness.add.contains(stage)
+        {
+            starts.push((ledger.accounts.get_index_of(message), message, entry.seq));
         }
     }
     starts.sort_unstable();
@@ -44,10 +39,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let unfounded = of_messages.filter_map(|starts| {
         let (place, message, _) = starts[0];
         let delivered = place.map_or(&[][..], |place| &ledger.accounts[place].delivered);
-        let receives = || {
-            let all = delivered.iter().copied();
-            all.filter(|at| by_others.binary_search(at).is_err())
-        };
+        let receives = || delivered.iter().copied().filter(is_by_worker);
         let starts = || starts.iter().map(|(_, _, at)| *at);
         let mut unused = receives();
         let count = starts().position(|start| unused.next().is_none_or(|at| at > start))?;

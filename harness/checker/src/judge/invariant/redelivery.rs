@@ -14,14 +14,12 @@ use rustc_hash::FxHashMap;
 use super::super::disturbance::Disturbance;
 use crate::history::{Entry, Event};
 use crate::judge::{Evidence, Ledger, Rule, Violation};
-use crate::model::Deliveries;
+use crate::model::{Deliveries, DeliveryRecord};
 
 /// An owner's use of one delivery.
 struct Hold<'e> {
-    receipt: &'e str,
+    delivery: &'e DeliveryRecord,
     owner: &'e Incarnation,
-    queue: &'e str,
-    at: u64,
     at_us: u64,
     /// Where its call began.
     asked: u64,
@@ -70,6 +68,7 @@ impl Followed<'_> {
 struct Watch<'e> {
     /// The message of each delivery, by its entry.
     whose: FxHashMap<u64, &'e str>,
+    /// The state as of the current entry. It ignores releases by a process other than the owner.
     table: Deliveries,
     /// The latest delivery of each queue message. `table` says whether it is still in flight.
     holds: FxHashMap<&'e str, Hold<'e>>,
@@ -86,7 +85,7 @@ struct Watch<'e> {
 }
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    if !ledger.has_redelivered() {
+    if !ledger.deliveries().has_redelivery() {
         return Vec::new();
     }
     let whose = ledger.accounts.iter().flat_map(|(message, account)| {
@@ -98,7 +97,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         ..Watch::default()
     };
     for entry in evidence.entries {
-        watch.feed(entry);
+        watch.feed(entry, ledger.deliveries());
     }
     let mut found = watch.found;
     found.sort_by(|one, other| one.evidence.cmp(&other.evidence));
@@ -106,11 +105,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 impl<'e> Watch<'e> {
-    fn feed(&mut self, entry: &'e Entry) {
+    fn feed(&mut self, entry: &'e Entry, all: &'e Deliveries) {
         self.disturbance.feed(entry);
         match &entry.event {
             Event::Called { .. } => self.called(entry),
-            Event::Delivered { .. } => self.delivered(entry),
+            Event::Delivered { deliverable, .. } => {
+ if let Some(delivery) = all.at(entry.seq) { self.delivered(entry, delivery, *deliverable); } }
             Event::Stage {
                 incarnation,
                 message: Some(message),
@@ -178,29 +178,21 @@ impl<'e> Watch<'e> {
         for copy in self.of_message.get(message.as_str()).into_iter().flatten() {
             if let Some(hold) = self.holds.get_mut(copy)
                 && hold.owner == by
-                && self.whose.get(&hold.at) == Some(&message.as_str())
+                && self.whose.get(&hold.delivery.at) == Some(&message.as_str())
             {
                 hold.used(at, hides);
             }
         }
     }
 
-    fn delivered(&mut self, entry: &'e Entry) {
-        let Event::Delivered {
-            call,
-            author: Author::Process(owner),
-            queue,
-            message_id,
-            receipt,
-            deliverable,
-            ..
-        } = &entry.event
-        else {
+    fn delivered(&mut self, entry: &Entry, delivery: &'e DeliveryRecord, deliverable: bool) {
+        let Some(owner) = delivery.receiver.incarnation() else {
             return;
         };
+        let message_id = &delivery.message_id;
         if let Some(earlier) = self.holds.remove(message_id.as_str())
             && self.table.in_flight(message_id).is_some()
-            && earlier.queue == queue.as_str()
+            && earlier.delivery.queue == delivery.queue
             && !self.disturbance.is_since(earlier.asked)
         {
             // Who gets it again itself was asking for more.
@@ -208,7 +200,7 @@ impl<'e> Watch<'e> {
             let let_go = earlier.owner == owner || earlier.hidden || asked > Some(&earlier.used);
             let followed = Followed {
                 name: self.whose.get(&entry.seq).copied().unwrap_or(message_id),
-                earlier: (earlier.at, earlier.owner),
+                earlier: (earlier.delivery.at, earlier.owner),
                 later: (entry.seq, owner),
                 gone: Duration::from_micros(entry.at_us.saturating_sub(earlier.at_us)),
                 let_go,
@@ -216,16 +208,14 @@ impl<'e> Watch<'e> {
             if !let_go {
                 self.found.push(followed.violation());
             }
-            self.followed.insert(earlier.receipt, followed);
+            self.followed.insert(&earlier.delivery.receipt, followed);
         }
-        if *deliverable {
+        if deliverable {
             let hold = Hold {
-                receipt,
-                owner,
-                queue,
-                at: entry.seq,
+delivery,
+owner,
                 at_us: entry.at_us,
-                asked: self.callers.get(call).map_or(entry.seq, |(at, _)| *at),
+                asked: self.callers.get(&delivery.call).map_or(entry.seq, |(at, _)| *at),
                 used: entry.seq,
                 hidden: false,
             };

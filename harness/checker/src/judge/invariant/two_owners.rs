@@ -67,27 +67,26 @@ fn tenures<'e>(
     evidence: Evidence<'e>,
     ledger: &'e Ledger,
 ) -> FxHashMap<&'e MessageName, Vec<Tenure<'e>>> {
-    let whose = ledger.deliveries();
+    let whose = ledger.messages_by_delivery();
     let mut tenures: FxHashMap<&MessageName, Vec<Tenure<'e>>> = FxHashMap::default();
+    for delivery in ledger.deliveries().records() {
+        let Some(owner) = delivery.receiver.incarnation() else {
+            continue;
+        };
+        for message in whose.get(&delivery.at).into_iter().flatten() {
+            tenures.entry(message).or_default().push(Tenure {
+                owner,
+                queue: &delivery.queue,
+                from: delivery.at,
+                last: None,
+            });
+        }
+    }
     let mut calls: FxHashMap<CallId, (&Incarnation, &[MessageName])> = FxHashMap::default();
     let of_queues = calls_of_queues(evidence);
     let work = Work::of(evidence.manifest);
     for entry in evidence.entries {
         let (by, about): (&Incarnation, &[MessageName]) = match &entry.event {
-            Event::Delivered { author, queue, .. } => {
-                let Some(owner) = author.incarnation() else {
-                    continue;
-                };
-                for message in whose.get(&entry.seq).into_iter().flatten() {
-                    tenures.entry(message).or_default().push(Tenure {
-                        owner,
-                        queue,
-                        from: entry.seq,
-                        last: None,
-                    });
-                }
-                continue;
-            }
             Event::Called {
                 call,
                 author,
@@ -116,7 +115,7 @@ fn tenures<'e>(
                 message: Some(message),
                 ..
             } if work.is_undone_at(stage) => {
-                if let Some(tenure) = latest(&mut tenures, message, incarnation) {
+                if let Some(tenure) = latest(&mut tenures, message, incarnation, entry.seq) {
                     tenure.last = None;
                 }
                 continue;
@@ -133,7 +132,7 @@ fn tenures<'e>(
             _ => continue,
         };
         for message in about {
-            if let Some(tenure) = latest(&mut tenures, message, by) {
+            if let Some(tenure) = latest(&mut tenures, message, by, entry.seq) {
                 tenure.last = Some(entry.seq);
             }
         }
@@ -141,14 +140,16 @@ fn tenures<'e>(
     tenures
 }
 
-/// The latest tenure of this owner.
+/// The latest tenure of this owner that began before the entry `seq`.
 fn latest<'t, 'e>(
     tenures: &'t mut FxHashMap<&'e MessageName, Vec<Tenure<'e>>>,
     message: &MessageName,
     by: &Incarnation,
+    seq: u64,
 ) -> Option<&'t mut Tenure<'e>> {
     let of_message = tenures.get_mut(message)?;
-    of_message.iter_mut().rfind(|one| one.owner == by)
+    let begun = of_message.partition_point(|one| one.from < seq);
+    of_message[..begun].iter_mut().rfind(|one| one.owner == by)
 }
 
 /// Calls by which messages come and go: they are no work.

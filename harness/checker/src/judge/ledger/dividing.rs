@@ -11,6 +11,7 @@ use super::subscribers::Subscribers;
 use crate::history::{Event, Text};
 use crate::judge::account::Happened;
 use crate::judge::{Account, Deletion, Evidence};
+use crate::model::{Deliveries, DeliveryRecord};
 
 #[derive(Clone, Debug)]
 pub(super) struct Division {
@@ -29,8 +30,8 @@ type Whose = Option<usize>;
 enum Step<'a> {
     Taken(&'a Text),
     Deleted(&'a Deletion),
-    /// A delivery or a passage.
-    Entry(&'a Event),
+    Delivered(&'a DeliveryRecord),
+    Passed(&'a Event),
 }
 
 /// A copy that a process received.
@@ -53,6 +54,7 @@ struct Divider<'a> {
 pub(super) fn divide(
     evidence: Evidence<'_>,
     known: &Subscribers,
+    deliveries: &Deliveries,
     message: &MessageName,
     whole: &Account,
 ) -> Option<Division> {
@@ -62,9 +64,10 @@ pub(super) fn divide(
         .map(|(copy, at)| (*at, Step::Taken(copy)));
     let deleted = whole.deletions.iter().map(|it| (it.at, Step::Deleted(it)));
     let passages = known.passages.get(message).into_iter().flatten();
-    let entries = whole.delivered.iter().chain(passages);
-    let entries = entries.filter_map(|at| Some((*at, Step::Entry(evidence.at(*at)?))));
-    let mut steps: Vec<_> = taken.chain(deleted).chain(entries).collect();
+    let passages = passages.filter_map(|at| Some((*at, Step::Passed(evidence.at(*at)?))));
+    let delivered = whole.delivered.iter();
+    let delivered = delivered.filter_map(|at| Some((*at, Step::Delivered(deliveries.at(*at)?))));
+    let mut steps: Vec<_> = taken.chain(deleted).chain(delivered).chain(passages).collect();
     // Stable: a copy that was first seen at its delivery is taken before it is delivered.
     steps.sort_by_key(|(at, _)| *at);
     let mut divider = Divider {
@@ -84,8 +87,8 @@ pub(super) fn divide(
         match step {
             Step::Taken(copy) => divider.taken(at, copy),
             Step::Deleted(deletion) => divider.deleted(deletion),
-            Step::Entry(event @ Event::Delivered { .. }) => divider.delivered(at, event),
-            Step::Entry(event) => divider.passed(at, event),
+            Step::Delivered(delivery) => divider.delivered(delivery),
+            Step::Passed(event) => divider.passed(at, event),
         }
     }
     (!divider.division.shares.is_empty()).then(|| divider.finish())
@@ -125,19 +128,12 @@ impl<'a> Divider<'a> {
         self.account(whose).enter(Some(copy), Happened::Sent(at));
     }
 
-    fn delivered(&mut self, at: u64, event: &'a Event) {
-        let Event::Delivered {
-            author,
-            message_id: copy,
-            ..
-        } = event
-        else {
-            return;
-        };
+    fn delivered(&mut self, delivery: &'a DeliveryRecord) {
+        let copy = &delivery.message_id;
         let whose = self.copies.get(copy).copied().flatten();
         self.account(whose)
-            .enter(Some(copy), Happened::Delivered(at));
-        if let Some(by) = author.incarnation() {
+            .enter(Some(copy), Happened::Delivered(delivery.at));
+        if let Some(by) = delivery.receiver.incarnation() {
             let hand = self.hands.entry(by).or_default();
             hand.retain(|held| held.copy != copy);
             hand.push(Held {

@@ -10,6 +10,7 @@ use super::dividing::{Division, divide};
 use super::queues::QueueCalls;
 use crate::history::{Entry, Event, Text};
 use crate::judge::{Account, Evidence, Share};
+use crate::model::Deliveries;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscribers {
@@ -108,9 +109,10 @@ impl Subscribers {
         &mut self,
         evidence: Evidence<'_>,
         accounts: &IndexMap<MessageName, Account, FxBuildHasher>,
+        deliveries: &Deliveries,
     ) {
         for message in std::mem::take(&mut self.changed) {
-            match divide(evidence, self, &message, &accounts[&message]) {
+            match divide(evidence, self, deliveries, &message, &accounts[&message]) {
                 Some(division) => self.divided.insert(message, division),
                 None => self.divided.remove(&message),
             };

@@ -141,24 +141,18 @@ fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     {
         return Vec::new();
     }
-    let delivered = ledger.deliveries();
+    let delivered = ledger.messages_by_delivery();
     let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
-    let mut made: BTreeSet<&MessageName> = BTreeSet::new();
-    for entry in evidence.entries {
-        match &entry.event {
-            Event::Delivered { author, .. } => {
-                if let (Some(by), Some(messages)) =
-                    (author.incarnation(), delivered.get(&entry.seq))
-                {
-                    received.entry(&by.role).or_default().extend(messages);
-                }
-            }
-            Event::Made { message, .. } => {
-                made.insert(message);
-            }
-            _ => {}
+    for delivery in ledger.deliveries().records() {
+        if let (Some(by), Some(messages)) = (delivery.receiver.incarnation(), delivered.get(&delivery.at)) {
+            received.entry(&by.role).or_default().extend(messages);
         }
     }
+    let made = evidence.entries.iter().filter_map(|it| match &it.event {
+        Event::Made { message, .. } => Some(message),
+        _ => None,
+    });
+    let made: BTreeSet<&MessageName> = made.collect();
     let mut found: BTreeMap<(&StageName, &RoleName), Strange> = BTreeMap::new();
     for entry in evidence.entries {
         let Event::Stage {

@@ -156,7 +156,7 @@ impl Job<'_> {
             let mut receives = copies.flat_map(|copy| self.hops.receives(copy));
             one.by.is_some_and(|by| by.incarnation().is_some())
                 && self.whole.series_at(one.at) == self.whole.series_at(other.at)
-                && !receives.any(|it| Some(it.by) == one.by && between.contains(&it.at))
+                && !receives.any(|it| Some(&it.receiver) == one.by && between.contains(&it.at))
         };
         let is_for_work = |send: &Send<'_>| {
             let manifest = self.evidence.manifest;
@@ -201,8 +201,8 @@ impl Job<'_> {
     }
 
     fn receivers(&self, send: &Send<'_>) -> impl Iterator<Item = &RoleName> {
-        let receives = self.hops.receives(send.copy).iter();
-        receives.filter_map(|it| Some(&it.by.incarnation()?.role))
+        let receives = self.hops.receives(send.copy);
+        receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
     }
 
     /// Whether somebody who received a copy has a stage that ends a job, or sent this one on.
