@@ -9,6 +9,7 @@ use rehearsal_core::ids::{
     StageName,
 };
 use rehearsal_core::shape::Shape;
+use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 
 use super::values::{
@@ -16,6 +17,21 @@ use super::values::{
     yes,
 };
 use super::{Blob, List, Shared, Text, Transaction, Words};
+
+/// The version of the history's format. A change that an older reader would
+/// misunderstand raises it.
+pub const SCHEMA: u32 = 2;
+
+/// One line of a history.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    /// Position in the one order of the rehearsal, from 1. Judges order by this.
+    pub seq: u64,
+    /// Microseconds since the rehearsal began (monotonic). For people.
+    pub at_us: u64,
+    #[serde(flatten)]
+    pub event: Event,
+}
 
 /// What the harness saw or did.
 ///
@@ -26,7 +42,7 @@ use super::{Blob, List, Shared, Text, Transaction, Words};
 pub enum Event {
     /// The first line.
     Began {
-        /// [`SCHEMA`](super::SCHEMA).
+        /// [`SCHEMA`].
         schema: u32,
         system: String,
         run: Text,
@@ -439,4 +455,63 @@ pub enum Event {
     Doubt { reason: String },
     /// The harness could not do something.
     Trouble { reason: String },
+}
+
+impl Event {
+    /// Takes out what memory does not keep.
+    pub(super) fn forget_content(&mut self) {
+        match self {
+            Self::Called { content, .. }
+            | Self::Replied { content, .. }
+            | Self::Delivered { body: content, .. } => *content = None,
+            _ => {}
+        }
+    }
+
+    /// Lets its ids and names be those that earlier entries hold. Memory never drops these
+    /// events, so `known` keeps no text alive.
+    pub(super) fn share_texts(&mut self, known: &mut FxHashSet<Text>) {
+        let texts = match self {
+            Self::Sent {
+                queue, message_id, ..
+            } => [Some(queue), Some(message_id), None],
+            Self::Delivered {
+                queue,
+                message_id,
+                receipt,
+                ..
+            } => [Some(queue), Some(message_id), Some(receipt)],
+            Self::Deleted {
+                receipt,
+                message_id,
+                ..
+            } => [Some(receipt), message_id.as_mut(), None],
+            Self::Performed {
+                request,
+                route,
+                job,
+                ..
+            } => [Some(request), route.as_mut(), job.as_mut()],
+            Self::VisibilityChanged { receipt: id, .. }
+            | Self::Accepted { job: id, .. }
+            | Self::Alias { id, .. } => [Some(id), None, None],
+            _ => return,
+        };
+        for text in texts.into_iter().flatten() {
+            if let Some(earlier) = known.get(text.as_str()) {
+                text.clone_from(earlier);
+            } else {
+                known.insert(text.clone());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// Ten thousand messages keep 370,000 of them. Box what makes an event larger.
+    #[test]
+    fn an_entry_stays_small() {
+        assert!(size_of::<super::Entry>() <= 112);
+    }
 }

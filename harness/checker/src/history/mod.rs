@@ -3,7 +3,6 @@
 
 mod blob;
 mod contest;
-mod entry;
 mod event;
 mod kinds;
 mod naming;
@@ -18,8 +17,7 @@ mod values;
 mod writer;
 
 pub use blob::Blob;
-pub use entry::{Entry, SCHEMA};
-pub use event::Event;
+pub use event::{Entry, Event, SCHEMA};
 pub use reader::{UnreadableHistory, read, read_as_far};
 pub use rehearsal_core::boundary::Said;
 pub use small_map::SmallMap;

@@ -74,7 +74,10 @@ impl<'e> Hops<'e> {
         sends.iter().any(|send| send.queue != sends[0].queue)
     }
 
-    pub(super) fn receives(&self, copy: &str) -> impl Iterator<Item = &'e DeliveryRecord> + use<'e> {
+    pub(super) fn receives(
+        &self,
+        copy: &str,
+    ) -> impl Iterator<Item = &'e DeliveryRecord> + use<'e> {
         self.deliveries.of_copy(copy)
     }
 
@@ -146,7 +149,10 @@ impl<'e> Hops<'e> {
             let other_queue = received.iter().all(|receive| receive.queue != *send.queue);
             let by_receiver = || {
                 let sender = role(send.by);
-                sender.is_none() || received.iter().any(|one| role(Some(&one.receiver)) == sender)
+                sender.is_none()
+                    || received
+                        .iter()
+                        .any(|one| role(Some(&one.receiver)) == sender)
             };
             send.copy != copy
                 && send.at > first

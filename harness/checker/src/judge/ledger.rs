@@ -1,18 +1,16 @@
 //! The ledger: the accounts of all messages, fed entry by entry, so that a history that
 //! grows is never read again from its beginning.
 
-mod dividing;
-mod queues;
 mod subscribers;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
-use rehearsal_core::ids::{CallId, MessageName, StageName};
-use rehearsal_manifest::Manifest;
+use rehearsal_core::ids::{CallId, DependencyName, MessageName, StageName};
+use rehearsal_manifest::{Manifest, Recognise};
+use rehearsal_proxy::checkpoint;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use self::queues::QueueCalls;
 use self::subscribers::Subscribers;
 use super::account::{Happened, Write};
 use super::names::{ById, IdMeanings};
@@ -102,7 +100,8 @@ impl Ledger {
                 self.subscribers.feed(&self.calls, evidence, entry);
             }
         }
-        self.subscribers.divide_changed(evidence, &self.accounts, &self.deliveries);
+        self.subscribers
+            .divide_changed(evidence, &self.accounts, &self.deliveries);
         if self.accounts.len() > known {
             // An account is large: so each is moved once.
             self.accounts
@@ -465,6 +464,58 @@ impl Ledger {
     /// The first entry of a job that may be of more than one of its shares.
     pub(super) fn unclear(&self, message: &MessageName) -> Option<u64> {
         self.subscribers.unclear(message)
+    }
+}
+
+/// The calls to queues. Later entries refer to them by their call ID.
+#[derive(Clone, Debug, Default)]
+struct QueueCalls {
+    /// Where each began. They come nearly in order, and are asked for soon after.
+    calls: BTreeMap<CallId, (u64, Wire)>,
+    wires: FxHashMap<DependencyName, Wire>,
+}
+
+/// What a manifest says of a dependency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wire {
+    NoQueues,
+    Queues,
+    /// Queues in whose messages `recognise` names places: each value there means a job.
+    Placed,
+}
+
+impl Wire {
+    fn of(manifest: &Manifest, dependency: &DependencyName) -> Self {
+        let has_queues = match manifest.dependencies.get(dependency) {
+            Some(known) => !known.config.queues().is_empty(),
+            None => dependency.as_str() != checkpoint::DEPENDENCY,
+        };
+        match manifest.messages.recognise.get(dependency) {
+            _ if !has_queues => Self::NoQueues,
+            Some(Recognise::Places(_)) => Self::Placed,
+            _ => Self::Queues,
+        }
+    }
+}
+
+impl QueueCalls {
+    fn enter(&mut self, manifest: &Manifest, to: &DependencyName, call: CallId, at: u64) {
+        let wire = self.wires.get(to).copied().unwrap_or_else(|| {
+            let wire = Wire::of(manifest, to);
+            self.wires.insert(to.clone(), wire);
+            wire
+        });
+        if wire != Wire::NoQueues {
+            self.calls.insert(call, (at, wire));
+        }
+    }
+
+    fn began(&self, call: CallId) -> Option<u64> {
+        self.calls.get(&call).map(|(at, _)| *at)
+    }
+
+    fn is_placed(&self, call: CallId) -> bool {
+        matches!(self.calls.get(&call), Some((_, Wire::Placed)))
     }
 }
 

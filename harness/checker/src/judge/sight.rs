@@ -1,9 +1,8 @@
 //! Doubts about the harness's own sight: what was seen and cannot be named, and what the
 //! manifest says and was never seen although something shows that it happened.
 
-mod ends;
 mod ids;
-mod spelling;
+mod stages;
 mod subscribers;
 
 pub(super) use subscribers::Fork;
@@ -14,9 +13,9 @@ use super::{Evidence, Finding, Ledger};
 
 /// Doubts that a history shows as a whole, beside those that were noted as it was made.
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
-    let mut doubts = ends::doubts(evidence, ledger);
+    let mut doubts = stages::doubts(evidence, ledger);
     doubts.extend(ids::doubts(evidence, ledger));
-    doubts.extend(spelling::doubts(evidence));
+    doubts.extend(stages::misspelled(evidence));
     doubts.extend(subscribers::doubts(evidence, ledger));
     doubts
 }

@@ -32,8 +32,8 @@ impl Verdict {
         let Judgement {
             violations,
             errors,
-unproven,
-..
+            unproven,
+            ..
         } = judgement;
         if violations.iter().any(|it| !judgement.is_in_doubt(it)) {
             Self::Failed

@@ -252,8 +252,7 @@ impl Deliveries {
             }
             EndCause::Expired => {
                 if let Some(delivery) = self.open.get(receipt.as_str()) {
-                    self.expired
-                        .insert(delivery.owner.clone(), receipt.clone());
+                    self.expired.insert(delivery.owner.clone(), receipt.clone());
                 }
             }
             // `open` settles it, because only a delivery to a process replaces it.
@@ -332,7 +331,8 @@ impl Deliveries {
         record.message = Some(message.clone());
         if let Some(open) = self.open.get_mut(record.receipt.as_str()) {
             let whose = open.message.get_or_insert_with(|| message.clone());
-            self.of_message.insert(whose.clone(), record.receipt.clone());
+            self.of_message
+                .insert(whose.clone(), record.receipt.clone());
         }
     }
 
@@ -595,10 +595,18 @@ mod tests {
     #[test]
     fn each_query_counts_its_own_ends() {
         let receipts = || vec!["r1".to_owned()];
-        let revoked = Event::Revoked { receipts: receipts() };
-        let orphaned = Event::Orphaned { receipts: receipts() };
-        let suspended = Event::LeftStanding { incarnation: packer(1) };
-        let drained = Event::Drained { incarnation: packer(1) };
+        let revoked = Event::Revoked {
+            receipts: receipts(),
+        };
+        let orphaned = Event::Orphaned {
+            receipts: receipts(),
+        };
+        let suspended = Event::LeftStanding {
+            incarnation: packer(1),
+        };
+        let drained = Event::Drained {
+            incarnation: packer(1),
+        };
         let expired = Event::Expired {
             receipt: "r1".into(),
             message_id: "m".into(),
@@ -612,7 +620,10 @@ mod tests {
             (revoked, all),
             (expired, "unsettled undeleted"),
             (exited(DeathCause::Ordered), "unsettled valid undeleted"),
-            (exited(DeathCause::Shutdown), "unsettled valid undeleted holder"),
+            (
+                exited(DeathCause::Shutdown),
+                "unsettled valid undeleted holder",
+            ),
             (drained, "valid undeleted drawn holder"),
             (visibility(0), "undeleted"),
             (orphaned, "valid undeleted drawn"),
@@ -656,7 +667,10 @@ mod tests {
     #[test]
     fn a_late_name_reaches_the_record_and_the_unsettled_delivery() {
         let message = MessageName::new("M1");
-        let named = Event::Named { entry: 1, message: message.clone() };
+        let named = Event::Named {
+            entry: 1,
+            message: message.clone(),
+        };
         let table = table([delivered("r1", "m", 1), named]);
         assert_eq!(table.unsettled_for(&message).len(), 1);
         assert_eq!(table.known("r1").unwrap().message, Some(message));

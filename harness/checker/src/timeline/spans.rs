@@ -275,7 +275,10 @@ impl SpanBuilder<'_, '_> {
         };
         let entries = self.evidence.entries;
         let ended = match self.deliveries.held_until(delivery) {
-            Some(seq) => (seq, entries[entries.partition_point(|it| it.seq < seq)].at_us),
+            Some(seq) => (
+                seq,
+                entries[entries.partition_point(|it| it.seq < seq)].at_us,
+            ),
             None => (0, entries.last().map_or(0, |last| last.at_us)),
         };
         self.spans.push(span(open, ended));

@@ -77,9 +77,9 @@ pub(in crate::judge) fn unexpected(evidence: Evidence<'_>, ledger: &Ledger) -> D
                 };
                 let of = instance(incarnation);
                 let holds_unnamed = || {
-let mut held = ledger.deliveries().undeleted_by(incarnation, entry.seq);
-held.any(|delivery| delivery.message.is_none())
-};
+                    let mut held = ledger.deliveries().undeleted_by(incarnation, entry.seq);
+                    held.any(|delivery| delivery.message.is_none())
+                };
                 let doubt = if !callers.contains(&of) {
                     Doubt::NeverCalled
                 } else if killed.contains(&incarnation.role) && holds_unnamed() {
@@ -233,6 +233,9 @@ mod tests {
             manifest: &manifest,
             entries: &entries,
         };
-        assert_eq!(unexpected(evidence, &Ledger::of(evidence)).violations.len(), 1);
+        assert_eq!(
+            unexpected(evidence, &Ledger::of(evidence)).violations.len(),
+            1
+        );
     }
 }

@@ -27,8 +27,11 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let table = ledger.deliveries();
     let mut batches: FxHashMap<CallId, Vec<&str>> = FxHashMap::default();
     for delivery in table.records() {
- batches.entry(delivery.call).or_default().push(&delivery.message_id);
- }
+        batches
+            .entry(delivery.call)
+            .or_default()
+            .push(&delivery.message_id);
+    }
     let calls = calls_of_ends(evidence);
     let first_end = |place: &GroupPosition<'_>| {
         let mut shares = ledger.shares_of(place.message);
@@ -47,7 +50,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 continue;
             };
             // Only who came with it can be overtaken: a group may have thousands.
-            let with_it = batches[&receive.call].iter().filter_map(|copy| numbers.get(copy));
+            let with_it = batches[&receive.call]
+                .iter()
+                .filter_map(|copy| numbers.get(copy));
             let with_it: BTreeSet<usize> = with_it.copied().collect();
             for earlier in with_it.range(..number).map(|number| &places[*number]) {
                 let before = first_end(earlier);

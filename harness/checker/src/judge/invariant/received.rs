@@ -18,7 +18,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .flat_map(|stage| &stage.roles)
         .collect();
     let is_by_worker = |at: &u64| {
-        let by = ledger.deliveries().at(*at).and_then(|it| it.receiver.incarnation());
+        let by = ledger
+            .deliveries()
+            .at(*at)
+            .and_then(|it| it.receiver.incarnation());
         by.is_some_and(|by| roles.contains(&by.role))
     };
     // With the place of its account first, the starts of a message come to stand together.

@@ -110,7 +110,10 @@ impl<'e> Watch<'e> {
         match &entry.event {
             Event::Called { .. } => self.called(entry),
             Event::Delivered { deliverable, .. } => {
- if let Some(delivery) = all.at(entry.seq) { self.delivered(entry, delivery, *deliverable); } }
+                if let Some(delivery) = all.at(entry.seq) {
+                    self.delivered(entry, delivery, *deliverable);
+                }
+            }
             Event::Stage {
                 incarnation,
                 message: Some(message),
@@ -212,10 +215,13 @@ impl<'e> Watch<'e> {
         }
         if deliverable {
             let hold = Hold {
-delivery,
-owner,
+                delivery,
+                owner,
                 at_us: entry.at_us,
-                asked: self.callers.get(&delivery.call).map_or(entry.seq, |(at, _)| *at),
+                asked: self
+                    .callers
+                    .get(&delivery.call)
+                    .map_or(entry.seq, |(at, _)| *at),
                 used: entry.seq,
                 hidden: false,
             };

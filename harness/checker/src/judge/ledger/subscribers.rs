@@ -1,16 +1,20 @@
 //! What the ledger keeps where the manifest names subscribers, and nowhere else: where each copy
 //! came from, and the account of each job divided among them.
+//!
+//! A copy is the subscriber's in whose queue it was, and an end the one's that `of` names. Any
+//! other copy, end or rest goes with the copy that its author had received: so a retry, a relay
+//! and a dead letter stay with the subscriber that they came from.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
 use rehearsal_manifest::Manifest;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
-use super::dividing::{Division, divide};
-use super::queues::QueueCalls;
+use super::QueueCalls;
 use crate::history::{Entry, Event, Text};
-use crate::judge::{Account, Evidence, Share};
-use crate::model::Deliveries;
+use crate::judge::account::Happened;
+use crate::judge::{Account, Deletion, Evidence, Share};
+use crate::model::{Deliveries, DeliveryRecord};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscribers {
@@ -19,9 +23,9 @@ pub(super) struct Subscribers {
     /// Whose each queue is, by its name at the server.
     queues: FxHashMap<(Option<DependencyName>, Text), Option<usize>>,
     /// By copy.
-    pub(super) origins: FxHashMap<Text, Origin>,
+    origins: FxHashMap<Text, Origin>,
     /// Where each job passed an end or came to rest.
-    pub(super) passages: FxHashMap<MessageName, Vec<u64>>,
+    passages: FxHashMap<MessageName, Vec<u64>>,
     /// Jobs whose account has changed since it was divided.
     changed: FxHashSet<MessageName>,
     /// The jobs of which a subscriber has something.
@@ -30,10 +34,10 @@ pub(super) struct Subscribers {
 
 /// Where a copy came from.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Origin {
+struct Origin {
     /// The subscriber in whose queue it was first.
-    pub(super) subscriber: Option<usize>,
-    pub(super) sender: Option<(Incarnation, CallId)>,
+    subscriber: Option<usize>,
+    sender: Option<(Incarnation, CallId)>,
 }
 
 impl Subscribers {
@@ -142,5 +146,247 @@ impl Subscribers {
 
     pub(super) fn unclear(&self, message: &MessageName) -> Option<u64> {
         self.divided.get(message)?.unclear
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Division {
+    /// What is no subscriber's: the way of the job before they got it.
+    rest: Account,
+    is_handed_on: bool,
+    /// Each with the place of its subscriber.
+    shares: Vec<(usize, Account)>,
+    /// The first entry of which nobody can tell whose it is.
+    unclear: Option<u64>,
+}
+
+/// The place of a subscriber; none: no subscriber.
+type Whose = Option<usize>;
+
+enum Step<'a> {
+    Taken(&'a Text),
+    Deleted(&'a Deletion),
+    Delivered(&'a DeliveryRecord),
+    Passed(&'a Event),
+}
+
+/// A copy that a process received.
+struct Held<'a> {
+    copy: &'a Text,
+    whose: Whose,
+    deleted_by: Option<CallId>,
+}
+
+struct Divider<'a> {
+    evidence: Evidence<'a>,
+    known: &'a Subscribers,
+    whole: &'a Account,
+    division: Division,
+    copies: FxHashMap<&'a Text, Whose>,
+    hands: FxHashMap<&'a Incarnation, Vec<Held<'a>>>,
+}
+
+/// None where no subscriber has anything of the job.
+fn divide(
+    evidence: Evidence<'_>,
+    known: &Subscribers,
+    deliveries: &Deliveries,
+    message: &MessageName,
+    whole: &Account,
+) -> Option<Division> {
+    let taken = whole
+        .sent
+        .pairs()
+        .map(|(copy, at)| (*at, Step::Taken(copy)));
+    let deleted = whole.deletions.iter().map(|it| (it.at, Step::Deleted(it)));
+    let passages = known.passages.get(message).into_iter().flatten();
+    let passages = passages.filter_map(|at| Some((*at, Step::Passed(evidence.at(*at)?))));
+    let delivered = whole.delivered.iter();
+    let delivered = delivered.filter_map(|at| Some((*at, Step::Delivered(deliveries.at(*at)?))));
+    let mut steps: Vec<_> = taken
+        .chain(deleted)
+        .chain(delivered)
+        .chain(passages)
+        .collect();
+    // Stable: a copy that was first seen at its delivery is taken before it is delivered.
+    steps.sort_by_key(|(at, _)| *at);
+    let mut divider = Divider {
+        evidence,
+        known,
+        whole,
+        division: Division {
+            rest: blank(whole),
+            is_handed_on: false,
+            shares: Vec::new(),
+            unclear: None,
+        },
+        copies: FxHashMap::default(),
+        hands: FxHashMap::default(),
+    };
+    for (at, step) in steps {
+        match step {
+            Step::Taken(copy) => divider.taken(at, copy),
+            Step::Deleted(deletion) => divider.deleted(deletion),
+            Step::Delivered(delivery) => divider.delivered(delivery),
+            Step::Passed(event) => divider.passed(at, event),
+        }
+    }
+    (!divider.division.shares.is_empty()).then(|| divider.finish())
+}
+
+fn blank(whole: &Account) -> Account {
+    Account {
+        accepted: whole.accepted,
+        series: whole.series.clone(),
+        ..Account::default()
+    }
+}
+
+impl<'a> Divider<'a> {
+    fn account(&mut self, whose: Whose) -> &mut Account {
+        let Some(whose) = whose else {
+            return &mut self.division.rest;
+        };
+        let shares = &mut self.division.shares;
+        let place = shares.partition_point(|(of, _)| *of < whose);
+        if shares.get(place).is_none_or(|(of, _)| *of != whose) {
+            shares.reserve_exact(1);
+            shares.insert(place, (whose, blank(self.whole)));
+        }
+        &mut shares[place].1
+    }
+
+    fn taken(&mut self, at: u64, copy: &'a Text) {
+        let origin = self.known.origins.get(copy);
+        let whose = origin.and_then(|origin| {
+            origin.subscriber.or_else(|| {
+                let (sender, call) = origin.sender.as_ref()?;
+                self.at_work_for(at, sender, *call)
+            })
+        });
+        self.copies.insert(copy, whose);
+        self.account(whose).enter(Some(copy), Happened::Sent(at));
+    }
+
+    fn delivered(&mut self, delivery: &'a DeliveryRecord) {
+        let copy = &delivery.message_id;
+        let whose = self.copies.get(copy).copied().flatten();
+        self.account(whose)
+            .enter(Some(copy), Happened::Delivered(delivery.at));
+        if let Some(by) = delivery.receiver.incarnation() {
+            let hand = self.hands.entry(by).or_default();
+            hand.retain(|held| held.copy != copy);
+            hand.push(Held {
+                copy,
+                whose,
+                deleted_by: None,
+            });
+        }
+    }
+
+    fn deleted(&mut self, deletion: &'a Deletion) {
+        let copy = deletion.copy.as_ref();
+        let whose = copy.and_then(|copy| *self.copies.get(copy)?);
+        self.account(whose)
+            .enter(copy, Happened::Deleted(deletion.clone()));
+        let hand = deletion.by.as_ref().and_then(|by| self.hands.get_mut(by));
+        let mut hand = hand.into_iter().flatten();
+        if let Some(held) = hand.find(|held| Some(held.copy) == copy) {
+            held.deleted_by = Some(deletion.call);
+        }
+    }
+
+    fn passed(&mut self, at: u64, event: &'a Event) {
+        let Event::Stage {
+            stage,
+            incarnation,
+            call,
+            repeats,
+            ..
+        } = event
+        else {
+            return;
+        };
+        let manifest = self.evidence.manifest;
+        let end = manifest.terminal.iter().rfind(|(_, it)| it.stage == *stage);
+        let whose = end.and_then(|(_, end)| end.subscriber).or_else(|| {
+            if !self.hands.contains_key(incarnation) && !self.division.shares.is_empty() {
+                self.division.unclear.get_or_insert(at);
+            }
+            self.at_work_for(at, incarnation, *call)
+        });
+        if whose.is_none() && self.division.unclear.is_some() {
+            return;
+        }
+        let account = self.account(whose);
+        if manifest.resting.contains(stage) && !account.is_resting() {
+            account.rests = Some(at);
+        }
+        if let Some((end, _)) = end {
+            // What it makes again may have been made for another subscriber.
+            let repeats = *repeats && !account.ends.is_empty();
+            account.enter_end((at, *call), end, repeats);
+        }
+    }
+
+    /// For whom a process makes a call, by the copies that it received: those that the call
+    /// deletes, else those in its hand, else those without an end, else any.
+    fn at_work_for(&mut self, at: u64, by: &Incarnation, call: CallId) -> Whose {
+        let hand = self.hands.get(by)?;
+        let is_open = |held: &Held<'_>| {
+            let mut shares = self.division.shares.iter();
+            shares.any(|(of, account)| Some(*of) == held.whose && account.ends.is_empty())
+        };
+        let distance = |held: &Held<'_>| match held.deleted_by {
+            Some(deleting) if deleting == call => 0,
+            None => 1,
+            Some(_) if is_open(held) => 2,
+            Some(_) => 3,
+        };
+        let least = hand.iter().map(distance).min()?;
+        let mut nearest = hand.iter().filter(|held| distance(held) == least);
+        let whose = nearest.next()?.whose;
+        if nearest.any(|held| held.whose != whose) {
+            self.division.unclear.get_or_insert(at);
+            return None;
+        }
+        whose
+    }
+
+    fn finish(mut self) -> Division {
+        let whole = self.whole;
+        let has_part_in = |account: &Account, series: usize| {
+            let ends = account.ends.iter().map(|(at, _)| at);
+            let mut places = account.sent.values().chain(ends);
+            places.any(|at| whole.series_at(*at) == series)
+        };
+        for (_, account) in &mut self.division.shares {
+            self.division.is_handed_on |= has_part_in(account, whole.latest());
+            // A job that is put back for one subscriber begins anew for no other.
+            let all = whole.series.iter().enumerate();
+            let own = all.filter(|(series, _)| *series == 0 || has_part_in(account, *series));
+            account.series = own.map(|(_, start)| *start).collect();
+        }
+        if !self.may_go_no_further() {
+            let all = self.evidence.manifest.subscribers.iter().enumerate();
+            for (whose, _) in all.filter(|(_, it)| it.every_job) {
+                self.account(Some(whose));
+            }
+        }
+        self.division
+    }
+
+    /// Whether a subscriber may rightly lack the job: whoever gives it to them has ended it halfway,
+    /// or has not done with its own copy. An end before the first of them got it stopped nothing.
+    fn may_go_no_further(&self) -> bool {
+        let (rest, whole) = (&self.division.rest, self.whole);
+        let shares = self.division.shares.iter();
+        let given = shares.flat_map(|(_, account)| account.sent.values());
+        let first = given
+            .filter(|at| whole.series_at(**at) == whole.latest())
+            .min();
+        let mut received = self.hands.values().flatten();
+        rest.is_finished() && rest.ends.iter().any(|(at, _)| Some(at) > first)
+            || received.any(|held| held.whose.is_none() && rest.deleted.get(held.copy).is_none())
     }
 }

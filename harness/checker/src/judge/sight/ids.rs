@@ -144,7 +144,9 @@ fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let delivered = ledger.messages_by_delivery();
     let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
     for delivery in ledger.deliveries().records() {
-        if let (Some(by), Some(messages)) = (delivery.receiver.incarnation(), delivered.get(&delivery.at)) {
+        if let (Some(by), Some(messages)) =
+            (delivery.receiver.incarnation(), delivered.get(&delivery.at))
+        {
             received.entry(&by.role).or_default().extend(messages);
         }
     }
