@@ -132,7 +132,7 @@ fn what_calls_have_in_common_is_written_once_and_read_back_with_each() {
     fs::write(history.path(), orphan).unwrap();
     let refused = crate::history::read(history.path()).unwrap_err();
     assert!(
-        refused.to_string().contains("of a kind that no entry"),
+        matches!(refused, crate::history::UnreadableHistory::Kind { .. }),
         "{refused}"
     );
 }

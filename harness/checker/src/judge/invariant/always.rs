@@ -66,10 +66,7 @@ mod tests {
             .quiet()
             .counted(FIXED, None, CountSource::Claim, 2);
         assert_eq!(wrong.broken_rules(), [Rule::FixedTotalViolated]);
-        assert_eq!(
-            wrong.judged().violations[0].text,
-            "shipped to nobody is, says the system, 2, and must always be 0"
-        );
+        insta::assert_snapshot!(wrong.judged().violations[0].text, @"shipped to nobody is, says the system, 2, and must always be 0");
         let mended = wrong.quiet().counted(FIXED, None, CountSource::Claim, 0);
         assert_eq!(mended.broken_rules(), [Rule::FixedTotalViolated]);
     }

@@ -200,7 +200,7 @@ mod tests {
             .accepted("M2")
             .passed("weighing", "M2")
             .quiet();
-        assert_eq!(broken(&story), ["M1 was accepted and no queue ever got it"]);
+        insta::assert_snapshot!(broken(&story).join("\n"), @"M1 was accepted and no queue ever got it");
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
             .passed("weighing", "M1")
             .passed("tried-again", "M1")
             .quiet();
-        assert_eq!(broken(&story), ["M1 was accepted and no queue ever got it"]);
+        insta::assert_snapshot!(broken(&story).join("\n"), @"M1 was accepted and no queue ever got it");
         let again = Story::new()
             .accepted("M1")
             .passed("weighing", "M1")
@@ -259,9 +259,6 @@ mod tests {
         assert!(kept.broken_rules().is_empty());
         let expired = story.counted(COPIES, None, CountSource::Claim, 0);
         assert_eq!(expired.broken_rules(), [Rule::MessageLost]);
-        assert_eq!(
-            expired.judged().violations[0].text,
-            "M1 has no end, nobody deleted it, and no queue holds it any more"
-        );
+        insta::assert_snapshot!(expired.judged().violations[0].text, @"M1 has no end, nobody deleted it, and no queue holds it any more");
     }
 }

@@ -188,12 +188,13 @@ mod tests {
         let judgement = dies(dies(dies(story, 1), 2), 3).judged();
         assert_eq!(judgement.verdict, Verdict::Error, "{judgement:?}");
         assert_eq!(judgement.errors.len(), 1);
-        let told = &judgement.errors[0].text;
-        assert!(told.starts_with("labeller-1#1 to labeller-1#3 died with exit code 1, 3 times"));
-        assert!(
-            told.contains("(labeller-1.log):\n  no such option, start 3"),
-            "{told}"
-        );
+        assert_eq!(judgement.errors[0].kind, FindingKind::UnexplainedExit);
+        assert_eq!(judgement.errors[0].evidence.len(), 3);
+        insta::assert_snapshot!(judgement.errors[0].text, @r"
+    labeller-1#1 to labeller-1#3 died with exit code 1, 3 times and never made a call: it does not start, or does not use the addresses that its environment gives it
+    the end of its output (labeller-1.log):
+      no such option, start 3
+    ");
     }
 
     fn received_unnamed(story: Story) -> Story {
@@ -224,8 +225,8 @@ mod tests {
         };
         let deaths = unexpected(evidence, &Ledger::of(evidence));
         assert!(deaths.violations.is_empty(), "{:?}", deaths.violations);
-        let told = &deaths.errors[0].text;
-        assert!(told.contains("that nothing names"), "{told}");
+        assert_eq!(deaths.errors[0].kind, FindingKind::UnexplainedExit);
+        insta::assert_snapshot!(deaths.errors[0].text, @"packer-1#1 died of SIGKILL with a message in hand that nothing names: nobody can tell whether it is one whose content kills it; say under `messages.recognise` where the id stands");
 
         let named = Story::new().delivered("M1", "copy");
         let entries = named.exited(DeathCause::Unexpected, &["M1"]).entries();

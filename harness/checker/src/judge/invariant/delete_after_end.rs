@@ -175,10 +175,7 @@ mod tests {
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
         let told = told(&finished(story, "onward"));
-        assert_eq!(
-            told,
-            ["a copy of M1 was deleted before the copy that carries its job on was in any queue"]
-        );
+        insta::assert_snapshot!(told.join("\n"), @"a copy of M1 was deleted before the copy that carries its job on was in any queue");
     }
 
     #[test]
@@ -193,10 +190,7 @@ mod tests {
             .delivered("M2", "other")
             .deleted("M2", "other")
             .quiet();
-        assert_eq!(
-            told(&story),
-            ["a copy of M2 was deleted before any end of its job was durable"]
-        );
+        insta::assert_snapshot!(told(&story).join("\n"), @"a copy of M2 was deleted before any end of its job was durable");
     }
 
     #[test]

@@ -141,9 +141,11 @@ mod tests {
         told.into_iter().map(|violation| violation.text).collect()
     }
 
-    fn convicted(story: &Story, of: &str) {
-        let told = told(story);
-        assert!(told.len() == 1 && told[0].contains(of), "{told:?}");
+    /// Returns the text of the only violation.
+    #[track_caller]
+    fn violation(story: &Story) -> String {
+        let [text] = told(story).try_into().unwrap();
+        text
     }
 
     #[test]
@@ -155,23 +157,24 @@ mod tests {
 
     #[test]
     fn a_label_one_too_early_or_too_late_is_wrong() {
-        for counted in [1, 3] {
+        let texts = [1, 3].map(|counted| {
             let record = read(Some(counted), Some(b"content"), Some("weighing"));
             let story = put_aside(2, "worn out").then(record);
-            convicted(&story, &format!("{counted} counted"));
             assert_eq!(story.broken_rules(), [Rule::WrongExhaustionRecord]);
-        }
+            violation(&story)
+        });
+        insta::assert_snapshot!(texts.join("\n"), @r"
+    M1 ended at the limit of its attempts, which is 2; 1 counted
+    M1 ended at the limit of its attempts, which is 2; 3 counted
+    ");
         let record = read(None, Some(b"content"), Some("weighing"));
-        convicted(
-            &put_aside(2, "worn out").then(record),
-            "nothing says how many",
-        );
+        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(record)), @"M1 ended at the limit of its attempts, which is 2; nothing says how many counted");
     }
 
     #[test]
     fn a_count_that_says_more_than_was_seen_to_start_is_wrong() {
         let story = put_aside(1, "worn out").then(true_record());
-        convicted(&story, "1 were seen to start");
+        insta::assert_snapshot!(violation(&story), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
     }
 
     #[test]
@@ -221,13 +224,13 @@ mod tests {
             ok: true,
             content: None,
         });
-        convicted(&put_aside(answered), "1 were seen to start");
+        insta::assert_snapshot!(violation(&put_aside(answered)), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
         let (kept, _) = unseen(&one);
         let kept = kept.then(Event::NotForwarded {
             call,
             extent: Extent::Nothing,
         });
-        convicted(&put_aside(kept), "1 were seen to start");
+        insta::assert_snapshot!(violation(&put_aside(kept)), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
         let of_nobody = one.passed_by_nobody("tried");
         assert_eq!(told(&put_aside(of_nobody)), Vec::<String>::new());
     }
@@ -235,26 +238,19 @@ mod tests {
     #[test]
     fn content_that_is_cut_or_missing_is_wrong() {
         let cut = read(Some(2), Some(b"conten"), Some("weighing"));
-        convicted(
-            &put_aside(2, "worn out").then(cut),
-            "the content that was kept is another: 6 bytes",
-        );
+        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(cut)), @"M1 ended at the limit of its attempts, which is 2; the content that was kept is another: 6 bytes, SHA-256 2af0f99d93bd34c5cc387434301f36e37cd834a5113a084e112861f755aab85c, instead of 7 bytes, SHA-256 ed7002b439e9ac845f22357d822bac1444730fbdb6016d3ec9432297b9ec9f73");
         let none = read(Some(2), None, Some("weighing"));
-        convicted(
-            &put_aside(2, "worn out").then(none),
-            "its content was not kept",
-        );
+        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(none)), @"M1 ended at the limit of its attempts, which is 2; its content was not kept");
     }
 
     #[test]
     fn a_last_stage_must_be_named() {
-        for stage in [None, Some(" ")] {
+        let [missing, blank] = [None, Some(" ")].map(|stage| {
             let record = read(Some(2), Some(b"content"), stage);
-            convicted(
-                &put_aside(2, "worn out").then(record),
-                "its last stage was not kept",
-            );
-        }
+            violation(&put_aside(2, "worn out").then(record))
+        });
+        assert_eq!(missing, blank);
+        insta::assert_snapshot!(missing, @"M1 ended at the limit of its attempts, which is 2; its last stage was not kept");
     }
 
     #[test]
@@ -289,7 +285,7 @@ mod tests {
             .passed_with("put-aside", "M1", "label", "worn out")
             .deleted("M1", "second")
             .quiet();
-        convicted(&again.clone().then(true_record()), "1 were seen to start");
+        insta::assert_snapshot!(violation(&again.clone().then(true_record())), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
         let story = put_aside(2, "worn out").passed("tried-again", "M1");
         // What is on record belongs to a series that is over.
         assert_eq!(

@@ -101,10 +101,7 @@ mod tests {
         let dead = story
             .clone()
             .counted(DEAD_LETTERS, None, CountSource::Claim, 1);
-        assert_eq!(
-            told(&dead),
-            ["M1 ended, and a dead-letter queue holds a copy"]
-        );
+        insta::assert_snapshot!(told(&dead).join("\n"), @"M1 ended, and a dead-letter queue holds a copy");
         // It lies in its own queue still, which is another matter.
         assert!(told(&story.counted(DEAD_LETTERS, None, CountSource::Claim, 0)).is_empty());
     }
@@ -125,7 +122,7 @@ mod tests {
             .is_empty()
         );
         let both = told(&story.counted(DEAD_LETTERS, None, CountSource::Claim, 2));
-        assert_eq!(both, ["M1 ended, and a dead-letter queue holds a copy"]);
+        insta::assert_snapshot!(both.join("\n"), @"M1 ended, and a dead-letter queue holds a copy");
     }
 
     #[test]

@@ -116,10 +116,7 @@ mod tests {
     fn ten_hours_after_its_owner_is_too_long() {
         let told = hidden(36_000, true).judged().violations;
         assert_eq!(told[0].rule, Rule::VisibilityTooLong);
-        assert!(
-            told[0].text.contains("35999 s after packer-1#1 was gone"),
-            "{told:?}"
-        );
+        insta::assert_snapshot!(told[0].text, @"M1 would have stayed hidden for 35999 s after packer-1#1 was gone; its queue hides for 30 s");
     }
 
     #[test]

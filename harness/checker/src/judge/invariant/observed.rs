@@ -87,14 +87,8 @@ mod tests {
     fn what_the_system_reads_of_a_finished_message_is_held_against_its_end() {
         assert!(told(Some("gone"), Some(" gone\n")).is_empty());
         assert!(told(None, Some("1")).is_empty());
-        assert_eq!(
-            told(Some("gone"), Some("open")),
-            ["M1 ended as `shipped`, and its `state` reads \"open\", not \"gone\""]
-        );
-        assert_eq!(
-            told(None, None),
-            ["M1 ended as `shipped`, and there is no `state` of it"]
-        );
+        insta::assert_snapshot!(told(Some("gone"), Some("open")).join("\n"), @r#"M1 ended as `shipped`, and its `state` reads "open", not "gone""#);
+        insta::assert_snapshot!(told(None, None).join("\n"), @"M1 ended as `shipped`, and there is no `state` of it");
         assert_eq!(told(None, Some("  ")).len(), 1);
     }
 }

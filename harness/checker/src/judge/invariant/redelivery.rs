@@ -289,10 +289,7 @@ mod tests {
         let story = to_another(&received().passed("tried", "M1"));
         let told = told(&story);
         assert_eq!(told.len(), 1, "{told:?}");
-        assert!(
-            told[0].contains("M1 was delivered to packer-2#1 0.0 s after packer-1#1"),
-            "{told:?}"
-        );
+        insta::assert_snapshot!(told[0], @"M1 was delivered to packer-2#1 0.0 s after packer-1#1 had received it, which had it in hand still, and no fault had struck");
         assert!(!story.broken_rules().contains(&Rule::Redelivery));
     }
 

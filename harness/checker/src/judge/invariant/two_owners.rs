@@ -275,7 +275,7 @@ mod tests {
         let story = by_second(&received_twice().passed("tried", "M1")).passed("shipped", "M1");
         let told = told(&story);
         assert_eq!(told.len(), 1, "{told:?}");
-        assert!(told[0].starts_with("packer-1#1 and packer-2#1 worked on M1 at once"));
+        insta::assert_snapshot!(told[0], @"packer-1#1 and packer-2#1 worked on M1 at once: the second received it while the first had not done with it");
         assert!(!story.broken_rules().contains(&Rule::TwoOwners));
     }
 

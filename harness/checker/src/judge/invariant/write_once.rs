@@ -141,10 +141,8 @@ mod tests {
             entries: &entries,
         };
         let found = check(evidence, &Ledger::of(evidence));
-        let told: Vec<&str> = found.iter().map(|one| one.text.as_str()).collect();
-        assert_eq!(
-            told,
-            ["M1 ended as shipped and its outside write at POST /charges was not performed"]
-        );
+        let rules: Vec<Rule> = found.iter().map(|one| one.rule).collect();
+        assert_eq!(rules, [Rule::MissingWrite]);
+        insta::assert_snapshot!(found[0].text, @"M1 ended as shipped and its outside write at POST /charges was not performed");
     }
 }

@@ -267,12 +267,8 @@ fn a_copy_with_several_jobs_is_a_copy_of_each() {
     let right = ship(first.clone(), "M2").deleted("M1", "both").quiet();
     assert!(right.broken_rules().is_empty());
     let early = ship(first.deleted("M1", "both"), "M2").quiet();
-    let violations = early.judged().violations;
-    let told: Vec<&str> = violations.iter().map(|one| one.text.as_str()).collect();
-    assert_eq!(
-        told,
-        ["a copy of M2 was deleted before any end of its job was durable"]
-    );
+    assert_eq!(early.broken_rules(), [crate::judge::Rule::EarlyDelete]);
+    insta::assert_snapshot!(early.judged().violations[0].text, @"a copy of M2 was deleted before any end of its job was durable");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use rehearsal_manifest::{Manifest, ManifestError};
 
 use crate::history::{CountSource, Event};
 use crate::judge::story::Story;
-use crate::judge::{Evidence, Judgement, Ledger, Rule, Verdict, judge};
+use crate::judge::{Evidence, Finding, FindingKind, Judgement, Ledger, Rule, Verdict, judge};
 
 type Altered<'a> = &'a [(&'a str, &'a str)];
 
@@ -28,6 +28,13 @@ fn manifest(altered: Altered<'_>) -> Result<Manifest, ManifestError> {
         text = text.replace(as_it_is, instead);
     }
     Manifest::parse(&path, &text)
+}
+
+fn without_directory(text: &str) -> String {
+    text.replace(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures/judge/"),
+        "",
+    )
 }
 
 fn one(role: &str) -> Incarnation {
@@ -148,32 +155,57 @@ fn judged(altered: Altered<'_>, story: &Story) -> Judgement {
     judge(up_to(entries.len()))
 }
 
-/// All that is found once it is quiet.
-fn told(altered: Altered<'_>, story: Story) -> Vec<String> {
+/// The IDs of all violations, warnings and errors once the system is idle.
+fn ids(altered: Altered<'_>, story: Story) -> Vec<&'static str> {
     let judged = judged(altered, &story.quiet());
-    let found = judged.violations.into_iter().chain(judged.warnings);
-    let errors = judged.errors.into_iter().map(|it| it.text);
-    found.map(|it| it.text).chain(errors).collect()
+    let found = judged.violations.iter().chain(&judged.warnings);
+    let errors = judged.errors.iter().map(|it| it.kind.id());
+    found.map(|it| it.rule.id()).chain(errors).collect()
+}
+
+/// The same findings as [`ids`], with their texts. Only the text names the subscriber.
+fn report(altered: Altered<'_>, story: Story) -> String {
+    let judged = judged(altered, &story.quiet());
+    let found = judged.violations.iter().chain(&judged.warnings);
+    let lines = found.map(|it| format!("{}: {}", it.rule, it.text));
+    let errors = judged.errors.iter().map(ToString::to_string);
+    lines.chain(errors).collect::<Vec<_>>().join("\n")
 }
 
 #[track_caller]
 fn right(altered: Altered<'_>, story: Story) {
-    assert_eq!(told(altered, story), Vec::<String>::new());
+    assert_eq!(report(altered, story), "");
 }
 
+/// Asserts that the verdict is an error with a doubt of this kind first, and returns that doubt.
 #[track_caller]
-fn doubted(altered: Altered<'_>, story: Story, says: &str) {
-    let judged = judged(altered, &story.quiet());
+fn doubted(altered: Altered<'_>, story: Story, kind: FindingKind) -> Finding {
+    let mut judged = judged(altered, &story.quiet());
     assert_eq!(judged.verdict, Verdict::Error, "{judged:?}");
-    assert!(judged.doubts[0].text.contains(says), "{judged:?}");
+    assert_eq!(judged.doubts[0].kind, kind, "{judged:?}");
     let rules: Vec<Rule> = judged.violations.iter().map(|it| it.rule).collect();
     assert!(rules.iter().all(|it| *it == Rule::MessageLost), "{rules:?}");
+    judged.doubts.remove(0)
 }
 
-const AUDIT_LOST: [&str; 2] = [
-    "a copy of M1 for `queue/audit` was deleted before any end of that subscriber was durable",
-    "M1 for `queue/audit` was accepted, has no end, and all its copies were deleted",
-];
+/// Returns the queue that has no declared subscriber, from the first entry that the doubt cites.
+#[track_caller]
+fn undeclared(altered: Altered<'_>, story: Story) -> String {
+    let entries = story.entries();
+    let doubt = doubted(altered, story, FindingKind::UndeclaredSubscriber);
+    let cited = entries.iter().find(|it| it.seq == doubt.evidence[0]);
+    let Event::Sent { message_id, .. } = &cited.unwrap().event else {
+        panic!("{doubt:?}");
+    };
+    message_id.to_string()
+}
+
+/// Asserts that the findings are those of an auditor that deletes its copy without an end.
+#[track_caller]
+fn audit_lost(story: Story) {
+    let dropped = by_one_call().packs().drops("auditor", "audit");
+    assert_eq!(report(&[], story), report(&[], dropped));
+}
 
 #[test]
 fn each_subscriber_ends_a_job_for_itself_in_any_order() {
@@ -186,43 +218,45 @@ fn each_subscriber_ends_a_job_for_itself_in_any_order() {
 
 #[test]
 fn the_end_of_one_does_not_answer_for_another() {
+    let dropped = by_one_call().packs().drops("auditor", "audit");
+    insta::assert_snapshot!(report(&[], dropped), @r"
+    early-delete: a copy of M1 for `queue/audit` was deleted before any end of that subscriber was durable
+    message-lost: M1 for `queue/audit` was accepted, has no end, and all its copies were deleted
+    ");
     for given in [by_one_call, by_two_calls] {
         let story = given().packs().drops("auditor", "audit");
-        assert_eq!(told(&[], story.clone()), AUDIT_LOST);
+        audit_lost(story.clone());
         let late = story.passes("auditor", "audited");
-        assert_eq!(told(&[], late), AUDIT_LOST[..1]);
+        assert_eq!(ids(&[], late), [Rule::EarlyDelete.id()]);
     }
 }
 
 #[test]
 fn neither_do_its_rest_and_its_retry() {
     let parked = by_one_call().does("packer", "orders", "parked");
-    assert_eq!(told(&[], parked.drops("auditor", "audit")), AUDIT_LOST);
+    audit_lost(parked.drops("auditor", "audit"));
     let story = by_one_call()
         .takes("auditor", "audit")
         .takes("packer", "orders")
         .sends("packer", &["later"])
         .deletes("packer", "orders")
         .deletes("auditor", "audit");
-    assert_eq!(told(&[], story), AUDIT_LOST);
+    audit_lost(story);
 }
 
 #[test]
 fn a_subscriber_ends_a_job_once() {
     let story = by_one_call().packs().audits().passes("auditor", "audited");
-    let twice = "M1 for `queue/audit` ended 2 times: audited, audited";
-    assert_eq!(told(&[], story), [twice]);
+    insta::assert_snapshot!(report(&[], story), @"duplicate-terminal-state: M1 for `queue/audit` ended 2 times: audited, audited");
 }
 
 #[test]
 fn a_job_that_one_subscriber_never_got_is_lost_unless_it_gets_only_some() {
     let story = accepted().sends("shop", &["orders"]).packs();
-    let found = told(&[], story.clone());
-    assert!(matches!(&found[..], [it] if it.contains("`queue/audit` never got it")));
+    insta::assert_snapshot!(report(&[], story.clone()), @"message-lost: M1 was given to another subscriber, and `queue/audit` never got it (one that is to get only some jobs has `every_job: false`)");
     let some = [("of: queue/audit", "of: queue/audit, every_job: false")];
     right(&some, story);
-    let nobody = ["M1 was accepted and no queue ever got it"];
-    assert_eq!(told(&some, accepted().called(&one("shop"), "Ask")), nobody);
+    insta::assert_snapshot!(report(&some, accepted().called(&one("shop"), "Ask")), @"message-lost: M1 was accepted and no queue ever got it");
 }
 
 #[test]
@@ -241,7 +275,7 @@ fn retries_through_one_queue_stay_with_their_subscribers() {
         .deletes("packer", "later 1");
     let audited = story.clone().passes("auditor", "audited");
     right(&[], audited.deletes("auditor", "later 2"));
-    assert_eq!(told(&[], story.deletes("auditor", "later 2")), AUDIT_LOST);
+    audit_lost(story.deletes("auditor", "later 2"));
 }
 
 #[test]
@@ -253,7 +287,7 @@ fn who_puts_a_dead_letter_aside_ends_the_job_for_its_subscriber() {
     right(&[], aside(by_one_call().packs(), "audit"));
     right(&[], aside(aside(by_one_call(), "orders"), "audit"));
     let lost = aside(by_one_call(), "orders").drops("auditor", "audit");
-    assert_eq!(told(&[], lost), AUDIT_LOST);
+    audit_lost(lost);
 }
 
 #[test]
@@ -262,10 +296,15 @@ fn what_may_be_for_either_subscriber_is_a_doubt() {
         .takes_from("clerk", "dead", "orders")
         .takes_from("clerk", "dead", "audit");
     let aside = both.clone().passes("clerk", "put-aside");
-    doubted(&[], aside.deletes("clerk", "audit"), "a stage of its own");
-    doubted(&[], by_one_call().passes("clerk", "put-aside"), "of none");
+    let ambiguous = |story| doubted(&[], story, FindingKind::AmbiguousSubscriber).text;
+    let of_both = ambiguous(aside.deletes("clerk", "audit"));
+    insta::assert_snapshot!(of_both, @"clerk-1#1 passed `put-aside` with M1, and had the copies of several subscribers or of none, so nothing tells for which: give each subscriber a stage of its own, under `terminal` with `of`");
+    assert_eq!(
+        ambiguous(by_one_call().passes("clerk", "put-aside")),
+        of_both
+    );
     let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
-    doubted(&[], later.clone(), "sent to `queue/later`");
+    insta::assert_snapshot!(ambiguous(later.clone()), @"M1 was sent to `queue/later` by somebody who had the copies of several subscribers, so nothing tells for which: add that queue to `of` of the ends of its subscriber");
     let said = [("of: queue/audit", "of: [queue/audit, queue/later]")];
     right(&said, later);
 }
@@ -273,10 +312,10 @@ fn what_may_be_for_either_subscriber_is_a_doubt() {
 #[test]
 fn a_job_that_is_put_back_for_one_subscriber_stays_ended_for_the_other() {
     let again = by_one_call().packs().audits().passes("clerk", "again");
-    assert_eq!(told(&[], again.clone()).len(), 1);
+    assert_eq!(ids(&[], again.clone()).len(), 1);
     let sent = again.sends("clerk", &["audit 2"]);
     right(&[], sent.clone().does("auditor", "audit 2", "audited"));
-    assert_eq!(told(&[], sent.drops("auditor", "audit 2")), AUDIT_LOST);
+    audit_lost(sent.drops("auditor", "audit 2"));
 }
 
 #[test]
@@ -316,28 +355,26 @@ fn a_job_has_the_end_of_each_subscriber_and_lacks_the_others() {
 #[test]
 fn a_subscriber_without_an_end_is_neither_innocent_nor_guilty() {
     for given in [by_one_call, by_two_calls] {
-        let says = "under `terminal`, like `NAME: { stage: STAGE, of: queue/";
-        doubted(ONE_END, given().packs().drops("auditor", "audit"), says);
-        doubted(ONE_END, given().audits().packs(), says);
+        undeclared(ONE_END, given().packs().drops("auditor", "audit"));
+        undeclared(ONE_END, given().audits().packs());
         let third = (
             "stage: put-aside",
             "stage: put-aside, of: queue/dead, every_job: false",
         );
-        doubted(
-            &[ONE_END[1], third],
-            given().packs().audits(),
-            "of: queue/audit",
+        assert_eq!(
+            undeclared(&[ONE_END[1], third], given().packs().audits()),
+            "audit"
         );
-        doubted(
-            &[ONE_END[0], third],
-            given().packs().audits(),
-            "of: queue/orders",
+        assert_eq!(
+            undeclared(&[ONE_END[0], third], given().packs().audits()),
+            "orders"
         );
     }
-    doubted(ONE_END, by_one_call().audits(), "of: queue/audit");
+    assert_eq!(undeclared(ONE_END, by_one_call().audits()), "audit");
+    insta::assert_snapshot!(report(ONE_END, by_one_call().audits()), @"undeclared-subscriber: M1 was given to `queue/audit` and to `queue/orders`, and no end is said to be that of `queue/audit`, whose copy was deleted: name a stage for each subscriber under `terminal`, like `NAME: { stage: STAGE, of: queue/audit }` (docs/queues.md)");
     let both = by_one_call().packs().audits();
-    doubted(NO_SUBSCRIBERS, both.clone(), "of: queue/");
-    doubted(NO_SUBSCRIBERS, both.packs(), "of: queue/");
+    undeclared(NO_SUBSCRIBERS, both.clone());
+    undeclared(NO_SUBSCRIBERS, both.packs());
 }
 
 #[test]
@@ -345,7 +382,7 @@ fn one_end_answers_for_all_where_the_manifest_says_so() {
     let story = by_one_call().audits().packs();
     right(&[ONE_END[0], ONE_END[1], FOR_ALL], story.clone());
     let two_ends = [NO_SUBSCRIBERS[0], NO_SUBSCRIBERS[1], FOR_ALL];
-    doubted(&two_ends, story, "of: queue/");
+    undeclared(&two_ends, story);
 }
 
 #[test]
@@ -357,12 +394,7 @@ fn a_doubt_about_subscribers_undoes_no_second_end_of_one() {
 #[test]
 fn without_subscribers_a_job_in_two_queues_is_one_line_of_work() {
     let astray = by_two_calls().packs().audits();
-    let found = told(NO_SUBSCRIBERS, astray);
-    let twice = "M1 ended 2 times: shipped, audited (where each queue has work of its own, `of`";
-    assert!(
-        matches!(&found[..], [it] if it.starts_with(twice)),
-        "{found:?}"
-    );
+    insta::assert_snapshot!(report(NO_SUBSCRIBERS, astray), @"duplicate-terminal-state: M1 ended 2 times: shipped, audited (where each queue has work of its own, `of` gives each an end: docs/queues.md)");
     let in_steps = accepted()
         .sends("shop", &["audit"])
         .takes("auditor", "audit")
@@ -374,32 +406,39 @@ fn without_subscribers_a_job_in_two_queues_is_one_line_of_work() {
 
 #[test]
 fn no_queue_and_no_stage_is_of_two_subscribers() {
-    for (altered, says) in [
-        (
-            ("of: queue/audit", "of: [queue/audit, queue/orders]"),
-            "queue `queue/orders` is named for two subscribers",
-        ),
-        (
-            ("stage: audited", "stage: shipped"),
-            "stage `shipped` is named for two subscribers",
-        ),
-        (("of: queue/audit", "every_job: false"), "an end with `of`"),
-        (ONE_END[0], "`queue/audit` is the only subscriber"),
-    ] {
-        let told = manifest(&[altered]).unwrap_err().plain();
-        assert!(told.contains(says), "{told}");
-    }
+    let errors = [
+        ("of: queue/audit", "of: [queue/audit, queue/orders]"),
+        ("stage: audited", "stage: shipped"),
+        ("of: queue/audit", "every_job: false"),
+        ONE_END[0],
+    ]
+    .map(|altered| manifest(&[altered]).unwrap_err().plain());
+    insta::assert_snapshot!(without_directory(&errors.join("\n")), @r"
+    `subscribers.yaml` has a mistake
+    subscribers.yaml:31:30: queue `queue/orders` is named for two subscribers; ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`
+    `subscribers.yaml` has a mistake
+    subscribers.yaml:31:3: stage `shipped` is named for two subscribers; ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`
+    `subscribers.yaml` has 2 mistakes
+    subscribers.yaml:29:1: `queue/orders` is the only subscriber, so its end would answer for the whole job; give the ends of the job's other queue an `of` too, or leave `of` out
+    subscribers.yaml:31:30: `every_job` means nothing in end `audited`: it belongs to an end with `of`; remove `every_job`, or make this an end with `of`
+    `subscribers.yaml` has a mistake
+    subscribers.yaml:29:1: `queue/audit` is the only subscriber, so its end would answer for the whole job; give the ends of the job's other queue an `of` too, or leave `of` out
+    ");
 }
 
 #[test]
 fn an_end_of_a_queue_that_its_process_does_not_consume_is_remarked() {
-    let remarks = |altered| manifest(altered).unwrap().remarks.join("\n");
-    assert!(!remarks(&[]).contains("`of`"));
+    let remarks = |altered| without_directory(&manifest(altered).unwrap().remarks.join("\n"));
+    insta::assert_snapshot!(remarks(&[]), @"subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it");
     let swapped = [
         ("shipped, of: queue/orders", "shipped, of: queue/audit"),
         ("audited, of: queue/audit", "audited, of: queue/orders"),
     ];
-    assert!(remarks(&swapped).contains("`shipped` is of `queue/audit`"));
+    insta::assert_snapshot!(remarks(&swapped), @r"
+    subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it
+    subscribers.yaml:30:3: the end `shipped` is of `queue/audit`, and whoever passes its stage consumes `queue/orders` instead: look at its `of`
+    subscribers.yaml:31:3: the end `audited` is of `queue/orders`, and whoever passes its stage consumes `queue/audit` instead: look at its `of`
+    ");
 }
 
 /// The shop has received the job from a queue and will relay it to the subscribers.
@@ -414,7 +453,7 @@ fn a_relay_hands_a_job_on_to_subscribers_or_ends_it_before_them() {
     right(&[], taken.clone().does("shop", "intake", "put-aside"));
     let half = taken.takes("shop", "intake").sends("shop", &["orders"]);
     right(&[], half.clone().packs());
-    assert_eq!(told(&[], half.clone().deletes("shop", "intake")).len(), 1);
+    assert_eq!(ids(&[], half.clone().deletes("shop", "intake")).len(), 1);
     let whole = half.sends("shop", &["audit"]).deletes("shop", "intake");
     let done = whole.packs().audits();
     right(
@@ -436,7 +475,8 @@ fn its_end_answers_for_who_lacks_the_job_only_if_it_gave_up_halfway() {
     let [lost] = &judged.violations[..] else {
         panic!("{judged:?}");
     };
-    assert!(lost.text.contains("`queue/audit` never got it"));
+    assert_eq!(lost.rule, Rule::MessageLost);
+    insta::assert_snapshot!(lost.text, @"M1 was given to another subscriber, and `queue/audit` never got it (one that is to get only some jobs has `every_job: false`)");
     // The submission, the other's copy, and the deletion.
     assert_eq!(lost.evidence.len(), 3);
 }
@@ -445,8 +485,7 @@ fn its_end_answers_for_who_lacks_the_job_only_if_it_gave_up_halfway() {
 fn it_deletes_its_copy_only_after_the_last_of_its_sends() {
     let half = || taken().sends("shop", &["orders"]).deletes("shop", "intake");
     let late = half().sends("shop", &["audit"]).packs().audits();
-    let early = "a copy of M1 was deleted before the copy that carries its job on was in any queue";
-    assert_eq!(told(&[], late), [early]);
+    insta::assert_snapshot!(report(&[], late), @"early-delete: a copy of M1 was deleted before the copy that carries its job on was in any queue");
     let packed = || half().takes("packer", "orders").passes("packer", "shipped");
     let chain = packed()
         .sends("packer", &["audit"])

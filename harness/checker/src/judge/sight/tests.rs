@@ -5,7 +5,7 @@ use rehearsal_core::shape::{Asked, Shape};
 
 use crate::history::{Attribution, CountSource, Event, Shared, Text};
 use crate::judge::story::{Story, packer};
-use crate::judge::{Finding, Verdict};
+use crate::judge::{Finding, FindingKind, Verdict};
 
 /// Received, and nothing that is named became of it.
 fn received() -> Story {
@@ -21,13 +21,14 @@ fn doubts(story: &Story) -> Vec<Finding> {
     story.judged().doubts
 }
 
-fn doubted(story: &Story, of: &str) {
+/// Asserts that the verdict is an error and returns the texts of its doubts of this kind.
+#[track_caller]
+fn doubted(story: &Story, kind: FindingKind) -> String {
     let judged = story.judged();
     assert_eq!(judged.verdict, Verdict::Error, "{judged:#?}");
-    assert!(
-        judged.doubts.iter().any(|doubt| doubt.text.contains(of)),
-        "{judged:#?}"
-    );
+    let doubts = judged.doubts.iter().filter(|doubt| doubt.kind == kind);
+    let texts: Vec<&str> = doubts.map(|doubt| doubt.text.as_str()).collect();
+    texts.join("\n")
 }
 
 /// A write of the packer for M1 that no stage names.
@@ -70,10 +71,7 @@ fn an_end_that_nobody_known_passed_is_no_loss() {
         .passed_by_nobody("shipped")
         .deleted("M1", "copy")
         .quiet();
-    doubted(
-        &story,
-        "`shipped` ends a message and was passed 1 times by nobody known",
-    );
+    insta::assert_snapshot!(doubted(&story, FindingKind::TerminalStageWithoutMessage), @"`shipped` ends a message and was passed 1 times by nobody known (history: 10), while M1 have no end: what `messages.recognise.database` names held no known id there: name the place in that call that does, or have the call carry the id");
     // Where every message has its end, another one more is nobody's.
     let all = Story::new()
         .shipped("M1")
@@ -96,10 +94,7 @@ fn a_total_that_is_claimed_and_whose_stage_was_never_seen_is_written_wrong() {
         .quiet()
         .counted("shipments", None, CountSource::Witness, 0)
         .counted("shipments", None, CountSource::Claim, 1);
-    doubted(
-        &story,
-        "is 1, and nothing that counts for it was ever seen: `shipped` (a transaction with `insert into shipments`)",
-    );
+    insta::assert_snapshot!(doubted(&story, FindingKind::TotalNotObserved), @"the system says `shipments` is 1, and nothing that counts for it was ever seen: `shipped` (a transaction with `insert into shipments`); is that call written right?");
     let none = received()
         .deleted("M1", "copy")
         .quiet()
@@ -120,7 +115,10 @@ fn an_end_that_was_never_passed_is_doubted_where_something_like_it_was_written()
     let written = wrote_unnamed(received(), &["insert"])
         .deleted("M1", "copy")
         .quiet();
-    doubted(&written, "no message ever passed `shipped`");
+    insta::assert_snapshot!(doubted(&written, FindingKind::TerminalStageNotMatched), @r"
+    no message ever passed `put-aside` (a transaction with `insert into put_aside`), which ends one, and something was written for messages without an end that no stage names (history: 10): is that call written right?
+    no message ever passed `shipped` (a transaction with `insert into shipments`), which ends one, and something was written for messages without an end that no stage names (history: 10): is that call written right?
+    ");
     let another = wrote_unnamed(received(), &["update"])
         .deleted("M1", "copy")
         .quiet();
@@ -145,7 +143,7 @@ fn job_ids_that_the_system_never_uses_are_no_job_ids() {
         message: None,
         ids: vec!["another".to_owned()],
     });
-    doubted(&nobodys.quiet(), "is `messages.submit.job` the id's place?");
+    insta::assert_snapshot!(doubted(&nobodys.quiet(), FindingKind::JobIdNotObserved), @r#"clients were told job ids that the system never used again (M1 is "job-of-M1"), and it sent or received what belongs to nobody (history: 6): is `messages.submit.job` the id's place?"#);
     // A system that does nothing at all has lost it.
     assert_eq!(told.quiet().judged().verdict, Verdict::Failed);
 }
@@ -167,7 +165,7 @@ fn a_write_whose_job_cannot_be_told_is_asked_for() {
             status: 202,
         })
     };
-    doubted(&nameless(None), "say `job` or `group` at their route");
+    insta::assert_snapshot!(doubted(&nameless(None), FindingKind::WriteWithoutJob), @"1 outside writes were performed and nobody can tell for which job (history: 14): say `job` or `group` at their route, count them by a stage with `fleet: true`, or say `write: false`");
     assert_eq!(nameless(Some("another")).judged().verdict, Verdict::Failed);
 }
 
@@ -207,9 +205,9 @@ fn an_inferred_id_of_a_message_that_was_never_received_is_doubted() {
             manifest: &manifest,
             entries: &story.entries(),
         });
-        let doubts = judged.doubts.into_iter().map(|doubt| doubt.text);
+        let doubts = judged.doubts.iter();
         doubts
-            .filter(|text| text.contains("passed `tried` with M2, which it never received"))
+            .filter(|it| it.kind == FindingKind::StageWithoutDelivery)
             .count()
     };
     let strange = passed_with_another();
@@ -249,8 +247,11 @@ fn shipped_after(statement: &str) -> Story {
 #[test]
 fn a_stage_that_is_one_slip_from_a_call_that_was_made_counts_nothing_truly() {
     let slip = shipped_after("insert into trie (job) values (?)");
-    let told = "nobody passed `tried` (a transaction with `insert into tries`), and \"insert into trie\" was called";
-    assert!(doubts(&slip).iter().any(|doubt| doubt.text.contains(told)));
+    let found = doubts(&slip);
+    let doubt = found
+        .iter()
+        .find(|it| it.kind == FindingKind::MisspelledStage);
+    insta::assert_snapshot!(doubt.unwrap().text, @r#"nobody passed `tried` (a transaction with `insert into tries`), and "insert into trie" was called: spell it so, or give that call a stage of its own if they are two"#);
     for other in ["insert into tries (job)", "insert into labels (job)"] {
         assert!(doubts(&shipped_after(other)).is_empty(), "{other}");
     }
@@ -264,7 +265,7 @@ fn an_end_more_in_the_system_for_each_message_without_one_was_made_by_another_ca
         let seen = gone.counted("shipments", None, CountSource::Witness, 1);
         seen.counted("shipments", None, CountSource::Claim, claimed)
     };
-    doubted(&claiming(2), "is 2, 1 were seen, and M1 have no end");
+    insta::assert_snapshot!(doubted(&claiming(2), FindingKind::UndeclaredTerminalCall), @"the system says `shipments` is 2, 1 were seen, and M1 have no end: does another call than `shipped` (a transaction with `insert into shipments`) end messages? Give it a stage, and name that under `terminal`");
     assert_eq!(claiming(1).judged().verdict, Verdict::Failed);
     assert_eq!(claiming(3).judged().verdict, Verdict::Failed);
 }

@@ -60,7 +60,8 @@ fn a_clean_exit_that_nothing_asked_for_is_a_death_too() {
     });
     let judgement = story.judged();
     assert_eq!(judgement.verdict, Verdict::Failed);
-    assert!(judgement.violations[0].text.contains("with exit code 0"));
+    assert_eq!(story.broken_rules(), [Rule::UnexpectedExit]);
+    insta::assert_snapshot!(judgement.violations[0].text, @"packer-1#1 died with exit code 0; nothing had ordered or announced it");
 }
 
 #[test]
@@ -73,8 +74,8 @@ fn a_claim_that_differs_from_what_was_witnessed_is_a_violation() {
         .counted("tries", None, CountSource::Witness, 1)
         .counted("tries", None, CountSource::Claim, 2);
     assert_eq!(verdict(&differs), Verdict::Failed);
-    let text = &differs.judged().violations[0].text;
-    assert_eq!(text, "tries: witnessed 1, the system says 2");
+    assert_eq!(differs.broken_rules(), [Rule::TotalMismatch]);
+    insta::assert_snapshot!(differs.judged().violations[0].text, @"tries: witnessed 1, the system says 2");
 }
 
 #[test]
@@ -137,7 +138,8 @@ fn a_fault_that_missed_once_is_unproven_although_it_landed_often_enough() {
     });
     let judgement = story.judged();
     assert_eq!(judgement.verdict, Verdict::Unproven);
-    assert!(judgement.unproven[0].text.contains("gone already"));
+    assert_eq!(kinds(&judgement.unproven), [FindingKind::FaultNotConfirmed]);
+    insta::assert_snapshot!(judgement.unproven[0].text, @"`fault 1` landed 1 of 1 times; it was gone already");
 }
 
 #[test]
@@ -186,7 +188,7 @@ fn a_message_that_never_came_in_proves_nothing() {
     let one = submitted(nobody.declared("M2", None)).quiet();
     let unproven = one.judged().unproven;
     assert_eq!(kinds(&unproven), [FindingKind::MessageNotSubmitted]);
-    assert!(unproven[0].text.contains("M2"));
+    insta::assert_snapshot!(unproven[0].text, @"M2 was never submitted");
     assert_eq!(verdict(&one), Verdict::Unproven);
 }
 
