@@ -51,7 +51,7 @@ impl Blob {
 
     /// Describes content of a call, of which only what is not inline needs a name; nothing
     /// if it is empty.
-    pub fn of_call(content: &[u8]) -> Option<Box<Self>> {
+    pub(crate) fn of_call(content: &[u8]) -> Option<Box<Self>> {
         if content.is_empty() {
             return None;
         }
@@ -63,7 +63,7 @@ impl Blob {
     }
 
     /// Whether the entry itself holds the content.
-    pub fn is_inline(&self) -> bool {
+    pub(crate) fn is_inline(&self) -> bool {
         self.text.is_some() || self.base64.is_some()
     }
 }

@@ -19,7 +19,6 @@ mod writer;
 pub use blob::Blob;
 pub use event::{Entry, Event, SCHEMA};
 pub use reader::{UnreadableHistory, read, read_as_far};
-pub use rehearsal_core::boundary::Said;
 pub use small_map::SmallMap;
 pub use tally::{Made, Tally};
 pub use text::{List, Shared, Text, Words};

@@ -8,25 +8,25 @@ use crate::history::{SmallMap, Text};
 #[derive(Clone, Debug, Default)]
 pub struct Account {
     /// Its job id, once the client knew it.
-    pub job: Option<Text>,
+    pub(crate) job: Option<Text>,
     /// Where its client learned that it was accepted.
-    pub accepted: Option<u64>,
+    pub(crate) accepted: Option<u64>,
     /// Where each series begins: at its submission, and at every replay.
-    pub series: Vec<u64>,
+    pub(crate) series: Vec<u64>,
     /// Terminal passages: where, and which end (`terminal` in the manifest).
     pub ends: Vec<(u64, String)>,
     /// The calls at which it had an end.
-    pub ended_at: Vec<CallId>,
+    pub(crate) ended_at: Vec<CallId>,
     /// Copies that a queue took, by `MessageId`, and where.
     pub sent: SmallMap<u64>,
     /// Copies that were deleted, and where.
-    pub deleted: SmallMap<u64>,
+    pub(crate) deleted: SmallMap<u64>,
     /// Its deliveries.
     pub delivered: Vec<u64>,
     /// Deletions by its receivers.
     pub deletions: Vec<Deletion>,
     /// Where it came to rest outside of all queues (`resting` in the manifest).
-    pub rests: Option<u64>,
+    pub(crate) rests: Option<u64>,
     /// Writes that an outside service performed for it.
     pub writes: Vec<u64>,
     /// Writes for it that were answered and not performed, because of their idempotency key.
@@ -37,12 +37,12 @@ pub struct Account {
 #[derive(Clone, Debug)]
 pub struct Deletion {
     /// Where the queue's answer stands.
-    pub at: u64,
+    pub(crate) at: u64,
     /// Where the call began.
-    pub began: u64,
-    pub call: CallId,
+    pub(crate) began: u64,
+    pub(crate) call: CallId,
     /// The copy, if its delivery was witnessed.
-    pub copy: Option<Text>,
+    pub(crate) copy: Option<Text>,
     /// Who asked for it; none: no process of the system.
     pub by: Option<Incarnation>,
 }
@@ -62,7 +62,7 @@ pub(super) enum Write {
 
 impl Account {
     /// Which series a place in the history belongs to, from 0.
-    pub fn series_at(&self, seq: u64) -> usize {
+    pub(crate) fn series_at(&self, seq: u64) -> usize {
         self.series
             .iter()
             .filter(|start| **start <= seq)
@@ -71,7 +71,7 @@ impl Account {
     }
 
     /// The terminal passages of one series.
-    pub fn ends_in(&self, series: usize) -> Vec<&(u64, String)> {
+    pub(crate) fn ends_in(&self, series: usize) -> Vec<&(u64, String)> {
         self.ends
             .iter()
             .filter(|(seq, _)| self.series_at(*seq) == series)
@@ -85,7 +85,7 @@ impl Account {
     }
 
     /// Whether it came to rest in its present series.
-    pub fn is_resting(&self) -> bool {
+    pub(crate) fn is_resting(&self) -> bool {
         self.rests.is_some_and(|seq| self.is_latest(seq))
     }
 
@@ -95,7 +95,7 @@ impl Account {
     }
 
     /// Whether it has an end in its present series.
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.ends.iter().any(|(seq, _)| self.is_latest(*seq))
     }
 

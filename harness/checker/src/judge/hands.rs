@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rehearsal_core::ids::{Author, CallId, Incarnation, RoleName};
+use rehearsal_core::ids::{Author, Incarnation, RoleName};
 
 use super::Evidence;
 use crate::history::Event;
@@ -10,9 +10,8 @@ use crate::model::Deliveries;
 
 /// A receive that a consumer began.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub(crate) struct Asked {
     pub at: u64,
-    pub call: CallId,
     pub incarnation: Incarnation,
     /// How many messages at most.
     pub at_most: u32,
@@ -26,7 +25,7 @@ pub struct Hands {
     /// Each change: where, whose, and how many messages from then on.
     changes: Vec<(u64, Incarnation, usize)>,
     /// Each receive.
-    pub asked: Vec<Asked>,
+    pub(crate) asked: Vec<Asked>,
 }
 
 impl Hands {
@@ -53,7 +52,6 @@ impl Hands {
                     *most = now.max(*most);
                 }
                 Event::Receiving {
-                    call,
                     incarnation,
                     at_most,
                     ..
@@ -62,7 +60,6 @@ impl Hands {
                     let most = had.insert(incarnation, now).unwrap_or_default();
                     hands.asked.push(Asked {
                         at: entry.seq,
-                        call: *call,
                         incarnation: incarnation.clone(),
                         at_most: *at_most,
                         had: most.max(now),
@@ -99,6 +96,7 @@ impl Hands {
 mod tests {
     use super::*;
     use crate::judge::story::{MANIFEST, Story, packer};
+    use rehearsal_core::ids::CallId;
 
     fn hands(story: &Story) -> Hands {
         Hands::of(Evidence {

@@ -26,7 +26,7 @@ pub struct Ledger {
     /// Writes that an outside service performed for no message: where, and the job's id
     /// as it stood in the request. What is for a group, or for nobody by a stage of the fleet,
     /// is none of them.
-    pub strange_writes: BTreeSet<(u64, Option<Text>)>,
+    pub(crate) strange_writes: BTreeSet<(u64, Option<Text>)>,
     /// The last entry that was read.
     read: u64,
     names: IdMeanings,
@@ -453,7 +453,7 @@ impl Ledger {
     }
 
     /// The shares of one job: first what is no subscriber's.
-    pub fn shares_of<'l>(
+    pub(crate) fn shares_of<'l>(
         &'l self,
         message: &MessageName,
     ) -> impl Iterator<Item = Share<'l>> + use<'l> {

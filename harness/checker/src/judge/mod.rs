@@ -26,7 +26,7 @@ pub use account::{Account, Deletion};
 pub use attempts::exhausted;
 pub use conclusion::judge_concluded;
 pub use finding::{Finding, FindingKind};
-pub use hands::{Asked, Hands};
+pub use hands::Hands;
 pub use invariant::Rule;
 pub use ledger::Ledger;
 pub use share::Share;

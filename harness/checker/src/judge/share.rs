@@ -16,7 +16,7 @@ pub struct Share<'l> {
     /// Its copies and its ends. Outside writes stand in the account of the whole job.
     pub account: &'l Account,
     /// Whether subscribers have taken over: it needs no end of its own then.
-    pub is_handed_on: bool,
+    pub(crate) is_handed_on: bool,
 }
 
 impl Share<'_> {

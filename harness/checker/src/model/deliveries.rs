@@ -305,7 +305,7 @@ impl Deliveries {
     }
 
     /// The number of deliveries that are in flight in this process.
-    pub fn in_flight_count(&self, owner: &Incarnation) -> usize {
+    pub(crate) fn in_flight_count(&self, owner: &Incarnation) -> usize {
         if self.exits.contains_key(owner) {
             return 0;
         }

@@ -12,6 +12,4 @@ pub use ended::{Part, Whereabouts};
 pub use excerpt::leading_to;
 pub use line::{Line, LineKind, Weight, lines};
 pub use printed::{Mark, printed};
-pub use record::{CountedTotal, Lane, LaneOf, Log, Moment, RECORD, Record};
-pub use rehearsal_core::excerpt::LEGEND;
-pub use spans::{Lasting, Span};
+pub use record::{CountedTotal, Log, Record};

@@ -15,7 +15,6 @@ use super::line::{Line, LineKind, Weight, teller};
 use super::spans::{self, Span};
 use crate::history::{CountSource, Event};
 use crate::judge::{Evidence, Ledger};
-pub use rehearsal_core::excerpt::RECORD;
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
 
@@ -28,7 +27,7 @@ pub struct Record {
     /// The version of this format.
     pub version: u32,
     /// Microseconds from its begin to its end.
-    pub took_us: u64,
+    pub(crate) took_us: u64,
     /// How many entries its history has.
     pub entries: u64,
     /// All messages, in the order of their first entry; where not all are followed, those that
@@ -36,13 +35,13 @@ pub struct Record {
     pub messages: Vec<MessageName>,
     /// Of how many of them, the first, the way is drawn; none: of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub followed: Option<usize>,
+    pub(crate) followed: Option<usize>,
     /// The lanes, from top to bottom.
-    pub lanes: Vec<Lane>,
+    pub(crate) lanes: Vec<Lane>,
     /// What lasts.
-    pub spans: Vec<Span>,
+    pub(crate) spans: Vec<Span>,
     /// What happens at a moment.
-    pub marks: Vec<Moment>,
+    pub(crate) marks: Vec<Moment>,
     /// Where every message was at the end.
     pub places: Vec<Whereabouts>,
     /// The figures that were counted last.
@@ -53,7 +52,7 @@ pub struct Record {
 
 /// A lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lane {
+pub(crate) struct Lane {
     /// What runs along it.
     pub of: LaneOf,
     pub name: String,
@@ -62,7 +61,7 @@ pub struct Lane {
 /// What runs along a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum LaneOf {
+pub(crate) enum LaneOf {
     /// The scenario and the harness.
     Harness,
     /// The client and operators.
@@ -77,7 +76,7 @@ pub enum LaneOf {
 /// An entry on its lane: number, microseconds, lane, kind, whether it disturbs, what, and
 /// the positions of its messages. An array in JSON, because there are many.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Moment(
+pub(crate) struct Moment(
     pub u64,
     pub u64,
     pub usize,

@@ -16,7 +16,7 @@ use crate::model::{Deliveries, DeliveryRecord};
 /// What lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Lasting {
+pub(crate) enum Lasting {
     /// A process lives.
     Life,
     /// A process has a message in hand.
@@ -37,11 +37,11 @@ pub enum Lasting {
 /// entries that begin and end it (0: it lasts until the end). An array in JSON, because
 /// there are many.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Span(
+pub(crate) struct Span(
     pub usize,
     pub u64,
     pub u64,
-    pub Lasting,
+    pub(crate) Lasting,
     pub String,
     pub Vec<usize>,
     pub u64,
