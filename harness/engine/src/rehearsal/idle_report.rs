@@ -238,12 +238,7 @@ mod tests {
             content: None,
         });
         let told = more_of(&story, &receipt);
-        assert!(
-            told.contains(
-                "its last refusal was 400 ReceiptHandleIsInvalid to DeleteMessage orders"
-            ),
-            "{told}"
-        );
+        insta::assert_snapshot!(told);
     }
 
     #[test]

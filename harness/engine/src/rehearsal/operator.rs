@@ -321,7 +321,9 @@ mod tests {
                 .unwrap()
                 .is_none()
         );
-        let told = value("no!", true).unwrap_err().to_string();
-        assert!(told.starts_with("`kept` of M1 is no base64"), "{told}");
+        assert!(matches!(
+            value("no!", true),
+            Err(OperatorError::NotBase64 { .. })
+        ));
     }
 }

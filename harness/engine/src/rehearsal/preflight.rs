@@ -150,18 +150,9 @@ mod tests {
         assert!(lacking_room(&manifest, &plan(&[])).is_empty());
         assert!(lacking_room(&manifest, &plan(&[("most receives", "4")])).is_empty());
         let told = lacking_room(&manifest, &plan(&[("most receives", "3")]));
-        assert_eq!(
-            told,
-            [
-                "maxReceiveCount is 3 on orders, but 3 attempts, their hand-over and 0 setbacks need \
-              4: messages may reach orders-dead although nothing failed"
-            ]
-        );
+        insta::assert_snapshot!(told.join("\n"));
         let told = lacking_room(&manifest, &plan(&[("attempt limit", "10")]));
-        assert!(
-            told[0].contains("10 attempts") && told[0].contains("need 11"),
-            "{told:?}"
-        );
+        insta::assert_snapshot!(told[0]);
     }
 
     #[test]
@@ -169,7 +160,7 @@ mod tests {
         let settings = |setbacks| [("most receives", "6"), ("setbacks", setbacks)];
         assert!(lacking_room(&with_all(), &plan(&settings("2"))).is_empty());
         let told = lacking_room(&with_all(), &plan(&settings("3")));
-        assert!(told[0].contains("3 setbacks need 7"), "{told:?}");
+        insta::assert_snapshot!(told[0]);
     }
 
     #[test]
@@ -183,14 +174,10 @@ mod tests {
         ] {
             let told = |times| lacking_room(&manifest, &armed(effect.clone(), stage, times));
             assert!(told(Times::First(1)).is_empty(), "{effect}");
-            assert!(
-                told(Times::First(2))[0].contains("2 setbacks need 6"),
-                "{effect}"
-            );
-            assert!(
-                told(Times::Among([1, 3, 4].into()))[0].contains("3 setbacks"),
-                "{effect}"
-            );
+            insta::allow_duplicates! {
+                insta::assert_snapshot!("two_setbacks", told(Times::First(2))[0]);
+                insta::assert_snapshot!("three_setbacks", told(Times::Among([1, 3, 4].into()))[0]);
+            }
             // How often it will be cannot be told.
             assert!(told(Times::Every).is_empty(), "{effect}");
         }
@@ -214,6 +201,6 @@ mod tests {
         let manifest = shop("{ queue: orders-dead, max_receives: 1 }");
         assert!(lacking_room(&manifest, &plan(&[])).is_empty());
         let figure = shop("{ queue: orders-dead, max_receives: 1, attempts: 1 }");
-        assert!(lacking_room(&figure, &plan(&[]))[0].contains("need 2"));
+        insta::assert_snapshot!(lacking_room(&figure, &plan(&[]))[0]);
     }
 }

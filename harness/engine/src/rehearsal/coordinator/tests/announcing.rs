@@ -27,26 +27,21 @@ async fn refused(bench: &Bench, call: &Arc<Call>) -> String {
 async fn a_misspelt_stage_is_refused_with_the_one_that_was_meant() {
     let bench = Bench::new().with(&["M1"]);
     let told = refused(&bench, &bench.announcement("weighting")).await;
-    let expected = "the packer announced the stage `weighting`, which the manifest does not know: \
-                    did you mean `weighing`?";
-    assert_eq!(told.trim_end(), expected);
-    assert_eq!(doubts(&bench), [expected]);
+    insta::assert_snapshot!(told);
+    assert_eq!(doubts(&bench), [told.trim_end()]);
     assert!(bench.passages().is_empty());
     // A system may announce it with every message.
     refused(&bench, &bench.announcement("weighting")).await;
     assert_eq!(doubts(&bench).len(), 1);
     refused(&bench, &bench.announcement("wrapping")).await;
-    assert_eq!(
-        doubts(&bench)[1],
-        "the packer announced the stage `wrapping`, which the manifest does not know; it announces weighing"
-    );
+    insta::assert_snapshot!(doubts(&bench)[1]);
 }
 
 #[tokio::test]
 async fn a_stage_that_is_passed_by_a_call_cannot_be_announced() {
     let bench = Bench::new().with(&["M1"]);
     refused(&bench, &bench.announcement("shipped")).await;
-    assert!(doubts(&bench)[0].contains("`shipped`, which is passed by a call"));
+    insta::assert_snapshot!(doubts(&bench)[0]);
 }
 
 #[tokio::test]
@@ -63,13 +58,7 @@ async fn a_stage_of_another_process_cannot_be_announced() {
     let request = bench.announcement("weighing").request.clone();
     let call = bench.call(&shop, checkpoint::DEPENDENCY, request);
     refused(&bench, &call).await;
-    assert_eq!(
-        doubts(&bench),
-        [
-            "the shop announced the stage `weighing`, which only the packer may announce: add shop to \
-          `process` of stage `weighing`"
-        ]
-    );
+    insta::assert_snapshot!(doubts(&bench).join("\n"));
 }
 
 #[tokio::test]

@@ -137,7 +137,7 @@ async fn whoever_was_struck_in_another_s_stead_is_a_doubt() {
     let bench = bench.submitting(&["M2"]);
     bench.accepted("M2");
     let doubts = bench.unclear_doubts();
-    assert!(doubts[0].contains("taken for M1 and was M2"), "{doubts:?}");
+    insta::assert_snapshot!(doubts[0]);
 }
 
 #[tokio::test]
@@ -147,10 +147,7 @@ async fn whoever_was_struck_and_is_never_told_is_a_doubt() {
     let _ = bench.tries("job-of-nobody").await;
     bench.coordinator.messages().refused(&"M1".into(), "503");
     let doubts = bench.unclear_doubts();
-    assert!(
-        doubts[0].contains("no id in it was ever told"),
-        "{doubts:?}"
-    );
+    insta::assert_snapshot!(doubts[0]);
 }
 
 #[tokio::test]

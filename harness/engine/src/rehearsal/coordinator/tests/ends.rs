@@ -69,7 +69,7 @@ async fn rows_that_met_a_conflict_are_those_that_had_ended() {
 async fn fewer_rows_than_messages_without_an_end_are_a_doubt_that_names_the_stage() {
     let bench = Bench::new().with(&["M1", "M2"]);
     durable(&bench, THREE, &["{job-M1,job-M2}"], Some(1)).await;
-    assert!(doubts(&bench)[0].contains("`shipped` names 2 messages and wrote 1 rows"));
+    insta::assert_snapshot!(doubts(&bench)[0]);
 }
 
 #[tokio::test]
@@ -77,7 +77,7 @@ async fn an_end_that_names_nothing_is_a_doubt_that_names_the_stage() {
     let bench = Bench::new().with(&["M1", "M2"]);
     let sql = "insert into shipments select id from staging";
     durable(&bench, sql, &[], Some(2)).await;
-    assert!(doubts(&bench)[0].contains("`shipped` ended a message that nothing"));
+    insta::assert_snapshot!(doubts(&bench)[0]);
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn an_end_of_which_nothing_tells_that_it_wrote_is_a_doubt_unless_a_claim_c
     let aside = "with made as (insert into shipments values ($1) returning 1) select 1";
     let bench = Bench::new().with(&["M1"]);
     durable(&bench, aside, &["job-M1"], None).await;
-    assert!(doubts(&bench)[0].contains("`shipped` ends messages"));
+    insta::assert_snapshot!(doubts(&bench)[0]);
     // Once more it met a conflict: no second end.
     durable(&bench, aside, &["job-M1"], None).await;
     assert_eq!(bench.passages(), [passed("shipped", Some("M1"))]);

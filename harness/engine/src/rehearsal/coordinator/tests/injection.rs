@@ -234,11 +234,7 @@ async fn a_doubled_call_of_which_a_copy_broke_off_misses() {
         .after(Arc::clone(&call), broken, true)
         .await;
     assert!(landed(&bench).is_empty());
-    assert!(
-        missed(&bench)[0].contains("got no answer"),
-        "{:?}",
-        missed(&bench)
-    );
+    insta::assert_snapshot!(missed(&bench)[0]);
 }
 
 #[tokio::test]
@@ -272,7 +268,7 @@ async fn what_a_deletion_would_hide_is_nothing_and_misses() {
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     let call = deletion(&bench, &["M1"]);
     assert!(matches!(bench.before(&call).await, Before::Forward));
-    assert!(missed(&bench)[0].contains("hides nothing"));
+    insta::assert_snapshot!(missed(&bench)[0]);
 }
 
 #[tokio::test]

@@ -62,15 +62,7 @@ async fn deliveries_of_nobody_are_one_doubt_that_says_how_to_mend_it() {
     let [doubt] = doubts.as_slice() else {
         panic!("{doubts:?}");
     };
-    for part in [
-        "`orders` of `queue` delivered 2 times",
-        "packer-1",
-        "`body: $.order`, where no known id stands",
-        "write `queue: [{ body: $.id }]`",
-        "\"job-M1\"",
-    ] {
-        assert!(doubt.contains(part), "no `{part}` in {doubt}");
-    }
+    insta::assert_snapshot!(doubt);
     assert!(!doubt.contains("hunter2"), "{doubt}");
 }
 
@@ -80,7 +72,7 @@ async fn a_delivery_of_nobody_without_any_known_id_is_a_doubt_too() {
     bench.receives_body("m", "\u{1}not JSON").await;
     let doubts = bench.doubts();
     assert_eq!(doubts.len(), 1);
-    assert!(doubts[0].contains("no id that is known stands in it anywhere"));
+    insta::assert_snapshot!(doubts[0]);
 }
 
 #[tokio::test]
@@ -112,10 +104,7 @@ async fn a_write_that_does_not_say_whose_it_is_is_a_doubt() {
     bench.performs(&json!({"data": {"id": "job-M1"}}), None);
     let doubts = bench.doubts();
     assert_eq!(doubts.len(), 1);
-    assert!(
-        doubts[0].contains("write `job: { body: $.data.id }`"),
-        "{doubts:?}"
-    );
+    insta::assert_snapshot!(doubts[0]);
 }
 
 #[tokio::test]
@@ -124,10 +113,7 @@ async fn a_wire_on_which_no_call_is_recognised_though_ids_stand_in_them_is_a_dou
     bench.whole(&bench.post(&json!({"data": "job-M1"}))).await;
     let doubts = bench.doubts();
     assert_eq!(doubts.len(), 1);
-    assert!(
-        doubts[0].contains("write `carrier: [{ body: $.data }]`"),
-        "{doubts:?}"
-    );
+    insta::assert_snapshot!(doubts[0]);
     let bench = Bench::new().with(&["M1"]);
     bench.whole(&bench.post(&json!({"ping": 1}))).await;
     bench.whole(&bench.post(&json!({"order": "job-M1"}))).await;
