@@ -14,9 +14,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::child::{Child, Start, StartError};
-use super::container::Engine;
-use super::registry::Registry;
+use crate::child::{Child, Start, StartError};
+
 pub use rehearsal_core::driver::Room;
 
 /// Runs processes, somewhere.
@@ -69,19 +68,6 @@ pub trait Placement: Debug + Send + Sync + 'static {
     fn join(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Ok(()) })
     }
-}
-
-/// What a driver is opened with.
-#[derive(Clone, Copy)]
-pub struct Opening<'a> {
-    /// Whatever is started or made is registered here, so that it goes with the run.
-    pub registry: &'a Registry,
-    /// The container engine, if the run has one.
-    pub engine: Option<&'a Engine>,
-    /// Of each process of the manifest.
-    pub rooms: &'a [&'a Room],
-    /// Gets what is happening now.
-    pub tell: &'a (dyn Fn(&str) + Send + Sync),
 }
 
 /// A driver that is being opened.

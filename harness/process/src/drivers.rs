@@ -3,10 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-use rehearsal_core::driver;
+use rehearsal_core::driver::{self, Room};
 
-use super::driver::{Opened, Opening};
-use super::{container, process};
+use crate::container::{self, Engine};
+use crate::driver::Opened;
+use crate::host;
+use crate::registry::Registry;
 
 /// A way to run a deployment. Two of one name are the same.
 #[derive(Clone, Copy)]
@@ -24,14 +26,14 @@ impl DriverKind {
     pub const PROCESSES: Self = Self {
         name: driver::PROCESSES,
         needs_engine: false,
-        open: process::open,
+        open: |opening| host::open(opening.registry),
     };
 
     /// Each in a container of its own.
     pub const CONTAINERS: Self = Self {
         name: driver::CONTAINERS,
         needs_engine: true,
-        open: container::open,
+        open: |it| container::open(it.engine, it.rooms, it.tell),
     };
 
     /// Those that can be chosen by name.
@@ -82,4 +84,17 @@ impl FromStr for DriverKind {
             format!("there is no driver `{written}`: it is {known}")
         })
     }
+}
+
+/// What a driver is opened with.
+#[derive(Clone, Copy)]
+pub struct Opening<'a> {
+    /// Whatever is started or made is registered here, so that it goes with the run.
+    pub registry: &'a Registry,
+    /// The container engine, if the run has one.
+    pub engine: Option<&'a Engine>,
+    /// Of each process of the manifest.
+    pub rooms: &'a [&'a Room],
+    /// Gets what is happening now.
+    pub tell: &'a (dyn Fn(&str) + Send + Sync),
 }

@@ -18,12 +18,13 @@ use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, PrivateDirError};
 use serde::{Deserialize, Serialize};
 
-use super::log_bound::CutLogs;
-use super::procfs::StartTime;
-use super::variables::Variables;
+use crate::log_bound::CutLogs;
+use crate::procfs::StartTime;
+use crate::variables::Variables;
 
 /// The file whose lock says that a run is alive.
 pub(crate) const HARNESS: &str = "harness";
+
 /// The file that lists what to clean up.
 pub(crate) const LEFTOVERS: &str = "leftovers";
 
@@ -202,4 +203,12 @@ pub(crate) fn is_ours(path: &Path, run: &RunId) -> bool {
     path.is_absolute()
         && !run.as_str().is_empty()
         && name.is_some_and(|name| name.starts_with(&format!("rehearse-{run}-")))
+}
+
+/// Who runs a run. For people; the lock on the file is what counts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Harness {
+    pub(crate) pid: i32,
+    pub(crate) started: StartTime,
+    pub(crate) boot: String,
 }

@@ -9,13 +9,12 @@ use std::path::{Path, PathBuf};
 use nix::unistd::Pid;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, PrivateDirError};
-use serde::{Deserialize, Serialize};
 
-use super::procfs::{self, StartTime};
-use super::registry::{HARNESS, Registry, RegistryError};
-use super::sweep::{self, SweptRun};
-use super::variables::Variables;
-use super::watchdog::{Reexecute, Watchdog};
+use crate::procfs::{self, StartTime};
+use crate::registry::{HARNESS, Harness, Registry, RegistryError};
+use crate::sweep::{self, SweptRun};
+use crate::variables::Variables;
+use crate::watchdog::{Reexecute, Watchdog};
 
 /// What a run needs to know of the machine.
 #[derive(Clone, Debug)]
@@ -65,14 +64,6 @@ pub enum RunError {
         program: PathBuf,
         source: io::Error,
     },
-}
-
-/// Who runs a run. For people; the lock on the file is what counts.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Harness {
-    pub(crate) pid: i32,
-    pub(crate) started: StartTime,
-    pub(crate) boot: String,
 }
 
 /// A run under way. Cleans up in [`RunGuard::finish`]; if it is only dropped, it does

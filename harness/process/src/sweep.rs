@@ -11,13 +11,10 @@ use nix::unistd::Pid;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::PrivateDir;
 
-use super::container;
-use super::deaths;
-use super::process::mark::Mark;
-use super::procfs;
-use super::registry::{HARNESS, LEFTOVERS, Leftover, is_ours};
-use super::run::Harness;
-use super::variables::{RUN_ID_VARIABLE, Variables};
+use crate::child::mark::Mark;
+use crate::registry::{HARNESS, Harness, LEFTOVERS, Leftover, is_ours};
+use crate::variables::{RUN_ID_VARIABLE, Variables};
+use crate::{container, deaths, procfs};
 
 /// How long processes may take to die of SIGKILL.
 const DEATH: Duration = Duration::from_secs(5);

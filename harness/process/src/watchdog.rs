@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use nix::unistd::Pid;
 use rehearsal_core::private_dir::PrivateDir;
 
-use super::process::spawn::{Launch, Ties, reap};
-use super::registry::HARNESS;
-use super::sweep::{self, SweptRun};
-use super::variables::Variables;
+use crate::child::spawn::{Launch, Ties, reap};
+use crate::registry::HARNESS;
+use crate::sweep::{self, SweptRun};
+use crate::variables::Variables;
 
 /// How to start the watchdog: the harness's own program with a hidden subcommand that
 /// calls [`guard`]. The run's folder is added as the last argument.

@@ -26,7 +26,11 @@ impl Engine {
     }
 }
 
-pub(super) fn open(_: super::Opening<'_>) -> super::Opened<'_> {
+pub(super) fn open<'a>(
+    _: Option<&'a Engine>,
+    _: &'a [&'a super::Room],
+    _: &'a (dyn Fn(&str) + Send + Sync),
+) -> super::Opened<'a> {
     Box::pin(async { Err(EngineError.into()) })
 }
 

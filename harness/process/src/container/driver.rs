@@ -17,7 +17,7 @@ use super::image::Image;
 use super::incarnation;
 use super::network::Network;
 use super::pause::{PauseContainer, PauseContainers};
-use crate::{Child, Driver, Opened, Opening, Placement, PlacementError, Port, Start, StartError};
+use crate::{Child, Driver, Opened, Placement, PlacementError, Port, Start, StartError};
 
 /// Each process in a container of its own.
 #[derive(Clone, Debug)]
@@ -34,12 +34,14 @@ struct Pod {
     pause: PauseContainer,
 }
 
-pub(crate) fn open(opening: Opening<'_>) -> Opened<'_> {
+pub(crate) fn open<'a>(
+    engine: Option<&'a Engine>,
+    rooms: &'a [&'a Room],
+    tell: &'a (dyn Fn(&str) + Send + Sync),
+) -> Opened<'a> {
     Box::pin(async move {
-        let engine = opening
-            .engine
-            .expect("this driver says that it needs an engine");
-        let opened = Containers::open(engine, opening.rooms, opening.tell).await?;
+        let engine = engine.expect("this driver says that it needs an engine");
+        let opened = Containers::open(engine, rooms, tell).await?;
         Ok(Arc::new(opened) as _)
     })
 }

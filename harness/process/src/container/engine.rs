@@ -4,7 +4,8 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use testcontainers::bollard::{ClientVersion, Docker, errors::Error as Refusal};
+use testcontainers::bollard::errors::Error as Refusal;
+use testcontainers::bollard::{ClientVersion, Docker};
 use testcontainers::core::client::docker_client_instance;
 use testcontainers::runners::AsyncRunner as _;
 use testcontainers::{ContainerAsync, ContainerRequest, GenericImage, ImageExt as _};
@@ -22,10 +23,13 @@ const NEEDED: ClientVersion = ClientVersion {
     major_version: 1,
     minor_version: 41,
 };
+
 /// How long a request may take, in seconds.
 const PATIENCE: u64 = 60;
+
 /// How long it may take to say what it is.
 const GREETING: Duration = Duration::from_secs(10);
+
 const SCHEME: &str = "unix://";
 
 /// A container engine of this machine that answers, in the service of one run.
@@ -150,6 +154,17 @@ impl Engine {
         let container = self.run("start a container", &name, request).await?;
         self.remove_container(&name).await;
         Ok(container)
+    }
+
+    /// Removes a container with its unnamed volumes. What cannot be removed here is found
+    /// by its label at the end of the run.
+    pub(super) async fn remove_container(&self, name: &str) {
+        let options =
+            testcontainers::bollard::query_parameters::RemoveContainerOptionsBuilder::new()
+                .force(true)
+                .v(true)
+                .build();
+        let _ = self.docker().remove_container(name, Some(options)).await;
     }
 }
 

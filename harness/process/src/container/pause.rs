@@ -307,16 +307,3 @@ impl Drop for PauseContainer {
         }
     }
 }
-
-impl Engine {
-    /// Removes a container with its unnamed volumes. What cannot be removed here is found
-    /// by its label at the end of the run.
-    pub(super) async fn remove_container(&self, name: &str) {
-        let options =
-            testcontainers::bollard::query_parameters::RemoveContainerOptionsBuilder::new()
-                .force(true)
-                .v(true)
-                .build();
-        let _ = self.docker().remove_container(name, Some(options)).await;
-    }
-}

@@ -1,9 +1,5 @@
 //! The driver `processes`: processes of this machine, each in its own group.
 
-mod launch;
-pub(crate) mod mark;
-pub(crate) mod spawn;
-
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -11,16 +7,14 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use rehearsal_core::driver::Room;
 
-use super::{
-    Child, Driver, Opened, Opening, Placement, Port, Registry, Start, StartError, free_port,
-};
+use super::{Child, Driver, Opened, Placement, Port, Registry, Start, StartError, free_port};
 
 /// This machine: the driver, and each of its placements.
 #[derive(Clone, Debug)]
 struct Host(Registry);
 
-pub(crate) fn open(opening: Opening<'_>) -> Opened<'_> {
-    Box::pin(async move { Ok(Arc::new(Host(opening.registry.clone())) as _) })
+pub(crate) fn open(registry: &Registry) -> Opened<'_> {
+    Box::pin(async move { Ok(Arc::new(Host(registry.clone())) as _) })
 }
 
 impl Driver for Host {
