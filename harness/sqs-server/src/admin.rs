@@ -18,9 +18,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::journal::Record;
-use super::refusal::{Code, Refusal};
-use super::server::Shared;
+use crate::context::Shared;
+use crate::journal::Record;
+use crate::refusal::{Code, Refusal};
 
 /// Where all of it stands.
 pub const PREFIX: &str = "/_rehearsal/";

@@ -1,15 +1,17 @@
 //! What a message carries, checked against the limits that AWS states.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
+use md5::{Digest as _, Md5};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::digest;
-use super::refusal::{Code, Refusal};
+use crate::refusal::{Code, Refusal};
 
 /// The largest message, and the largest batch, in bytes.
 pub(crate) const MAX_SIZE: usize = 1_048_576;
+
 const MAX_ATTRIBUTES: usize = 10;
 
 /// Body and attributes of a message. They never change once sent.
@@ -82,7 +84,7 @@ impl Content {
             check_attribute(name, attribute)?;
         }
         Ok(Self {
-            body_md5: digest::of_bytes(body.as_bytes()),
+            body_md5: body_md5(body.as_bytes()),
             body,
             attributes,
             trace,
@@ -211,6 +213,52 @@ pub(crate) mod shared {
     }
 }
 
+fn hex(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len() * 2);
+    for byte in bytes {
+        let _ = write!(text, "{byte:02x}");
+    }
+    text
+}
+
+/// The deduplication id that a body makes.
+pub(crate) fn body_sha256(bytes: &[u8]) -> String {
+    hex(&sha2::Sha256::digest(bytes))
+}
+
+/// The sum of a body.
+pub(crate) fn body_md5(bytes: &[u8]) -> String {
+    hex(&Md5::digest(bytes))
+}
+
+/// The sum of attributes, in name order: each of name, type and value preceded
+/// by its length, and the value by one byte for its transport type.
+pub(crate) fn attributes_md5<'a>(
+    attributes: impl IntoIterator<Item = (&'a str, &'a Attribute)>,
+) -> Option<String> {
+    let sorted: BTreeMap<_, _> = attributes.into_iter().collect();
+    if sorted.is_empty() {
+        return None;
+    }
+    let mut sum = Md5::new();
+    for (name, attribute) in sorted {
+        update(&mut sum, name.as_bytes());
+        update(&mut sum, attribute.data_type.as_bytes());
+        sum.update([match attribute.payload {
+            Payload::Text(_) => 1,
+            Payload::Binary(_) => 2,
+        }]);
+        update(&mut sum, attribute.payload.bytes());
+    }
+    Some(hex(&sum.finalize()))
+}
+
+fn update(sum: &mut Md5, bytes: &[u8]) {
+    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    sum.update(length.to_be_bytes());
+    sum.update(bytes);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -290,5 +338,23 @@ mod tests {
         ] {
             assert!(!is_number(bad), "{bad}");
         }
+    }
+}
+
+#[cfg(test)]
+mod digest_tests {
+    use super::*;
+
+    #[test]
+    fn a_body_has_the_well_known_sum() {
+        assert_eq!(
+            body_md5(b"This is a test message"),
+            "fafb00f5732ab283681e124bf8747ed1"
+        );
+    }
+
+    #[test]
+    fn no_attributes_have_no_sum() {
+        assert_eq!(attributes_md5([]), None);
     }
 }

@@ -10,12 +10,13 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use uuid::Uuid;
 
-use super::action::{self, Answer, Caller};
-use super::admin;
-use super::callers::{self, CALLER};
-use super::protocol::{json, query};
-use super::refusal::{Code, Refusal};
-use super::server::{Probe, Shared};
+use crate::action::{self, Answer, Caller};
+use crate::admin;
+use crate::callers::{self, CALLER};
+use crate::context::{Probe, Shared};
+use crate::json;
+use crate::query;
+use crate::refusal::{Code, Refusal};
 
 /// No valid call is larger: 1 MiB of message, escaped at worst sixfold.
 const MAX_REQUEST: usize = 8 << 20;

@@ -1,7 +1,7 @@
 //! The embedded queue: a server of SQS queues, standard and FIFO, for rehearsals.
 //!
 //! ```text
-//!  SDK ── HTTP ──▶ http ──▶ protocol (JSON 1.0, or form and XML) ──▶ action
+//!  SDK ── HTTP ──▶ http ──▶ json (JSON 1.0) or query (form, XML) ──▶ action
 //!                                                                    │
 //!  harness ──────▶ admin (/_rehearsal/) ─────────────────────────▶ broker ──▶ journal
 //!                                                                    │ one lock
@@ -24,12 +24,13 @@ pub mod admin;
 mod broker;
 mod callers;
 mod content;
-mod digest;
+mod context;
 mod error;
 mod http;
 mod journal;
+mod json;
 mod moment;
-mod protocol;
+mod query;
 mod receipt;
 mod refusal;
 mod server;
@@ -42,5 +43,5 @@ pub use server::{QueueOptions, QueueServer};
 
 /// The sum by which clients check that a body arrived as sent.
 pub fn md5_of(body: &[u8]) -> String {
-    digest::of_bytes(body)
+    content::body_md5(body)
 }

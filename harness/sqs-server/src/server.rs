@@ -1,6 +1,6 @@
 //! The server: a listener, one task a connection, and a timekeeper.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpStream as ProbeStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::broker::Broker;
-use super::callers::Callers;
-use super::error::QueueError;
-use super::http;
-use super::journal::{Journal, JournalError};
-use super::moment::Moment;
-use super::state::{QueueStore, Terms};
+use crate::broker::Broker;
+use crate::callers::Callers;
+use crate::context::{Shared, with_probe};
+use crate::error::QueueError;
+use crate::http;
+use crate::journal::{Journal, JournalError};
+use crate::moment::Moment;
+use crate::state::{QueueStore, Terms};
 
 /// How a queue server is started.
 #[derive(Clone, Debug)]
@@ -65,15 +66,6 @@ pub struct QueueServer {
     address: SocketAddr,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<()>,
-}
-
-/// What every connection shares.
-#[derive(Debug)]
-pub(crate) struct Shared {
-    pub(crate) broker: Arc<Broker>,
-    pub(crate) terms: Terms,
-    pub(crate) address: SocketAddr,
-    pub(crate) callers: Callers,
 }
 
 impl QueueServer {
@@ -208,35 +200,4 @@ async fn connection(stream: TcpStream, shared: Arc<Shared>) {
         .half_close(false)
         .serve_connection(TokioIo::new(stream), service)
         .await;
-}
-
-/// A second handle on a connection, to see whether its client is still there.
-#[derive(Debug)]
-pub(crate) struct Probe {
-    client: ProbeStream,
-    /// The client's.
-    pub(crate) port: u16,
-}
-
-fn with_probe(stream: TcpStream) -> std::io::Result<(TcpStream, Probe)> {
-    stream.set_nodelay(true)?;
-    let port = stream.peer_addr()?.port();
-    let stream = stream.into_std()?;
-    let client = stream.try_clone()?;
-    let probe = Probe { client, port };
-    Ok((TcpStream::from_std(stream)?, probe))
-}
-
-impl Probe {
-    /// False once the client closed its side or reset the connection, also when
-    /// the runtime has not noticed yet.
-    pub(crate) fn is_client_there(&self) -> bool {
-        match self.client.peek(&mut [0]) {
-            Ok(read) => read > 0,
-            Err(error) => matches!(
-                error.kind(),
-                std::io::ErrorKind::WouldBlock | std::io::ErrorKind::Interrupted
-            ),
-        }
-    }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::super::journal::Record;
-use super::super::refusal::{Code, Refusal};
-use super::super::server::Shared;
-use super::super::settings::{FIFO_NAMES, NAMES};
-use super::super::state::{Queue, Terms};
 use super::{Empty, queue_in};
+use crate::context::Shared;
+use crate::journal::Record;
+use crate::refusal::{Code, Refusal};
+use crate::settings::{FIFO_NAMES, NAMES};
+use crate::state::{Queue, Terms};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]

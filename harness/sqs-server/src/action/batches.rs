@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::super::content::MAX_SIZE;
-use super::super::journal::Record;
-use super::super::receipt::Receipt;
-use super::super::refusal::{Code, Refusal};
-use super::super::server::Shared;
 use super::outgoing::{Accepted, Given, fit};
 use super::{Deleted, queue_in, require, within};
+use crate::content::MAX_SIZE;
+use crate::context::Shared;
+use crate::journal::Record;
+use crate::receipt::Receipt;
+use crate::refusal::{Code, Refusal};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -2,12 +2,12 @@
 
 use serde::Deserialize;
 
-use super::super::journal::Record;
-use super::super::receipt::Receipt;
-use super::super::refusal::Refusal;
-use super::super::server::Shared;
 use super::outgoing::{Accepted, Given, fit};
 use super::{Deleted, Empty, queue_in, require, within};
+use crate::context::Shared;
+use crate::journal::Record;
+use crate::receipt::Receipt;
+use crate::refusal::Refusal;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Send {

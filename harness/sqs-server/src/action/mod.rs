@@ -14,10 +14,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::protocol::json::{parse, render};
-use super::refusal::{Code, Refusal};
-use super::server::{Probe, Shared};
-use super::state::Deletion;
+use crate::context::{Probe, Shared};
+use crate::json::{parse, render};
+use crate::refusal::{Code, Refusal};
+use crate::state::Deletion;
 
 /// What an action may know of who calls.
 #[derive(Debug)]

@@ -8,12 +8,11 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::super::content::{Attribute, Content, MAX_SIZE, Payload};
-use super::super::digest;
-use super::super::refusal::{Code, Refusal};
-use super::super::settings::Settings;
-use super::super::state::{Outgoing, Sent};
 use super::within;
+use crate::content::{Attribute, Content, MAX_SIZE, Payload};
+use crate::refusal::{Code, Refusal};
+use crate::settings::Settings;
+use crate::state::{Outgoing, Sent};
 
 /// The members that `SendMessage` and an entry of its batch share.
 #[derive(Debug, Deserialize)]
@@ -174,7 +173,7 @@ impl Given {
         let receipt = Accepted {
             id,
             body: content.body_md5.clone(),
-            attributes: digest::of_attributes(
+            attributes: crate::content::attributes_md5(
                 content
                     .attributes
                     .iter()
@@ -210,7 +209,7 @@ fn trace(mut given: BTreeMap<String, Value>) -> Result<(Option<String>, Option<S
         return Err(not_a_system_attribute(name));
     }
     let attribute = value.read(TRACE)?;
-    let sum = digest::of_attributes([(TRACE, &attribute)]);
+    let sum = crate::content::attributes_md5([(TRACE, &attribute)]);
     match (attribute.data_type.as_str(), attribute.payload) {
         ("String", Payload::Text(text)) if !text.is_empty() => Ok((Some(text), sum)),
         _ => Err(Refusal::new(
@@ -279,6 +278,6 @@ pub(super) fn fit(outgoing: &mut Outgoing, settings: &Settings) -> Result<(), Re
     let body = outgoing.content.body.as_bytes();
     outgoing
         .deduplication
-        .get_or_insert_with(|| digest::sha256(body));
+        .get_or_insert_with(|| crate::content::body_sha256(body));
     Ok(())
 }

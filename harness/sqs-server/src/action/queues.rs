@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::super::journal::Record;
-use super::super::refusal::Refusal;
-use super::super::server::Shared;
-use super::super::state::check_tags;
 use super::{Caller, Empty, page, page_start, queue_in, require, within};
+use crate::context::Shared;
+use crate::journal::Record;
+use crate::refusal::Refusal;
+use crate::state::check_tags;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::super::broker::Want;
-use super::super::content::Attribute;
-use super::super::digest;
-use super::super::protocol::json::render;
-use super::super::refusal::{Code, Refusal};
-use super::super::server::Shared;
-use super::super::state::{Delivery, Message};
 use super::outgoing::Value;
 use super::{Caller, queue_in, within};
+use crate::broker::Want;
+use crate::content::Attribute;
+use crate::context::Shared;
+use crate::json::render;
+use crate::refusal::{Code, Refusal};
+use crate::state::{Delivery, Message};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -144,7 +143,7 @@ fn show<'a>(
             .filter_map(|name| Some((name, system_value(message, shared, name)?)))
             .collect(),
         // Over what is shown, so that the client can check it.
-        attributes_sum: digest::of_attributes(asked.clone()),
+        attributes_sum: crate::content::attributes_md5(asked.clone()),
         message_attributes: asked
             .into_iter()
             .map(|(name, attribute)| (name, attribute.into()))

@@ -5,11 +5,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::super::journal::Record;
-use super::super::refusal::{Code, Refusal};
-use super::super::server::Shared;
-use super::super::state::Status;
 use super::{require, within};
+use crate::context::Shared;
+use crate::journal::Record;
+use crate::refusal::{Code, Refusal};
+use crate::state::Status;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]

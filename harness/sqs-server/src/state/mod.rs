@@ -9,20 +9,17 @@
 mod fifo;
 #[cfg(test)]
 mod fifo_rules;
-mod in_order;
 mod message;
 mod naming;
 mod outcome;
+#[cfg(test)]
+mod properties;
 mod queue;
-mod redrive;
+#[cfg(test)]
+mod rules;
 mod tally;
 mod terms;
 mod transfer;
-
-#[cfg(test)]
-mod properties;
-#[cfg(test)]
-mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,16 +28,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::content::Content;
-use super::moment::Moment;
-use super::receipt::Receipt;
-use super::refusal::{Code, Refusal};
-use super::settings::Settings;
+use self::naming::{check_name, is_fifo};
+use crate::content::Content;
+use crate::moment::Moment;
+use crate::receipt::Receipt;
+use crate::refusal::{Code, Refusal};
+use crate::settings::{Permission, Settings};
 
 pub(crate) use fifo::Sent;
 pub(crate) use message::Message;
 pub(crate) use naming::check_tags;
-use naming::{check_name, is_fifo};
 pub(crate) use outcome::{Deletion, Delivery, NotChanged};
 pub(crate) use queue::Queue;
 pub(crate) use terms::Terms;
@@ -430,6 +427,278 @@ impl QueueStore {
         }
         Ok(queue)
     }
+
+    pub(crate) fn tag(
+        &mut self,
+        name: &str,
+        tags: &BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        let queue = self.queue_mut(name)?;
+        let mut all = queue.tags.clone();
+        all.extend(tags.clone());
+        check_tags(&all)?;
+        queue.tags = all;
+        Ok(())
+    }
+
+    pub(crate) fn untag(&mut self, name: &str, keys: &[String]) -> Result<(), Refusal> {
+        let queue = self.queue_mut(name)?;
+        queue.tags.retain(|key, _| !keys.contains(key));
+        Ok(())
+    }
+
+    /// Starts a task; without a rate it has ended when this returns.
+    pub(crate) fn start_transfer(
+        &mut self,
+        id: Uuid,
+        source_arn: &str,
+        destination_arn: Option<&str>,
+        rate: Option<u32>,
+        now: Moment,
+    ) -> Result<(), Refusal> {
+        self.advance_all(now);
+        let source = self.transfer_source(source_arn)?.to_owned();
+        if self.dead_letter_sources(&source, "").next().is_none() {
+            return Err(Refusal::new(
+                Code::InvalidParameterValue,
+                "Source queue must be configured as a Dead Letter Queue.",
+            ));
+        }
+        let destination = match destination_arn {
+            None => None,
+            Some(arn) => Some(self.transfer_source(arn)?.to_owned()),
+        };
+        if destination.as_deref() == Some(source.as_str()) {
+            return Err(Refusal::new(
+                Code::InvalidParameterValue,
+                "Source queue arn and destination queue arn cannot be the same.",
+            ));
+        }
+        if let Some(destination) = &destination
+            && self.queue(destination)?.fifo.is_some() != self.queue(&source)?.fifo.is_some()
+        {
+            return Err(Refusal::new(
+                Code::InvalidParameterValue,
+                "Source queue and destination queue must be of the same type.",
+            ));
+        }
+        if self
+            .transfers
+            .iter()
+            .any(|task| task.source == source && task.status == Status::Running)
+        {
+            return Err(Refusal::new(
+                Code::UnsupportedOperation,
+                "There is already a task running. Only one active task is allowed for a source queue arn at a given time.",
+            ));
+        }
+        let to_move = self.queue(&source)?.counts().visible;
+        self.transfers.push(Transfer {
+            id,
+            source,
+            destination,
+            rate,
+            started: now,
+            moved: 0,
+            to_move,
+            status: Status::Running,
+            failure: None,
+        });
+        self.advance_transfers(now);
+        Ok(())
+    }
+
+    /// Ends a running task and returns how much it had moved.
+    pub(crate) fn cancel_transfer(&mut self, id: Uuid, now: Moment) -> Result<u64, Refusal> {
+        self.advance_all(now);
+        let task = self
+            .transfers
+            .iter_mut()
+            .find(|task| task.id == id)
+            .ok_or_else(|| Refusal::new(Code::ResourceNotFound, "Task does not exist."))?;
+        if task.status != Status::Running {
+            return Err(Refusal::new(
+                Code::UnsupportedOperation,
+                format!(
+                    "Only a running task can be cancelled; this one is {}.",
+                    task.status.as_str()
+                ),
+            ));
+        }
+        task.status = Status::Cancelled;
+        Ok(task.moved)
+    }
+
+    /// The tasks of one source, the latest first.
+    pub(crate) fn transfers_of(&self, source_arn: &str) -> Result<Vec<&Transfer>, Refusal> {
+        let source = self.transfer_source(source_arn)?;
+        Ok(self
+            .transfers
+            .iter()
+            .rev()
+            .filter(|task| task.source == source)
+            .collect())
+    }
+
+    fn transfer_source<'a>(&self, arn: &'a str) -> Result<&'a str, Refusal> {
+        self.terms
+            .name_in(arn)
+            .filter(|name| self.queues.contains_key(*name))
+            .ok_or_else(|| {
+                Refusal::new(
+                    Code::ResourceNotFound,
+                    "The resource that you specified for the SourceArn or DestinationArn parameter doesn't exist.",
+                )
+            })
+    }
+
+    /// Moves what the running tasks may have moved by now.
+    fn advance_transfers(&mut self, now: Moment) {
+        if self
+            .transfers
+            .iter()
+            .all(|task| task.status != Status::Running)
+        {
+            return;
+        }
+        let mut transfers = std::mem::take(&mut self.transfers);
+        for task in &mut transfers {
+            while task.status == Status::Running && task.next_due().is_some_and(|due| due <= now) {
+                self.step(task, now);
+            }
+        }
+        // Of each source only the latest ended tasks are remembered.
+        let mut kept = std::collections::BTreeMap::<String, usize>::new();
+        let mut keep: Vec<bool> = transfers
+            .iter()
+            .rev()
+            .map(|task| {
+                let seen = kept.entry(task.source.clone()).or_default();
+                *seen += 1;
+                *seen <= REMEMBERED || task.status == Status::Running
+            })
+            .collect();
+        transfers.retain(|_| keep.pop().unwrap_or(true));
+        self.transfers = transfers;
+    }
+
+    fn step(&mut self, task: &mut Transfer, now: Moment) {
+        let due = task.next_due().unwrap_or(now).min(now);
+        let Some(source) = self.queues.get_mut(&task.source) else {
+            fail(task, "AWS.SimpleQueueService.NonExistentQueue");
+            return;
+        };
+        source.advance(due);
+        let Some(front) = source.front().filter(|_| task.moved < task.to_move) else {
+            task.status = Status::Completed;
+            return;
+        };
+        let destination = match (&task.destination, &front.source) {
+            (Some(name), _) => name.clone(),
+            (None, Some(arn)) => match self.terms.name_in(arn) {
+                Some(name) => name.to_owned(),
+                None => return fail(task, "CouldNotDetermineMessageSource"),
+            },
+            (None, None) => return fail(task, "CouldNotDetermineMessageSource"),
+        };
+        if !self.queues.contains_key(&destination) {
+            return fail(task, "AWS.SimpleQueueService.NonExistentQueue");
+        }
+        let taken = self
+            .queues
+            .get_mut(&task.source)
+            .and_then(Queue::take_front);
+        if let (Some(message), Some(queue)) = (taken, self.queues.get_mut(&destination)) {
+            // A moved message is a new one, with an id and a time of its own.
+            let id = derived(task.id, message.id);
+            queue.advance(due);
+            let deduplication = message.deduplication;
+            queue.adopt(Message {
+                deduplication,
+                ..Message::new(id, message.content, due)
+            });
+            touch(&mut self.touched, &destination);
+            task.moved += 1;
+        }
+        if task.moved >= task.to_move {
+            task.status = Status::Completed;
+        }
+    }
+
+    /// The target of a queue's redrive policy, if it exists, and the limit.
+    fn dead_letter_queue(&self, queue: &Queue) -> Option<(String, u32)> {
+        let redrive = queue.settings.redrive.as_ref()?;
+        let name = self.terms.name_in(&redrive.dead_letter_target_arn)?;
+        self.queues
+            .contains_key(name)
+            .then(|| (name.to_owned(), redrive.max_receive_count))
+    }
+
+    /// Puts dead letters into their queue, marked with where they came from.
+    fn bury(&mut self, target: &str, source: &str, dead: Vec<Message>, now: Moment) {
+        let Some(queue) = self.queues.get_mut(target) else {
+            return;
+        };
+        if !dead.is_empty() {
+            queue.advance(now);
+            touch(&mut self.touched, target);
+        }
+        for mut message in dead {
+            message.source = Some(source.to_owned());
+            queue.adopt(message);
+        }
+    }
+
+    /// The queues whose redrive policy names this one, by name.
+    pub(crate) fn dead_letter_sources<'a>(
+        &'a self,
+        name: &str,
+        after: &str,
+    ) -> impl Iterator<Item = &'a Queue> {
+        let arn = self.terms.arn(name);
+        self.queues_after(after).filter(move |queue| {
+            queue
+                .settings
+                .redrive
+                .as_ref()
+                .is_some_and(|redrive| redrive.dead_letter_target_arn == arn)
+        })
+    }
+
+    /// Refuses a redrive policy whose target is missing or does not want it.
+    fn check_redrive(&self, source: &str, settings: &Settings) -> Result<(), Refusal> {
+        let Some(redrive) = &settings.redrive else {
+            return Ok(());
+        };
+        let arn = &redrive.dead_letter_target_arn;
+        let refuse = |reason: &str| Err(Refusal::value(arn, "RedrivePolicy", reason));
+        let Some(name) = self.terms.name_in(arn) else {
+            return refuse(
+                "Invalid value for deadLetterTargetArn: it must be the ARN of a queue of the same account and region.",
+            );
+        };
+        let Some(target) = self.queues.get(name) else {
+            return refuse("Dead letter target does not exist.");
+        };
+        if target.settings.fifo.is_some() != settings.fifo.is_some() {
+            return refuse("Dead-letter queue must be same type of queue as the source.");
+        }
+        let allowed = match &target.settings.redrive_allow {
+            None => true,
+            Some(allow) => match allow.redrive_permission {
+                Permission::AllowAll => true,
+                Permission::DenyAll => false,
+                Permission::ByQueue => allow.source_queue_arns.contains(&self.terms.arn(source)),
+            },
+        };
+        if allowed {
+            Ok(())
+        } else {
+            refuse(
+                "The RedriveAllowPolicy of the dead letter target does not allow this source queue.",
+            )
+        }
+    }
 }
 
 /// A queue that an operation had to do with.
@@ -446,4 +715,22 @@ fn touch(touched: &mut BTreeSet<String>, name: &str) {
     if !touched.contains(name) {
         touched.insert(name.to_owned());
     }
+}
+
+/// How many ended tasks of one source are remembered.
+const REMEMBERED: usize = 10;
+
+fn fail(task: &mut Transfer, reason: &str) {
+    task.status = Status::Failed;
+    task.failure = Some(reason.to_owned());
+}
+
+/// An id that a replay finds again.
+fn derived(task: Uuid, message: Uuid) -> Uuid {
+    use md5::{Digest as _, Md5};
+    let sum = Md5::new()
+        .chain_update(task.as_bytes())
+        .chain_update(message.as_bytes())
+        .finalize();
+    uuid::Builder::from_random_bytes(sum.into()).into_uuid()
 }

@@ -2,29 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::refusal::{Code, Refusal};
-use super::QueueStore;
-
-impl QueueStore {
-    pub(crate) fn tag(
-        &mut self,
-        name: &str,
-        tags: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
-        let queue = self.queue_mut(name)?;
-        let mut all = queue.tags.clone();
-        all.extend(tags.clone());
-        check_tags(&all)?;
-        queue.tags = all;
-        Ok(())
-    }
-
-    pub(crate) fn untag(&mut self, name: &str, keys: &[String]) -> Result<(), Refusal> {
-        let queue = self.queue_mut(name)?;
-        queue.tags.retain(|key, _| !keys.contains(key));
-        Ok(())
-    }
-}
+use crate::refusal::{Code, Refusal};
 
 /// Whether a queue with these attributes is to be a FIFO queue.
 pub(super) fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {

@@ -1,14 +1,17 @@
 //! The older protocol: a form in, XML out. A form becomes the JSON request that
 //! means the same.
 
+mod xml;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::super::action::{self, Caller};
-use super::super::refusal::{Code, Refusal};
-use super::super::server::Shared;
-pub(crate) use super::xml::{error, render};
+use crate::action::{self, Caller};
+use crate::context::Shared;
+use crate::refusal::{Code, Refusal};
+
+pub(crate) use self::xml::{error, render};
 
 /// A reply before it becomes XML.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::super::refusal::{Code, Refusal};
+use crate::refusal::{Code, Refusal};
 
 /// Reads a request. No body is an empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
