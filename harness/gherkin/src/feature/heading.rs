@@ -1,7 +1,7 @@
 //! Lines that should have begun something and are misspelt: headings that count as
 //! description, and what a line that is no Gherkin was probably meant as.
 
-use super::problem::FeatureText;
+use crate::scenario::FeatureText;
 
 /// What begins a part of a file, in English.
 const HEADINGS: [&str; 8] = [

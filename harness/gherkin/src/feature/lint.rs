@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cucumber::gherkin::{self, EnvError, GherkinEnv};
 
-use super::chunk;
-use super::heading;
-use super::problem::{FeatureText, Problem, ProblemKind};
+use super::problem::{Problem, ProblemKind};
+use super::{chunk, heading};
+use crate::scenario::FeatureText;
 use crate::vocabulary::parameter::nearest;
 
 /// The lines on which the rows of a table stand that begins at `start`. Blank lines and

@@ -4,9 +4,7 @@ pub(crate) mod chunk;
 pub(crate) mod heading;
 pub(crate) mod lint;
 pub(crate) mod problem;
-pub(crate) mod scenario;
 pub(crate) mod selection;
-pub(crate) mod table;
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -14,10 +12,9 @@ use std::sync::Arc;
 
 use cucumber::gherkin::{self, StepType};
 
-use self::problem::{FeatureText, Problem};
-use self::scenario::{Extent, Feature, Scenario, StepText};
-use self::table::{DocString, Table};
+use self::problem::Problem;
 use crate::StepKind;
+use crate::scenario::{DocString, Extent, Feature, FeatureText, Scenario, StepText, Table};
 
 /// Reads one feature file's text.
 ///

@@ -4,62 +4,11 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use miette::{Diagnostic, LabeledSpan, NamedSource, SourceCode};
+use miette::{Diagnostic, LabeledSpan, SourceCode};
 
+use crate::scenario::FeatureText;
 use crate::vocabulary::parameter::NotAValue;
 use crate::{Meant, StepKind};
-
-/// The text of a feature file, as the parser got it.
-#[derive(Debug)]
-pub struct FeatureText {
-    /// The path as the user gave it.
-    pub path: String,
-    /// The content, without a byte order mark.
-    pub text: String,
-    /// Where each line begins.
-    starts: Vec<usize>,
-    source: NamedSource<String>,
-}
-
-impl FeatureText {
-    /// Keeps a text with its path. A byte order mark is taken off; the parser would
-    /// stumble over it.
-    pub fn new(path: impl Into<String>, text: &str) -> Arc<Self> {
-        let (path, text) = (path.into(), text.strip_prefix('\u{feff}').unwrap_or(text));
-        let source = NamedSource::new(&path, text.to_owned());
-        let starts = std::iter::once(0)
-            .chain(text.match_indices('\n').map(|(at, _)| at + 1))
-            .collect();
-        Arc::new(Self {
-            path,
-            text: text.to_owned(),
-            starts,
-            source,
-        })
-    }
-
-    /// The line of a position, from 1.
-    pub fn line(&self, position: usize) -> usize {
-        self.starts.partition_point(|&start| start <= position)
-    }
-
-    /// The lines from this one on (from 1), without their ends.
-    pub(crate) fn lines_from(&self, line: usize) -> impl Iterator<Item = &str> {
-        let start = self.starts.get(line.saturating_sub(1));
-        let rest = start.map_or("", |&start| &self.text[start..]);
-        rest.lines()
-    }
-
-    /// Where a line's text stands, white space at its edges left out.
-    pub(crate) fn span(&self, line: usize) -> Range<usize> {
-        let Some(&start) = self.starts.get(line.saturating_sub(1)) else {
-            return self.text.len()..self.text.len();
-        };
-        let content = self.lines_from(line).next().unwrap_or_default();
-        let indent = content.len() - content.trim_start().len();
-        start + indent..(start + content.trim_end().len()).max(start + indent)
-    }
-}
 
 /// One problem of a feature file.
 #[derive(Debug)]

@@ -1,6 +1,8 @@
 //! Which scenarios run: places, tags, names, a share of them, and in which order.
 
 mod error;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashSet;
 use std::fs;
@@ -15,10 +17,11 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use regex::Regex;
 
-pub use self::error::SelectionError;
-use super::problem::{FeatureText, Problem, Problems};
+use super::problem::{Problem, Problems};
 use super::read;
-use super::scenario::{Feature, Scenario};
+use crate::scenario::{Feature, FeatureText, Scenario};
+
+pub use self::error::SelectionError;
 
 /// What a user asks to run. Each part narrows the others.
 #[derive(Clone, Debug, Default)]
@@ -361,6 +364,3 @@ fn on_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
         })
         .or_else(|| (line < first).then(|| feature.scenarios.clone()))
 }
-
-#[cfg(test)]
-mod tests;

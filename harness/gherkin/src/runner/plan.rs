@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::event::ScenarioId;
 use super::world::ScenarioInfo;
 use crate::vocabulary::lookup::Found;
-use crate::vocabulary::step::Handler;
+use crate::vocabulary::phrase::Handler;
 use crate::{
     Arguments, Compiled, Complaint, Inputs, Objection, Problem, ProblemKind, Problems, Scenario,
     Step, StepError, StepText,

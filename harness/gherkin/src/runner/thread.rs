@@ -19,7 +19,7 @@ use crate::Inputs;
 /// The steps of a scenario as records of steps that did not run yet.
 pub(super) fn steps<W>(scenario: &Planned<W>) -> Vec<StepRecord> {
     let steps = scenario.steps.iter().map(|step| &step.text);
-    let record = |step: &crate::feature::scenario::StepText| StepRecord {
+    let record = |step: &crate::scenario::StepText| StepRecord {
         text: format!("{} {}", step.keyword, step.text),
         line: step.line,
         exit: None,

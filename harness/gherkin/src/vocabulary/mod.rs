@@ -9,7 +9,8 @@ pub(crate) mod parameter;
 pub(crate) mod phrase;
 pub(crate) mod plain;
 pub(crate) mod signature;
-pub(crate) mod step;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
@@ -20,9 +21,9 @@ use self::error::{VocabularyError, VocabularyErrors};
 use self::lookup::Found;
 use self::matcher::{Matcher, SIZE_LIMIT, Values};
 use self::parameter::{Parameter, Parameters, Value};
-use self::phrase::{Deed, StepKind};
+use self::phrase::{Deed, Step};
 use self::plain::{Meant, PlainSentences};
-use self::step::Step;
+use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
 /// A phrase that is so much like a sentence is meant rather than one of values alone.
@@ -435,6 +436,3 @@ impl<W> Compiled<W> {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

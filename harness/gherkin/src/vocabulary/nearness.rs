@@ -7,17 +7,21 @@
 use std::collections::BTreeMap;
 
 use super::parameter::Parameters;
-use super::phrase::StepKind;
-use super::step::Step;
+use super::phrase::Step;
+use crate::scenario::StepKind;
 
 /// Phrases below this are not like the sentence at all.
 const ALIKE: f64 = 0.3;
+
 /// What a phrase is worth that may not stand where the sentence stands.
 const ELSEWHERE: f64 = 0.8;
+
 /// How many are told.
 const TOLD: usize = 3;
+
 /// What a known name says, as a word does that stands in one phrase of many.
 const NAME: f64 = 1.5;
+
 /// What a number, a time or a list of messages says.
 const VALUE: f64 = 0.7;
 

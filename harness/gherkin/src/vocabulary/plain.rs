@@ -1,6 +1,6 @@
 //! Sentences that are no phrase, and what they mean.
 
-use super::phrase::StepKind;
+use crate::scenario::StepKind;
 
 /// What a plain sentence means, said as the vocabulary says it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
