@@ -3,4 +3,3 @@
 pub mod provider;
 pub mod proxy;
 pub mod runtime;
-pub mod table;

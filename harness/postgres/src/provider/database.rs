@@ -27,7 +27,7 @@ use super::queries::as_json;
 use super::template_database::{TemplateDatabase, own_session, quoted};
 use super::visitors::Visitor;
 use crate::proxy::{PreparedTransactions, Shared, open_before};
-use crate::table::Watch;
+use crate::proxy::table::Watch;
 
 /// How long an engine may take to hand on what a server wrote.
 const LAG: Duration = Duration::from_secs(10);

@@ -1,21 +1,51 @@
 //! One tapped connection after its start: round trip after round trip.
+//!
+//! Logging in for a client, where its own proof cannot pass.
+//!
+//! Over TLS a server offers SCRAM with channel binding. A client that takes the offer binds to
+//! the tap's certificate; one from which the offer is hidden reports that. The server refuses
+//! both, as it should. So the tap asks the client for its password and makes the exchange itself
+//! (RFC 5802, without binding). It is still the server that accepts or refuses the password.
+//!
+//! Replies that the director gives in the dependency's place.
+//!
+//! An error that only the client sees would leave the dependency's transaction intact, and
+//! a later COMMIT would commit what the client believes failed. So the dependency's
+//! transaction is made to fail too.
+//!
+//! Round trips that misbehave as a broken system's would: taken back behind the client's
+//! back, answered before they are made, or with another content than the client sent.
+//!
+//! ```text
+//! take back    BEGIN or SAVEPOINT ─▶ the round trip ─▶ ROLLBACK (TO) ─▶ its answer to the client
+//!              of a COMMIT: ROLLBACK, BEGIN ─▶ the COMMIT, of nothing ─▶ its answer
+//! answer first COMMIT's answer to the client ─▶ wait ─▶ the COMMIT
+//! ```
+//!
+//! How a connection ends on both sides.
+//!
+//! The dependency frees a client's locks when *it* has seen the end of the connection, so
+//! a connection counts as ended only once the dependency's own end was read.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::FutureExt;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use rehearsal_core::boundary::{Extent, Side as Boundary};
+use rehearsal_core::sql::StatementKind;
 use rehearsal_proxy::call::QueueEffect;
-use rehearsal_proxy::tap::wire;
-use rehearsal_proxy::tap::wire::{BufferedSocket, ended};
+use rehearsal_proxy::tap::wire::{self, BufferedSocket, Stopped, ended};
 use rehearsal_proxy::tap::{After, Before, Call, ConnectionContext, Discard, Reply, Request};
 
 use super::copy::{CopyIn, Within};
-use super::ending::PgEnding;
-use super::frame::{self, HEADER, MalformedPg};
+use super::frame::{self, HEADER, MalformedPg, lossy};
 use super::round_trip::{PgSession, Progress, RoundTrip};
 use super::segment::{Cutter, Segment, SegmentEnd};
-use crate::proxy::PgReply;
-use crate::table::Watch;
+use super::startup::{CancelKeys, Key};
+use super::{PgError, PgReply, TransactionStatus};
+use crate::proxy::table::Watch;
 
 /// An answer larger than this is passed on while it still comes in. Its last part, with
 /// the last command tag and `ReadyForQuery`, is held all the same.
@@ -110,7 +140,7 @@ impl PgConnection {
     }
 
     /// Steps over the next whole frame of the dependency: its tag and where its body is.
-    pub(super) fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnding> {
+    fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnding> {
         let start = self.scanned;
         match frame::first(&self.upstream.buffer[start..], frame::from_server) {
             Ok(Some((tag, length))) => {
@@ -174,7 +204,7 @@ impl PgConnection {
     }
 
     /// Forwards a round trip and delivers what is answered.
-    pub(super) async fn pass_on(
+    async fn pass_on(
         &mut self,
         segment: &Segment,
         bytes: Bytes,
@@ -218,11 +248,7 @@ impl PgConnection {
         decided.await.map_err(PgEnding::from)
     }
 
-    pub(super) async fn held_after(
-        &mut self,
-        call: &Arc<Call>,
-        reply: Reply,
-    ) -> Result<After, PgEnding> {
+    async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, PgEnding> {
         let director = &self.context.tap.director;
         let decision = director.after(Arc::clone(call), Arc::new(reply), true);
         let ending = tokio::select! {
@@ -236,7 +262,7 @@ impl PgConnection {
     }
 
     /// Forwards a round trip, which is outstanding from then on.
-    pub(super) async fn send(
+    async fn send(
         &mut self,
         bytes: Bytes,
         round_trip: RoundTrip,
@@ -273,7 +299,7 @@ impl PgConnection {
 
     /// Reads until the outstanding answer is whole; it is then the scanned part of the
     /// upstream's buffer.
-    pub(super) async fn receive(&mut self) -> Result<(), PgEnding> {
+    async fn receive(&mut self) -> Result<(), PgEnding> {
         loop {
             match self.scan().await {
                 Ok(true) => return Ok(()),
@@ -361,7 +387,7 @@ impl PgConnection {
     }
 
     /// Delivers the dependency's last bytes.
-    pub(super) async fn upstream_ended(&mut self, reason: String) -> PgEnding {
+    async fn upstream_ended(&mut self, reason: String) -> PgEnding {
         self.scanned = self.upstream.buffer.len();
         match self.deliver().await {
             Ok(()) => PgEnding::Upstream(reason),
@@ -387,13 +413,13 @@ impl PgConnection {
     }
 
     /// Gives up what was looked at and not delivered.
-    pub(super) fn forget_scanned(&mut self) {
+    fn forget_scanned(&mut self) {
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
     }
 
     /// The part that was looked at, which is delivered no more.
-    pub(super) fn take_scanned(&mut self) -> BytesMut {
+    fn take_scanned(&mut self) -> BytesMut {
         self.upstream
             .buffer
             .split_to(std::mem::take(&mut self.scanned))
@@ -401,7 +427,7 @@ impl PgConnection {
 
     /// Delivers `answer` in place of the scanned part, of which only what belongs to no
     /// round trip is kept.
-    pub(super) async fn deliver_instead(&mut self, answer: &[u8]) -> Result<(), PgEnding> {
+    async fn deliver_instead(&mut self, answer: &[u8]) -> Result<(), PgEnding> {
         let mut bytes = frame::asynchronous(&self.upstream.buffer[..self.scanned]);
         bytes.extend_from_slice(answer);
         let rest = self.upstream.buffer.split_off(self.scanned);
@@ -409,6 +435,528 @@ impl PgConnection {
         self.scanned = self.upstream.buffer.len();
         self.upstream.buffer.unsplit(rest);
         self.deliver().await
+    }
+
+    /// Passes the start of a session on until the dependency is ready for queries. Passwords
+    /// and proofs go by unread, unless the dependency offers channel binding.
+    pub(super) async fn authenticate(
+        &mut self,
+        startup: &[u8],
+        keys: &CancelKeys,
+        key: &mut Option<Key>,
+    ) -> Result<(), PgEnding> {
+        if let (_, Some(ending)) = self.forward(startup).await {
+            return Err(ending);
+        }
+        loop {
+            let mut ready = false;
+            while let (false, Some((tag, body))) = (ready, self.next_frame()?) {
+                let body = &self.upstream.buffer[body];
+                match tag {
+                    b'K' => {
+                        if let Some(pid) = body.first_chunk::<4>() {
+                            let pid = i32::from_be_bytes(*pid);
+                            self.watch.serves(self.context.id, pid);
+                        }
+                        *key = Some(keys.add(Bytes::copy_from_slice(body)));
+                    }
+                    b'R' if offers_binding(body) => Box::pin(self.log_in(body.len())).await?,
+                    b'S' => self.session.parameter(body),
+                    b'Z' => ready = true,
+                    _ => {}
+                }
+            }
+            self.deliver().await?;
+            if ready {
+                return Ok(());
+            }
+            while let Some((b'p', length)) = frame::first(&self.client.buffer, frame::from_client)?
+            {
+                let password = self.client.buffer.split_to(length);
+                if let (_, Some(ending)) = self.forward(&password).await {
+                    return Err(ending);
+                }
+            }
+            self.read_either().await?;
+        }
+    }
+
+    /// Answers the offer that was just scanned, whose body is so long.
+    async fn log_in(&mut self, offer: usize) -> Result<(), PgEnding> {
+        let mut asking = self.take_scanned();
+        asking.truncate(asking.len() - offer - HEADER);
+        frame::put(&mut asking, b'R', |body| body.put_u32(CLEARTEXT));
+        self.deliver_instead(&asking).await?;
+        let password = self.password().await?;
+
+        let mut scram = ScramSha256::new(&password, ChannelBinding::unsupported());
+        let mut initial = BytesMut::new();
+        frame::put_text(&mut initial, SCRAM_SHA_256);
+        initial.put_u32(u32::try_from(scram.message().len()).expect("a nonce is short"));
+        initial.put_slice(scram.message());
+        let challenge = self.step(&initial, SASL_CONTINUE).await?;
+        scram
+            .update(challenge.as_bytes())
+            .map_err(|_| not_scram())?;
+        let signature = self.step(scram.message(), SASL_FINAL).await?;
+        scram.finish(signature.as_bytes()).map_err(|_| not_scram())
+    }
+
+    async fn password(&mut self) -> Result<Bytes, PgEnding> {
+        loop {
+            match frame::first(&self.client.buffer, frame::from_client)? {
+                Some((b'p', length)) if length > HEADER => {
+                    let message = self.client.buffer.split_to(length).freeze();
+                    return Ok(message.slice(HEADER..length - 1));
+                }
+                Some(_) => return Err(PgEnding::Client("gave no password".to_owned())),
+                None => self.read_either().await?,
+            }
+        }
+    }
+
+    /// Sends one message of the exchange and returns the answer. An error goes to the client.
+    async fn step(&mut self, message: &[u8], expected: u32) -> Result<String, PgEnding> {
+        let mut framed = BytesMut::new();
+        frame::put(&mut framed, b'p', |body| body.put_slice(message));
+        if let (_, Some(ending)) = self.forward(&framed).await {
+            return Err(ending);
+        }
+        loop {
+            match self.next_frame()? {
+                Some((b'R', body)) => {
+                    let scanned = self.take_scanned();
+                    let answer = scanned[body].strip_prefix(&expected.to_be_bytes());
+                    return answer.map(lossy).ok_or_else(not_scram);
+                }
+                Some(_) => self.deliver().await?,
+                None => self.read_either().await?,
+            }
+        }
+    }
+
+    /// Waits for more from either side, while a session starts.
+    async fn read_either(&mut self) -> Result<(), PgEnding> {
+        tokio::select! {
+            read = self.client.fill() => ended(read).map_or(Ok(()), |why| Err(PgEnding::Client(why))),
+            read = self.upstream.fill() => match ended(read) {
+                Some(reason) => Err(self.upstream_ended(reason).await),
+                None => Ok(()),
+            },
+            () = self.context.closing.cancelled() => Err(PgEnding::Closing),
+        }
+    }
+
+    /// Answers a round trip that the dependency never gets.
+    pub(super) async fn answer(
+        &mut self,
+        round_trip: RoundTrip,
+        reply: &PgReply,
+    ) -> Result<(), PgEnding> {
+        if reply.error.is_none() {
+            return self.deliver_instead(&round_trip.success(reply)).await;
+        }
+        let transaction = &self.session.transaction;
+        let open = transaction.status() == TransactionStatus::Open || transaction.awaits_sync();
+        if open || round_trip.end == SegmentEnd::Flush {
+            // A COMMIT that fails ends its transaction; any other statement leaves it failed.
+            let commit = round_trip
+                .executed()
+                .find(|executed| executed.kind.is_control())
+                .is_some_and(|executed| matches!(executed.kind, StatementKind::Commit { .. }));
+            self.abort(round_trip.end, commit).await?;
+        }
+        self.deliver_error(&round_trip, reply).await
+    }
+
+    /// Gives the client another reply than the dependency's, which took effect.
+    pub(super) async fn replace(
+        &mut self,
+        round_trip: &RoundTrip,
+        reply: &PgReply,
+    ) -> Result<(), PgEnding> {
+        if reply.error.is_none() {
+            return self.deliver_instead(&round_trip.success(reply)).await;
+        }
+        let failed = self.session.skipping;
+        let open = self.session.transaction.status() == TransactionStatus::Open;
+        if (open || round_trip.end == SegmentEnd::Flush) && !failed {
+            self.abort(round_trip.end, false).await?;
+        }
+        self.deliver_error(round_trip, reply).await
+    }
+
+    /// The error, and what the dependency's transaction has come to. Between Flush and Sync
+    /// an error stands alone, and the dependency skips what the client would skip.
+    async fn deliver_error(
+        &mut self,
+        round_trip: &RoundTrip,
+        reply: &PgReply,
+    ) -> Result<(), PgEnding> {
+        let mut answer = BytesMut::new();
+        if let Some(error) = &reply.error {
+            frame::put_error(&mut answer, "ERROR", error);
+        }
+        if round_trip.end != SegmentEnd::Flush {
+            frame::put_ready(&mut answer, self.session.transaction.status());
+        }
+        self.deliver_instead(&answer).await
+    }
+
+    /// Makes the dependency's transaction fail, and ends it if `rollback`.
+    async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnding> {
+        let mut bytes = BytesMut::new();
+        frame::put(&mut bytes, b'P', |body| {
+            frame::put_text(body, INJECTED_ERROR_NAME);
+            frame::put_text(body, INJECTED_ERROR_TEXT);
+            body.put_u16(0);
+        });
+        frame::put(
+            &mut bytes,
+            if end == SegmentEnd::Flush { b'H' } else { b'S' },
+            |_| {},
+        );
+        if rollback && end != SegmentEnd::Flush {
+            frame::put(&mut bytes, b'Q', |body| frame::put_text(body, "ROLLBACK"));
+        }
+        let mut cutter = Cutter::default();
+        while let Some(segment) = cutter.cut(&mut bytes)? {
+            let round_trip = RoundTrip::begin(&segment, &mut self.session)?;
+            self.send(segment.bytes.clone(), round_trip, None).await?;
+            self.receive().await?;
+            self.outstanding = None;
+        }
+        Ok(())
+    }
+
+    /// Lets a round trip take place, undoes it, and answers as if it lasted.
+    async fn take_back(
+        &mut self,
+        segment: &Segment,
+        round_trip: RoundTrip,
+        call: &Arc<Call>,
+    ) -> Result<(), PgEnding> {
+        let way = match self.way(&round_trip) {
+            Ok(way) => way,
+            Err(reason) => {
+                self.misbehaved(call, Err(reason));
+                let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
+                return self.pass_on(segment, bytes, round_trip, Some(call)).await;
+            }
+        };
+        match way {
+            Way::Commit => {
+                self.command("ROLLBACK").await?;
+                self.command("BEGIN").await?;
+            }
+            Way::Savepoint => self.command(&format!("SAVEPOINT {ROLLBACK_NAME}")).await?,
+            Way::Alone => self.command("BEGIN").await?,
+        }
+        self.send(segment.bytes.clone(), round_trip, Some(Arc::clone(call)))
+            .await?;
+        if let Some(reason) = self.client.left.take() {
+            return Err(PgEnding::Client(reason));
+        }
+        self.receive().await?;
+        let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
+            return Ok(());
+        };
+        let mut answer = self.take_scanned();
+        let failed = round_trip.error().is_some();
+        let status = match way {
+            Way::Commit => TransactionStatus::Idle,
+            // What has failed by itself fails the client's transaction, as it would.
+            Way::Savepoint if failed => TransactionStatus::Failed,
+            Way::Savepoint => {
+                let back = format!("ROLLBACK TO SAVEPOINT {ROLLBACK_NAME}");
+                self.command(&back).await?;
+                self.command(&format!("RELEASE SAVEPOINT {ROLLBACK_NAME}"))
+                    .await?;
+                TransactionStatus::Open
+            }
+            Way::Alone => {
+                self.command("ROLLBACK").await?;
+                TransactionStatus::Idle
+            }
+        };
+        set_status(&mut answer, status);
+        self.misbehaved(
+            call,
+            if failed {
+                Err("it failed by itself: there was nothing to take back")
+            } else {
+                Ok("was answered as if it lasted, and taken back")
+            },
+        );
+        let reply = PgReply {
+            status,
+            durable: Vec::new(),
+            ..round_trip.reply()
+        };
+        match self.held_after(call, Reply::new(reply)).await? {
+            After::Deliver => {}
+            After::Discard(discard) => return Err(PgEnding::Discarded(discard)),
+            After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+                return self.replace(&round_trip, reply).await;
+            }
+            After::Replace(_) => return Err(PgEnding::Discarded(Discard::Close)),
+        }
+        self.deliver_instead(&answer).await
+    }
+
+    /// Answers a COMMIT, and makes it later. What its client sends meanwhile waits.
+    async fn answer_first(
+        &mut self,
+        segment: &Segment,
+        round_trip: RoundTrip,
+        call: &Arc<Call>,
+        later: Duration,
+    ) -> Result<(), PgEnding> {
+        let way = self.way(&round_trip);
+        if way != Ok(Way::Commit) {
+            let reason = way.err().unwrap_or("only a COMMIT is answered first");
+            self.misbehaved(call, Err(reason));
+            let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
+            return self.pass_on(segment, bytes, round_trip, Some(call)).await;
+        }
+        let done = PgReply {
+            tags: vec!["COMMIT".to_owned()],
+            error: None,
+            status: TransactionStatus::Idle,
+            durable: Vec::new(),
+            effects: Vec::new(),
+        };
+        self.misbehaved(call, Ok("was answered before it was made"));
+        self.deliver_instead(&round_trip.success(&done)).await?;
+        tokio::select! {
+            () = tokio::time::sleep(later) => {}
+            () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
+        }
+        let bytes = segment.bytes.clone();
+        self.send(bytes, round_trip, Some(Arc::clone(call))).await?;
+        self.receive().await?;
+        let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
+            return Ok(());
+        };
+        let reply = Arc::new(Reply::new(round_trip.reply()));
+        let director = Arc::clone(&self.context.tap.director);
+        director.after(Arc::clone(call), reply, false).await;
+        self.deliver_instead(&[]).await
+    }
+
+    /// Passes a round trip on with one letter of its longest value changed.
+    async fn spoil(
+        &mut self,
+        segment: &Segment,
+        round_trip: RoundTrip,
+        call: &Arc<Call>,
+    ) -> Result<(), PgEnding> {
+        let spoilt = segment.spoilt();
+        self.misbehaved(
+            call,
+            match &spoilt {
+                Some(_) => Ok("got there with a letter changed"),
+                None => Err("none of its values is a text of any length"),
+            },
+        );
+        let bytes = spoilt.unwrap_or_else(|| segment.bytes.clone());
+        self.pass_on(segment, bytes, round_trip, Some(Arc::clone(call)))
+            .await
+    }
+
+    fn misbehaved(&self, call: &Call, outcome: Result<&str, &str>) {
+        self.context.tap.director.misbehaved(call, outcome);
+    }
+
+    /// How a round trip can be taken back, if it can.
+    fn way(&self, round_trip: &RoundTrip) -> Result<Way, &'static str> {
+        if !matches!(round_trip.end, SegmentEnd::Sync | SegmentEnd::Query) {
+            return Err("it does not end with a Sync, and more may belong to it");
+        }
+        if self.watch.is_needed() {
+            return Err("tables of this database are queues, of which rows are told by the wire");
+        }
+        let mut kinds = round_trip.executed().map(|executed| &executed.kind);
+        let (first, more) = (kinds.next(), kinds.next().is_some());
+        let Some(first) = first else {
+            return Err("it executes nothing");
+        };
+        let transaction = &self.session.transaction;
+        let is_control = round_trip
+            .executed()
+            .any(|executed| executed.kind.is_control());
+        match (transaction.status(), first) {
+            (TransactionStatus::Open, StatementKind::Commit { chain: false }) if !more => {
+                Ok(Way::Commit)
+            }
+            _ if is_control => Err("it begins or ends a transaction along with something else"),
+            (_, StatementKind::CopyIn(_)) => Err("rows come after it"),
+            (TransactionStatus::Open, _) => Ok(Way::Savepoint),
+            (TransactionStatus::Idle, _) if !transaction.awaits_sync() => Ok(Way::Alone),
+            _ => Err("its transaction has failed, or is not over"),
+        }
+    }
+
+    /// Executes a command of the tap's own, which leaves the unnamed statement as it is.
+    async fn command(&mut self, text: &str) -> Result<(), PgEnding> {
+        let mut bytes = BytesMut::new();
+        frame::put(&mut bytes, b'P', |body| {
+            frame::put_text(body, ROLLBACK_NAME);
+            frame::put_text(body, text);
+            body.put_u16(0);
+        });
+        frame::put(&mut bytes, b'B', |body| {
+            frame::put_text(body, ROLLBACK_NAME);
+            frame::put_text(body, ROLLBACK_NAME);
+            body.put_u16(0);
+            body.put_u16(0);
+            body.put_u16(0);
+        });
+        frame::put(&mut bytes, b'E', |body| {
+            frame::put_text(body, ROLLBACK_NAME);
+            body.put_u32(0);
+        });
+        // A portal lives as long as its transaction, and no second one may have its name.
+        for of in [b'P', b'S'] {
+            frame::put(&mut bytes, b'C', |body| {
+                body.put_u8(of);
+                frame::put_text(body, ROLLBACK_NAME);
+            });
+        }
+        frame::put(&mut bytes, b'S', |_| {});
+        let mut cutter = Cutter::default();
+        while let Some(segment) = cutter.cut(&mut bytes)? {
+            let round_trip = RoundTrip::begin(&segment, &mut self.session)?;
+            self.send(segment.bytes.clone(), round_trip, None).await?;
+            self.receive().await?;
+            let done = self.outstanding.take();
+            let failure = done.as_ref().and_then(|done| done.round_trip.error());
+            if let Some(error) = failure {
+                let reason = format!("refused `{text}` of the tap: {}", error.message);
+                return Err(PgEnding::Upstream(reason));
+            }
+        }
+        // What the server tells without being asked goes on.
+        self.deliver_instead(&[]).await
+    }
+
+    /// Ends both sides, and says why.
+    pub(super) async fn end(mut self, ending: PgEnding) -> String {
+        let ending = match ending {
+            PgEnding::Upstream(_) | PgEnding::Discarded(_) if self.context.tap.gate.is_closed() => {
+                PgEnding::GateClosed
+            }
+            ending => ending,
+        };
+        match &ending {
+            PgEnding::Malformed(malformed) => refuse(&mut self.client, malformed).await,
+            PgEnding::Upstream(_) | PgEnding::Discarded(Discard::Close) => {
+                self.client.finish().await;
+            }
+            // A client that is about to be killed must not see its connection end before.
+            PgEnding::GateClosed => tokio::select! {
+                () = self.client.drained() => {}
+                () = self.context.closing.cancelled() => {}
+            },
+            PgEnding::Closing if self.context.cut.is_cancelled() => {
+                let _ = self.client.stream.set_zero_linger();
+            }
+            PgEnding::Client(_)
+            | PgEnding::Terminated
+            | PgEnding::Closing
+            | PgEnding::Discarded(Discard::Reset) => {}
+        }
+        let client = match ending {
+            PgEnding::Discarded(Discard::Reset) => {
+                // Closing sends a reset when nothing may linger.
+                let _ = self.client.stream.set_zero_linger();
+                None
+            }
+            PgEnding::Client(_) | PgEnding::Closing | PgEnding::GateClosed => None,
+            _ => Some(()),
+        };
+        self.forget_scanned();
+        let Self {
+            context,
+            client: side,
+            mut upstream,
+            mut session,
+            outstanding,
+            watch,
+            ..
+        } = self;
+        let mut client = client.map(|()| side);
+        let director = &context.tap.director;
+        if let Some(call) = outstanding.as_ref().and_then(|it| it.call.as_ref()) {
+            director.abandoned(call, Boundary::After);
+        }
+        upstream.finish().await;
+        let mut late = outstanding.filter(|it| it.call.is_some());
+        let last = late.as_ref().and_then(|it| it.call.clone());
+        let mut told = futures::future::pending().boxed();
+        let mut telling = true;
+        loop {
+            if let Some(whole) = late_reply(&mut late, &mut upstream.buffer, &mut session) {
+                let (call, mut round_trip) = whole;
+                let mut reply = round_trip.reply();
+                reply.effects = tell(&watch, &context, &call, &mut round_trip).await;
+                told = director.after(call, Arc::new(Reply::new(reply)), false);
+                telling = true;
+            }
+            if late.is_none() {
+                upstream.buffer.clear();
+            }
+            tokio::select! {
+                biased;
+                // Nobody gets this reply, so nothing waits for what is decided on it.
+                _ = &mut told, if telling => telling = false,
+                read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
+                () = drained(&mut client) => client = None,
+            }
+        }
+        for (call, effects) in watch.closed(context.id, last.as_ref()).await {
+            director.queue_effects(&call, &effects);
+        }
+        reason(&ending)
+    }
+
+    /// The dependency ended the connection in the middle of a round trip.
+    async fn broken(&mut self, reason: String) -> PgEnding {
+        let Some(Outstanding {
+            call, round_trip, ..
+        }) = self.outstanding.take()
+        else {
+            return self.upstream_ended(reason).await;
+        };
+        let reason = match round_trip.error() {
+            Some(error) => format!("{reason} ({} {})", error.code, error.message),
+            None => reason,
+        };
+        if let Some(call) = call {
+            match self
+                .held_after(
+                    &call,
+                    Reply::Broken {
+                        reason: reason.clone(),
+                    },
+                )
+                .await
+            {
+                Ok(After::Deliver) => {}
+                Ok(After::Discard(discard)) => return PgEnding::Discarded(discard),
+                Ok(After::Replace(reply)) => {
+                    self.upstream.buffer.clear();
+                    if let Some(PgReply {
+                        error: Some(error), ..
+                    }) = reply.get()
+                    {
+                        frame::put_error(&mut self.upstream.buffer, "FATAL", error);
+                    }
+                }
+                Err(ending) => return ending,
+            }
+        }
+        self.upstream_ended(reason).await
     }
 }
 
@@ -446,4 +994,159 @@ async fn left(client: &mut BufferedSocket, copying: bool) -> Option<String> {
 
 fn not_postgres(malformed: &MalformedPg) -> PgEnding {
     PgEnding::Upstream(format!("does not speak PostgreSQL: {malformed}"))
+}
+
+const CLEARTEXT: u32 = 3;
+
+const SASL: u32 = 10;
+
+const SASL_CONTINUE: u32 = 11;
+
+const SASL_FINAL: u32 = 12;
+
+/// Whether the body of an authentication request offers channel binding.
+pub(super) fn offers_binding(body: &[u8]) -> bool {
+    body.strip_prefix(&SASL.to_be_bytes()).is_some_and(|names| {
+        names
+            .split(|&byte| byte == 0)
+            .any(|name| name == b"SCRAM-SHA-256-PLUS")
+    })
+}
+
+fn not_scram() -> PgEnding {
+    PgEnding::Upstream("did not complete the SCRAM exchange".to_owned())
+}
+
+/// A statement that no server can parse. Its name keeps the unnamed statement intact.
+const INJECTED_ERROR_NAME: &str = "rehearsal_injected_error";
+
+const INJECTED_ERROR_TEXT: &str = "rehearsal fails this transaction on purpose";
+
+/// Names that no program takes for its own.
+const ROLLBACK_NAME: &str = "rehearsal_taken_back";
+
+/// How a round trip is taken back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    /// It is a COMMIT: its transaction is undone before, and it commits nothing.
+    Commit,
+    /// It runs in a transaction of the client's: up to a savepoint.
+    Savepoint,
+    /// It runs by itself: in a transaction of its own.
+    Alone,
+}
+
+/// Writes another status into the `ReadyForQuery` at the end of an answer.
+fn set_status(answer: &mut BytesMut, status: TransactionStatus) {
+    let end = answer.len();
+    if end < 6 || answer[end - 6] != b'Z' {
+        return;
+    }
+    answer[end - 1] = match status {
+        TransactionStatus::Idle => b'I',
+        TransactionStatus::Open => b'T',
+        TransactionStatus::Failed => b'E',
+    };
+}
+
+/// Why a connection ends.
+#[derive(Debug)]
+pub(super) enum PgEnding {
+    /// The client left.
+    Client(String),
+    /// The client said that it would leave.
+    Terminated,
+    /// The tap is being closed.
+    Closing,
+    /// The dependency ended the connection.
+    Upstream(String),
+    /// The director wants it so.
+    Discarded(Discard),
+    /// The gate is closed, and the client may not notice.
+    GateClosed,
+    /// The client does not speak the protocol.
+    Malformed(MalformedPg),
+}
+
+impl From<Stopped> for PgEnding {
+    fn from(stopped: Stopped) -> Self {
+        match stopped {
+            Stopped::GateClosed => Self::GateClosed,
+            Stopped::Client(reason) => Self::Client(reason),
+            Stopped::Closing => Self::Closing,
+        }
+    }
+}
+
+impl From<MalformedPg> for PgEnding {
+    fn from(malformed: MalformedPg) -> Self {
+        Self::Malformed(malformed)
+    }
+}
+
+/// The rest of an answer whose client has gone, once it is whole.
+fn late_reply(
+    late: &mut Option<Outstanding>,
+    buffer: &mut BytesMut,
+    session: &mut super::round_trip::PgSession,
+) -> Option<(Arc<Call>, RoundTrip)> {
+    let outstanding = late.as_mut()?;
+    loop {
+        let (tag, length) = match frame::first(buffer, frame::from_server) {
+            Ok(Some(found)) => found,
+            Ok(None) => return None,
+            Err(_) => {
+                *late = None;
+                return None;
+            }
+        };
+        let bytes = buffer.split_to(length);
+        match outstanding.round_trip.frame(tag, &bytes[HEADER..], session) {
+            Ok(Progress::Whole) => {
+                let Outstanding {
+                    call, round_trip, ..
+                } = late.take()?;
+                return Some((call?, round_trip));
+            }
+            Ok(_) => {}
+            Err(_) => {
+                *late = None;
+                return None;
+            }
+        }
+    }
+}
+
+/// Waits for the client's own end, so that closing in order does not become a reset.
+async fn drained(client: &mut Option<BufferedSocket>) {
+    match client {
+        Some(client) => client.drained().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Tells a client why it is not served.
+pub(super) async fn refuse(client: &mut BufferedSocket, malformed: &MalformedPg) {
+    let mut answer = BytesMut::new();
+    let error = PgError {
+        code: malformed.code().to_owned(),
+        message: malformed.to_string(),
+    };
+    frame::put_error(&mut answer, "FATAL", &error);
+    // It may be gone, or not listening; its connection ends either way.
+    let _ = client.stream.write(&answer).now_or_never();
+    client.finish().await;
+}
+
+fn reason(ending: &PgEnding) -> String {
+    match ending {
+        PgEnding::Client(reason) => format!("the client {reason}"),
+        PgEnding::Terminated => "the client said goodbye".to_owned(),
+        PgEnding::Closing => "the tap was closed".to_owned(),
+        PgEnding::Upstream(reason) => format!("the dependency {reason}"),
+        PgEnding::Discarded(Discard::Close) => "closed by a fault".to_owned(),
+        PgEnding::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
+        PgEnding::GateClosed => "the gate was closed".to_owned(),
+        PgEnding::Malformed(malformed) => format!("the client was refused: {malformed}"),
+    }
 }

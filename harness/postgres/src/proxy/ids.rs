@@ -10,7 +10,7 @@ use rustc_hash::FxHashSet;
 use super::Statement;
 use super::call::ReturnedRow;
 use super::spelled::SpelledRow;
-use crate::table;
+use crate::proxy::table;
 
 /// Where ids stand in the rows of one statement. Its text is searched once, however many there are.
 pub(super) struct IdPlaces<'m> {
@@ -47,7 +47,7 @@ impl<'m> IdPlaces<'m> {
         let config = known.and_then(|known| known.config.get::<PgConfig>());
         let queues = config.into_iter().flat_map(|config| &config.queues);
         let queues = queues
-            .filter(|(_, it)| crate::table::is_named_in(it, statement))
+            .filter(|(_, it)| crate::proxy::table::is_named_in(it, statement))
             .collect();
         Self { values, queues }
     }

@@ -5,7 +5,7 @@ use rehearsal_proxy::call::{IdCandidate, Item, QueueEffect, Reply, Subject};
 
 use super::PgReply;
 use super::subject::columns;
-use crate::table;
+use crate::proxy::table;
 
 /// The element that an effect on a queue is about, where it says so.
 fn item(effect: &QueueEffect) -> Option<&Item> {

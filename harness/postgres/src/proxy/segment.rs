@@ -51,9 +51,7 @@ impl Segment {
             .iter()
             .map(|frame| Message::read(frame.tag, &self.bytes[frame.body.clone()]))
     }
-}
 
-impl Segment {
     /// Where the values of its Binds stand in its bytes.
     pub(super) fn values(&self) -> Vec<Range<usize>> {
         let start = self.bytes.as_ptr() as usize;
@@ -68,6 +66,18 @@ impl Segment {
                 at..at + bytes.len()
             })
             .collect()
+    }
+
+    /// Its bytes with one letter of the longest text among its values changed.
+    pub(super) fn spoilt(&self) -> Option<Bytes> {
+        let values = self.values().into_iter().filter_map(|at| {
+            let spoilt = rehearsal_proxy::protocol::spoilt(&self.bytes[at.clone()])?;
+            Some((at, spoilt))
+        });
+        let (longest, spoilt) = values.max_by_key(|(at, _)| at.len())?;
+        let mut bytes = BytesMut::from(&self.bytes[..]);
+        bytes[longest].copy_from_slice(&spoilt);
+        Some(bytes.freeze())
     }
 }
 

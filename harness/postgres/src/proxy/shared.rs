@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Statement;
-use crate::table::Watch;
+use crate::proxy::table::Watch;
 
 /// A database as the manifest means it.
 #[derive(Clone, Debug, Default)]

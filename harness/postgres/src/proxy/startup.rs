@@ -10,15 +10,15 @@ use rehearsal_proxy::tap::wire::{BufferedSocket, ended};
 use rehearsal_proxy::tap::{ConnectionContext, TapContext};
 use rehearsal_proxy::tls::Stream;
 
-use super::connection::PgConnection;
-use super::ending::{PgEnding, refuse};
-use super::frame::{self, Body, MalformedPg, lossy};
+use super::connection::{PgConnection, PgEnding, refuse};
+use super::frame::{Body, MalformedPg, lossy};
 use super::round_trip::RowHandling;
-use super::scram::offers_binding;
 use super::shared::Shared;
 
 const SSL_REQUEST: u32 = 80_877_103;
+
 const GSS_REQUEST: u32 = 80_877_104;
+
 const CANCEL_REQUEST: u32 = 80_877_102;
 
 /// The server's own bound on a startup packet.
@@ -29,7 +29,7 @@ const LONGEST: usize = 10_000;
 pub(super) struct CancelKeys(Arc<Mutex<HashSet<Bytes>>>);
 
 impl CancelKeys {
-    fn add(&self, key: Bytes) -> Key {
+    pub(super) fn add(&self, key: Bytes) -> Key {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -303,51 +303,5 @@ async fn cancel(
         Ok(Extent::Whole) => "a cancellation was passed on".to_owned(),
         Ok(_) => "a cancellation at a closed gate".to_owned(),
         Err(error) => format!("a cancellation was lost: {error}"),
-    }
-}
-
-impl PgConnection {
-    /// Passes the start of a session on until the dependency is ready for queries. Passwords
-    /// and proofs go by unread, unless the dependency offers channel binding.
-    async fn authenticate(
-        &mut self,
-        startup: &[u8],
-        keys: &CancelKeys,
-        key: &mut Option<Key>,
-    ) -> Result<(), PgEnding> {
-        if let (_, Some(ending)) = self.forward(startup).await {
-            return Err(ending);
-        }
-        loop {
-            let mut ready = false;
-            while let (false, Some((tag, body))) = (ready, self.next_frame()?) {
-                let body = &self.upstream.buffer[body];
-                match tag {
-                    b'K' => {
-                        if let Some(pid) = body.first_chunk::<4>() {
-                            let pid = i32::from_be_bytes(*pid);
-                            self.watch.serves(self.context.id, pid);
-                        }
-                        *key = Some(keys.add(Bytes::copy_from_slice(body)));
-                    }
-                    b'R' if offers_binding(body) => Box::pin(self.log_in(body.len())).await?,
-                    b'S' => self.session.parameter(body),
-                    b'Z' => ready = true,
-                    _ => {}
-                }
-            }
-            self.deliver().await?;
-            if ready {
-                return Ok(());
-            }
-            while let Some((b'p', length)) = frame::first(&self.client.buffer, frame::from_client)?
-            {
-                let password = self.client.buffer.split_to(length);
-                if let (_, Some(ending)) = self.forward(&password).await {
-                    return Err(ending);
-                }
-            }
-            self.read_either().await?;
-        }
     }
 }

@@ -43,7 +43,7 @@ fn works_on(request: &PgRequest, wire: Wire<'_>, queue: Option<&str>) -> bool {
         request
             .statements
             .iter()
-            .any(|one| crate::table::is_named_in(meant, one))
+            .any(|one| crate::proxy::table::is_named_in(meant, one))
     })
 }
 
@@ -143,7 +143,7 @@ impl Concerns for PgRequest {
     }
 
     fn ids_in_item(&self, _: &Manifest, _: &DependencyName, item: &Item) -> Vec<IdCandidate> {
-        crate::table::ids_in_item(item)
+        crate::proxy::table::ids_in_item(item)
     }
 
     fn asked(&self, _: Wire<'_>) -> Asked {

@@ -65,7 +65,7 @@ impl OfQueue {
     fn add(&mut self, statements: &[Statement], returned: &Returned) {
         for statement in statements
             .iter()
-            .filter(|it| crate::table::is_named_in(&self.queue, it))
+            .filter(|it| crate::proxy::table::is_named_in(&self.queue, it))
         {
             self.works = true;
             self.changes = self.changes || !inserts(statement);

@@ -1,8 +1,5 @@
 //! Looks at the tables after each call, and says what became of their rows.
 
-mod look;
-mod own;
-
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,14 +7,17 @@ use std::time::Duration;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{Author, CallId, ConnectionId, RoleName};
 use rehearsal_manifest::protocol::postgres::TableQueue;
-use rehearsal_proxy::call::QueueEffect;
+use rehearsal_proxy::call::{Item, QueueEffect};
+use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::tap::{Call, Director};
-use sqlx::PgPool;
+use sqlx::postgres::PgRow;
+use sqlx::{PgExecutor, PgPool, Row as _};
 
 use super::change::{self, Suspects};
+use super::copy_id;
 use super::evidence::{Evidence, Returned, may_write};
 use super::fleeting::{Fleeting, Mention};
-use super::mirror::Mirror;
+use super::mirror::{Found, Mirror};
 use super::state::{Row, RowAt, RowCopy, Rows};
 use crate::proxy::PgRequest;
 
@@ -362,6 +362,191 @@ impl Watch {
         };
         consumes && !evidence.only_inserts(queue)
     }
+
+    /// Brings the mirrors of all queues up to date.
+    async fn look(&self, state: &mut WatchState) -> Result<(), String> {
+        for (name, queue) in &self.queues {
+            let pool = self.pool.as_ref().ok_or("no connection")?;
+            let (rows, mirror) = state.of(name);
+            self.look_on(pool, (name, queue), rows, mirror).await?;
+        }
+        Ok(())
+    }
+
+    async fn look_on(
+        &self,
+        connection: impl PgExecutor<'_>,
+        (name, queue): (&str, &TableQueue),
+        rows: &Rows,
+        mirror: &mut Mirror,
+    ) -> Result<(), String> {
+        mirror.settle(queue, rows);
+        let (parts, digests) = mirror.digests();
+        let sql = crate::proxy::table::rows_sql(queue, self.queues.values());
+        let asked = sqlx::query(sqlx::AssertSqlSafe(sql))
+            .bind(parts)
+            .bind(digests)
+            .fetch_all(connection);
+        let lines = tokio::time::timeout(PATIENCE, asked)
+            .await
+            .map_err(|_| "no answer".to_owned())?;
+        let (parts, others) = lines
+            .and_then(|lines| read(&lines))
+            .map_err(|error| error.to_string())?;
+        self.nobodys()
+            .extend(others.iter().map(|id| copy_id(name, id)));
+        for (at, found) in parts {
+            mirror.replace(at, found);
+        }
+        Ok(())
+    }
+
+    /// What rows that left their queue hold now, if they are in the table still.
+    async fn read_left(&self, told: &mut Told) {
+        let Some(pool) = &self.pool else { return };
+        for (name, queue) in &self.queues {
+            let mut left: HashMap<String, &mut Item> = HashMap::new();
+            for effect in told.iter_mut().flat_map(|(_, effects)| effects) {
+                if let QueueEffect::Deleted(item, _) = effect
+                    && item.queue == *name
+                    && let Some(entry) = &item.entry
+                {
+                    let id = String::from_utf8_lossy(entry).into_owned();
+                    left.entry(id).or_insert(item);
+                }
+            }
+            if left.is_empty() {
+                continue;
+            }
+            let ids: Vec<String> = left.keys().cloned().collect();
+            let asked = sqlx::query_as::<_, (String, String)>(sqlx::AssertSqlSafe(
+                crate::proxy::table::left_sql(queue),
+            ))
+            .bind(ids)
+            .fetch_all(pool);
+            // Those that cannot be read hold what they held.
+            let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, asked).await else {
+                continue;
+            };
+            for (id, text) in rows {
+                if let Some(item) = left.get_mut(&id) {
+                    item.text = text.into();
+                }
+            }
+        }
+    }
+
+    /// What a queue holds: what waits, what is in hand, what waits for a time.
+    ///
+    /// # Errors
+    /// When the table cannot be read, or could not be after some call, and something happened
+    /// to it meanwhile of which nobody knows whose doing it was.
+    pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
+        self.make_up().await?;
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
+            return Ok((0, 0, 0));
+        };
+        sqlx::query_as(sqlx::AssertSqlSafe(crate::proxy::table::counts_sql(queue)))
+            .fetch_one(pool)
+            .await
+    }
+
+    /// Looks for what the calls did after which the tables could not be read.
+    async fn make_up(&self) -> Result<(), sqlx::Error> {
+        let mut state = self.state.lock().await;
+        if state.late.is_empty() {
+            return Ok(());
+        }
+        self.look(&mut state).await.map_err(sqlx::Error::Protocol)?;
+        let late = &state.late;
+        let unknown = self.queues.iter().find(|(name, queue)| {
+            state.queues.get(*name).is_some_and(|(rows, mirror)| {
+                mirror.unsettled().any(|id| {
+                    let (copy, row) = (rows.copies.get(id), mirror.get(id));
+                    late.iter().any(|(call, evidence)| {
+                        change::is_changed(queue, copy, row, &by(call, evidence))
+                    })
+                })
+            })
+        });
+        if let Some((name, _)) = unknown {
+            return Err(sqlx::Error::Protocol(format!(
+                "the table of the queue `{name}` could not be read after {} calls, and something \
+                 happened to it: nobody knows whose doing that was",
+                late.len()
+            )));
+        }
+        state.late.clear();
+        Ok(())
+    }
+
+    /// The harness itself puts something on a queue; what the row is called.
+    pub(crate) async fn put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
+            return Err(sqlx::Error::RowNotFound);
+        };
+        let mut state = self.state.lock().await;
+        let put = queue.put.clone().unwrap_or_default();
+        let sql = format!("with put as ({put}) select (put.*)::text from put");
+        // The row is read before a consumer can take it away.
+        let mut transaction = pool.begin().await?;
+        let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
+            .bind(body)
+            .fetch_one(&mut *transaction)
+            .await?;
+        let id = row.0.trim_matches(['(', ')']).to_owned();
+        let (rows, mirror) = state.of(name);
+        mirror.read_anew(&id);
+        self.look_on(&mut *transaction, (name, queue), rows, mirror)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
+        transaction.commit().await?;
+        mirror.unsettle(id.clone());
+        if let Some(row) = mirror.get(&id) {
+            return Ok(rows.come(name, &id, row).id.clone());
+        }
+        Ok(copy_id(name, &id))
+    }
+
+    /// Who had a row is gone.
+    pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
+            return Ok(Expiry::Stays);
+        };
+        let mut state = self.state.lock().await;
+        let (rows, mirror) = state.of(name);
+        let mut copies = rows.copies.values_mut();
+        let Some(copy) = copies.find(|copy| copy.receipt() == receipt) else {
+            return Ok(Expiry::Stays);
+        };
+        copy.owner = None;
+        match copy.at {
+            RowAt::Waiting => return Ok(Expiry::Visible),
+            RowAt::Taken(..) => {
+                copy.at = RowAt::Waiting;
+                return Ok(Expiry::Visible);
+            }
+            RowAt::Hand => {}
+        }
+        let Some(expire) = &queue.expire else {
+            return Ok(Expiry::Stays);
+        };
+        let id = copy.row.clone();
+        sqlx::query(sqlx::AssertSqlSafe(expire.clone()))
+            .bind(id.clone())
+            .execute(pool)
+            .await?;
+        self.look_on(pool, (name, queue), rows, mirror)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
+        let row = mirror.get(&id).filter(|row| !row.in_hand);
+        let (Some(copy), Some(row)) = (rows.copies.get_mut(&id), row) else {
+            return Ok(Expiry::Stays);
+        };
+        copy.at = RowAt::Waiting;
+        copy.seen = row.clone();
+        Ok(Expiry::Visible)
+    }
 }
 
 /// Which of these calls the wire shows to have changed a row: it names the row, or its author had
@@ -408,4 +593,31 @@ fn concerns_tables(request: &PgRequest) -> bool {
 fn in_order(mut told: Told) -> Told {
     told.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
     told
+}
+
+/// The parts that a look brought, and the ids of those of their rows that are nobody's.
+fn read(lines: &[PgRow]) -> Result<(HashMap<i32, Found>, Vec<String>), sqlx::Error> {
+    let mut parts: HashMap<i32, Found> = HashMap::new();
+    let mut others = Vec::new();
+    for line in lines {
+        let found = parts.entry(line.try_get("part")?).or_default();
+        let Some(mark) = line.try_get::<Option<Vec<u8>>, _>("mark")? else {
+            continue;
+        };
+        found.marks.push(mark);
+        let id: String = line.try_get("id")?;
+        if line.try_get::<bool, _>("own")? {
+            let row = Row {
+                in_hand: line.try_get("in_hand")?,
+                turn: line.try_get("turn")?,
+                version: line.try_get("version")?,
+                text: line.try_get("text")?,
+                holder: line.try_get("holder")?,
+            };
+            found.rows.insert(id, row);
+        } else {
+            others.push(id);
+        }
+    }
+    Ok((parts, others))
 }
