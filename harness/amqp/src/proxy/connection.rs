@@ -8,29 +8,32 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rehearsal_core::boundary::{Extent, Side as Boundary};
 use rehearsal_core::ids::CallId;
-use rehearsal_proxy::tap::wire;
-use rehearsal_proxy::tap::wire::{BufferedSocket, Stopped, ended};
-use rehearsal_proxy::tap::{After, Before, Call, ConnectionContext, Director, Reply, Request};
+use rehearsal_proxy::call::{Answers, QueueEffect};
+use rehearsal_proxy::protocol::ORDERED;
+use rehearsal_proxy::tap::wire::{self, BufferedSocket, Stopped, ended};
+use rehearsal_proxy::tap::{
+    After, Before, Call, ConnectionContext, Director, Discard, Reply, Request,
+};
 use rehearsal_proxy::tls::Stream;
 
-use super::call::AmqpRequest;
-use super::downward::Down;
-use super::ending::AmqpEnding;
-use super::frame::{AmqpCommand, AmqpCommands, GREETING, HEARTBEAT, MalformedAmqp};
-use super::method::Method;
-use super::session::Channel;
-use super::upward::Current;
+use super::call::{AmqpReply, AmqpRequest, Operation};
+use super::frame::{self, AmqpCommand, AmqpCommands, GREETING, HEARTBEAT, MalformedAmqp};
+use super::method::{self, DELIVER, Method, Source, id};
+use super::refusal::{AmqpRefusal, INTERNAL_ERROR, NACK};
+use super::session::{Channel, Moved};
 use super::view::{BrokerView, Disconnector};
 
 /// How many bytes may wait in one direction. More wait in their socket.
 const LARGEST_AHEAD: usize = 16 << 20;
+
 /// How many commands of the broker may wait.
 const MOST_AHEAD: usize = 4096;
+
 /// Half of the shortest heartbeat timeout.
 const SILENCE: Duration = Duration::from_millis(500);
 
@@ -47,7 +50,7 @@ pub(super) struct Held {
 }
 
 /// Waits for the decision, for ever if nothing is held. Dropping the future loses nothing.
-pub(super) async fn decided(slot: &mut Option<Held>) -> (Arc<Call>, Decision) {
+async fn decided(slot: &mut Option<Held>) -> (Arc<Call>, Decision) {
     let Some(held) = slot else {
         return std::future::pending().await;
     };
@@ -93,7 +96,7 @@ impl Peer {
 
     /// Whether it is due a heartbeat of the tap's own. The other end sends none while it sends
     /// frames, and those may be held, or be answers to barriers.
-    pub(super) fn lacks_a_beat(&mut self) -> bool {
+    fn lacks_a_beat(&mut self) -> bool {
         let lacks = self.served.elapsed() >= SILENCE;
         if lacks {
             self.served = Instant::now();
@@ -101,8 +104,17 @@ impl Peer {
         lacks
     }
 
-    pub(super) fn is_there(&self) -> bool {
+    fn is_there(&self) -> bool {
         self.side.left.is_none()
+    }
+
+    /// Takes a command on a channel that the tap has closed; gives the answer, if it needs one.
+    fn while_closing(&mut self, command: &AmqpCommand) -> Option<Bytes> {
+        if command.id == id::CHANNEL_CLOSE_OK {
+            self.closing.remove(&command.channel);
+        }
+        let closes_too = command.id == id::CHANNEL_CLOSE;
+        closes_too.then(|| frame::method(command.channel, id::CHANNEL_CLOSE_OK, |none| none))
     }
 }
 
@@ -174,7 +186,7 @@ pub(super) async fn serve(
 }
 
 impl AmqpConnection {
-    pub(super) fn director(&self) -> &dyn Director {
+    fn director(&self) -> &dyn Director {
         self.context.tap.director.as_ref()
     }
 
@@ -286,10 +298,7 @@ impl AmqpConnection {
 
     /// Passes on what is no call. It is boxed because the write's future is large, and would be
     /// copied with those of all its callers at every turn of the loop.
-    pub(super) fn forward<'a>(
-        &'a mut self,
-        bytes: &'a [u8],
-    ) -> BoxFuture<'a, Result<(), AmqpEnding>> {
+    fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), AmqpEnding>> {
         let passed =
             |(_, stopped): (_, Option<Stopped>)| stopped.map_or(Ok(()), |it| Err(it.into()));
         self.pass(bytes).map(passed).boxed()
@@ -319,7 +328,7 @@ impl AmqpConnection {
         }
     }
 
-    pub(super) fn after(&self, call: &Arc<Call>, reply: Reply, deliverable: bool) -> Held {
+    fn after(&self, call: &Arc<Call>, reply: Reply, deliverable: bool) -> Held {
         let decision = self
             .director()
             .after(Arc::clone(call), Arc::new(reply), deliverable);
@@ -327,6 +336,750 @@ impl AmqpConnection {
             call: Arc::clone(call),
             side: Boundary::After,
             decision: decision.map(Decision::After).boxed(),
+        }
+    }
+
+    fn awaits_broker(&self) -> bool {
+        self.awaited_channel().is_some()
+    }
+
+    fn awaited_channel(&self) -> Option<u16> {
+        let current = self.current.as_ref().filter(|it| it.awaited.is_some());
+        current.map(|current| current.command.channel)
+    }
+
+    /// Passes on what is no call, up to the next call.
+    async fn next_call(&mut self) -> Result<(), AmqpEnding> {
+        // The client may open a channel again that is still closing at the broker.
+        while self.current.is_none()
+            && self.broker.is_there()
+            && self.broker.closing.is_empty()
+            && let Some(command) = self.up.pop_front()
+        {
+            self.up_bytes -= command.bytes.len();
+            if self.context.tap.gate.is_closed() {
+                return Err(AmqpEnding::GateClosed);
+            }
+            if self.client.closing.contains(&command.channel) {
+                let answer = self.client.while_closing(&command);
+                self.down.extend(answer.map(Down::Bytes));
+            } else if let Some(command) = self.begin(command) {
+                self.aside(command).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the director, or gives the command back if it is no call.
+    fn begin(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
+        // A broker ignores what comes on a channel that it has closed.
+        let channel = self.channels.get_mut(&command.channel);
+        let (Some(channel), Some(method)) = (channel, method::name(command.id)) else {
+            return Some(command);
+        };
+        if let Some(waiting) = &mut channel.transaction
+            && (command.id == id::PUBLISH || method::settles(method))
+        {
+            waiting.push(command.clone());
+            return Some(command);
+        }
+        let queues = self.view.queues();
+        let queue = command.method.queue_mut().and_then(|queue| {
+            if queue.is_empty() && command.id != id::QUEUE_DECLARE {
+                queue.clone_from(&channel.last_queue);
+            }
+            queues.listed_as(queue)
+        });
+        let mut operations = channel.operations(&command, &queues);
+        drop(queues);
+        if operations.is_empty() {
+            operations.push(Operation {
+                method,
+                queues: Vec::from_iter(queue),
+                ..Operation::default()
+            });
+        }
+        let published = channel
+            .published
+            .as_mut()
+            .filter(|_| command.id == id::PUBLISH);
+        let confirm = published.map(|count| {
+            *count += 1;
+            *count
+        });
+        let held = self.before(AmqpRequest { method, operations });
+        self.current = Some(Box::new(Current {
+            call: Arc::clone(&held.call),
+            command,
+            confirm,
+            first_of_two: false,
+            awaited: None,
+            returned: false,
+            heard: true,
+            answer: Bytes::new(),
+            moving: None,
+        }));
+        self.held_call = Some(held);
+        None
+    }
+
+    async fn aside(&mut self, command: AmqpCommand) -> Result<(), AmqpEnding> {
+        match (&command.method, &self.view.vhost) {
+            (Method::Open { vhost }, Some(own)) if vhost != own => {
+                let instead = frame::open(own);
+                return self.forward(&instead).await;
+            }
+            (Method::Tune { heartbeat, .. }, _) => self.beats = *heartbeat > 0,
+            (Method::Close { .. }, _) => self.release(command.channel),
+            _ if command.id == id::CHANNEL_OPEN => {
+                self.channels.entry(command.channel).or_default();
+            }
+            _ => {}
+        }
+        self.forward(&command.bytes).await
+    }
+
+    /// Gives the call back if it is to be sent now.
+    async fn go_on_with_call(
+        &mut self,
+        decision: Decision,
+    ) -> Result<Option<Box<Current>>, AmqpEnding> {
+        let mut current = self.current.take().expect("a held call is the current one");
+        let (answer, instead) = match decision {
+            Decision::After(_) if current.first_of_two => {
+                current.first_of_two = false;
+                return Ok(Some(current));
+            }
+            Decision::After(_) if !current.heard => (Bytes::new(), None),
+            Decision::After(After::Deliver) => (current.answer.clone(), None),
+            Decision::Before(Before::Discard(how)) | Decision::After(After::Discard(how)) => {
+                return Err(AmqpEnding::Discarded(how));
+            }
+            // The broker's own close of the channel must reach the client.
+            Decision::After(After::Replace(_))
+                if !self.channels.contains_key(&current.command.channel) =>
+            {
+                (current.answer.clone(), None)
+            }
+            Decision::Before(Before::Answer(reply)) | Decision::After(After::Replace(reply)) => {
+                (Bytes::new(), Some(reply))
+            }
+            Decision::Before(before) => {
+                current.first_of_two =
+                    matches!(before, Before::ForwardTwice) && current.command.id == id::PUBLISH;
+                if !current.first_of_two && !matches!(before, Before::Forward) {
+                    self.director()
+                        .misbehaved(&current.call, Err("no such call of AMQP misbehaves so"));
+                }
+                return Ok(Some(current));
+            }
+        };
+        // Only an answer has a place, and behind it is only what came while it was held.
+        let mut from_last = self.down.iter_mut().rev();
+        if current.heard
+            && !current.answer.is_empty()
+            && let Some(place) = from_last.find(|down| matches!(down, Down::Reply))
+        {
+            *place = Down::Bytes(answer);
+        }
+        let Some(reply) = instead else {
+            return Ok(None);
+        };
+        let AmqpCommand { channel, id, .. } = current.command;
+        let outcome = match reply.get() {
+            Some(AmqpReply { error: None, .. }) => id::ACK,
+            Some(AmqpReply {
+                error: Some(error), ..
+            }) if error == NACK && id == id::PUBLISH => id::NACK,
+            _ => return self.refuse(channel, &reply).await.map(|()| None),
+        };
+        let confirmed = current
+            .confirm
+            .map(|number| confirm(channel, outcome, number));
+        self.down.extend(confirmed.map(Down::Bytes));
+        Ok(None)
+    }
+
+    /// Answers with an error as a broker does: it closes the channel or the connection.
+    async fn refuse(&mut self, channel: u16, reply: &Reply) -> Result<(), AmqpEnding> {
+        let Some(AmqpReply {
+            error: Some(name), ..
+        }) = reply.get()
+        else {
+            return Err(AmqpEnding::Discarded(Discard::Close));
+        };
+        let reason = format!("{name} - {ORDERED} {name}");
+        let code = match AmqpRefusal::named(name) {
+            Some(AmqpRefusal::Channel(_)) if !self.channels.contains_key(&channel) => return Ok(()),
+            Some(AmqpRefusal::Channel(code)) => {
+                self.release(channel);
+                self.client.closing.insert(channel);
+                self.broker.closing.insert(channel);
+                let close = frame::close(channel, code, &reason);
+                self.down.push_back(Down::Bytes(close.clone()));
+                return self.forward(&close).await;
+            }
+            Some(AmqpRefusal::Connection(code)) => code,
+            Some(AmqpRefusal::Nack) | None => INTERNAL_ERROR,
+        };
+        self.out.extend_from_slice(&frame::close(0, code, &reason));
+        Err(AmqpEnding::Discarded(Discard::Close))
+    }
+
+    pub(super) async fn send(&mut self, mut current: Box<Current>) -> Result<(), AmqpEnding> {
+        let Current { call, command, .. } = &*current;
+        let view = Arc::clone(&self.view);
+        let _in_order = view.order.read().await;
+        let channel = self.channels.get(&command.channel);
+        let (extent, stopped) = match channel.map(|channel| channel.is_answered(command)) {
+            None => (Extent::Nothing, None),
+            Some(true) => self.pass(&command.bytes).await,
+            Some(false) => {
+                let barrier =
+                    frame::method(command.channel, id::CANCEL, |it| it.name(BARRIER).u8(0));
+                self.pass(&[&command.bytes[..], &barrier].concat()).await
+            }
+        };
+        self.director().forwarded(call, extent);
+        if let Some(stopped) = stopped {
+            return Err(stopped.into());
+        }
+        let mut moved = Moved::default();
+        let channel = self
+            .channels
+            .get_mut(&command.channel)
+            .filter(|_| extent == Extent::Whole);
+        if let Some(channel) = channel {
+            let moving = Arc::clone(&view.moving);
+            channel.forwarded(command, &mut view.queues(), &mut moved);
+            if !moved.effects.is_empty() {
+                self.director().queue_effects(call, &moved.effects);
+            }
+            let is_moving = !moved.effects.is_empty() || !moved.unconfirmed.is_empty();
+            current.moving = is_moving.then_some(moving);
+        }
+        current.awaited = Some(moved);
+        self.current = Some(current);
+        if extent == Extent::Nothing {
+            self.broken("its channel was closed");
+        }
+        Ok(())
+    }
+
+    /// No answer can come any more. Whether the broker took a publish stays open.
+    fn broken(&mut self, reason: &str) {
+        if self
+            .current
+            .as_mut()
+            .and_then(|it| it.awaited.take())
+            .is_some()
+        {
+            let reason = reason.to_owned();
+            self.conclude(Reply::Broken { reason }, Bytes::new());
+        }
+    }
+
+    fn conclude(&mut self, reply: Reply, answer: Bytes) {
+        let mut current = self.current.take().expect("a call was awaited");
+        current.first_of_two &= reply.is_success();
+        current.heard = self.client.is_there() && !current.first_of_two;
+        let is_open = !self.broker.closing.contains(&current.command.channel);
+        if current.heard && is_open && !answer.is_empty() {
+            self.down.push_back(Down::Reply);
+        }
+        current.answer = answer;
+        self.held_call = Some(self.after(&current.call, reply, current.heard));
+        self.current = Some(current);
+    }
+
+    /// Takes a command of the broker if it belongs to the call that is awaited.
+    fn takes_answer(&mut self, answer: &AmqpCommand) -> bool {
+        let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
+            return false;
+        };
+        let asked = &current.command;
+        if answer.channel != asked.channel && answer.id != id::CONNECTION_CLOSE {
+            return false;
+        }
+        let (mut reply, mut bytes) = (AmqpReply::default(), answer.bytes.clone());
+        match (&answer.method, current.confirm) {
+            (Method::Close { reason, .. }, _) => reply.error = Some(reason.clone()),
+            (Method::Consumer(consumer), _) if consumer == BARRIER => bytes.clear(),
+            _ if answer.id == id::RETURN => {
+                current.returned = asked.id == id::PUBLISH;
+                return current.first_of_two;
+            }
+            _ if !method::answers(asked.id, answer.id) => return false,
+            (Method::Settle { tag, .. }, Some(number)) => {
+                reply.error = (answer.id == id::NACK).then(|| NACK.to_owned());
+                if *tag != number {
+                    bytes = confirm(asked.channel, answer.id, number);
+                }
+            }
+            _ => {}
+        }
+        reply.empty = current.returned || answer.id == id::GET_EMPTY;
+        let moved = current.awaited.take().unwrap_or_default();
+        let teaches = !matches!(asked.method, Method::Publish { .. } | Method::Settle { .. });
+        let asked = teaches.then(|| (Arc::clone(&current.call), asked.clone()));
+        for copy in moved.unconfirmed {
+            let mut queues = self.view.queues();
+            if reply.took_place() {
+                reply.effects.push(QueueEffect::Sent(queues.item(copy)));
+            } else {
+                queues.withdraw(copy);
+            }
+            queues.awaits_confirm(copy, false);
+        }
+        if reply.took_place() {
+            reply.effects.extend(moved.doubts);
+            let learnt = asked.and_then(|(call, asked)| self.accepted(&call, asked, answer));
+            reply.effects.extend(learnt.into_iter().flatten());
+        }
+        self.conclude(Reply::new(reply), bytes);
+        true
+    }
+
+    /// Learns from a command that the broker has accepted.
+    fn accepted(
+        &mut self,
+        call: &Arc<Call>,
+        asked: AmqpCommand,
+        answer: &AmqpCommand,
+    ) -> Option<Vec<QueueEffect>> {
+        let channel = self.channels.get_mut(&asked.channel)?;
+        match (asked.method, &answer.method) {
+            (
+                Method::Consume {
+                    source,
+                    no_wait: false,
+                    ..
+                },
+                Method::Consumer(consumer),
+            ) => {
+                channel.consumers.insert(consumer.clone(), source);
+                None
+            }
+            (Method::Get(source), _) => {
+                let receipt = self.receive(&source, answer)?;
+                self.view.queues().hand_over(&receipt, call, source.no_ack)
+            }
+            (Method::Topology { mut change, .. }, answered) => {
+                if let Some(name) = change.queue_mut().filter(|_| asked.id == id::QUEUE_DECLARE) {
+                    if let Method::Declared { queue, .. } = answered {
+                        name.clone_from(queue);
+                    }
+                    channel.last_queue.clone_from(name);
+                }
+                Some(vec![
+                    self.view.queues().change(change, method::name(asked.id)?)?,
+                ])
+            }
+            _ => None,
+        }
+    }
+
+    async fn read_broker(&mut self) -> Result<(), AmqpEnding> {
+        if self.broker.side.buffer.is_empty() && self.broker.is_there() {
+            return Ok(());
+        }
+        let view = Arc::clone(&self.view);
+        let mut in_order = None;
+        let strange = |fault| AmqpEnding::Broker(format!("does not speak AMQP 0-9-1: {fault}"));
+        while let Some(command) = self
+            .broker
+            .commands
+            .next(&mut self.broker.side.buffer)
+            .map_err(strange)?
+        {
+            let is_beat = command.method == Method::Heartbeat;
+            // A confirm tells of its own connection's publish, which is noted by now.
+            let is_confirm = matches!(command.method, Method::Settle { .. });
+            if !is_beat && !is_confirm && in_order.is_none() {
+                in_order = Some(view.order.write().await);
+            }
+            if is_beat || (self.beats && command.channel != 0 && self.client.lacks_a_beat()) {
+                self.out.extend_from_slice(HEARTBEAT);
+            }
+            if self.broker.closing.contains(&command.channel) {
+                // A call that was under way there still gets its outcome.
+                self.takes_answer(&command);
+                if let Some(answer) = self.broker.while_closing(&command) {
+                    self.forward(&answer).await?;
+                }
+                if command.id == id::CHANNEL_CLOSE_OK
+                    && self.awaited_channel() == Some(command.channel)
+                {
+                    self.broken("its channel was closed");
+                }
+            } else if !is_beat {
+                self.take(command);
+            }
+        }
+        if let Some(reason) = self.broker.side.left.clone() {
+            let _in_order = match in_order {
+                Some(held) => held,
+                None => view.order.write().await,
+            };
+            self.release(0);
+            self.broken(&reason);
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, command: AmqpCommand) {
+        if let Method::Close { .. } = command.method {
+            self.release(command.channel);
+        }
+        if command.id == id::CONNECTION_CLOSE {
+            self.broker.closing.clear();
+        }
+        if self.takes_answer(&command) {
+            return;
+        }
+        let Method::Delivery {
+            consumer: Some(consumer),
+            ..
+        } = &command.method
+        else {
+            return self.down.push_back(Down::Bytes(command.bytes));
+        };
+        // On a channel that the client is closing the broker takes it back.
+        let Some(channel) = self.channels.get(&command.channel) else {
+            return;
+        };
+        let source = channel.consumers.get(consumer).cloned().unwrap_or_default();
+        let receipt = self.receive(&source, &command);
+        let delivery = Delivery {
+            command,
+            receipt,
+            no_ack: source.no_ack,
+        };
+        self.down.push_back(Down::Delivery(Box::new(delivery)));
+    }
+
+    /// A message has left its queue; gives its receipt if the manifest lists that queue.
+    fn receive(&mut self, source: &Source, command: &AmqpCommand) -> Option<String> {
+        let Method::Delivery {
+            tag,
+            redelivered,
+            key,
+            ..
+        } = &command.method
+        else {
+            return None;
+        };
+        let channel = self.channels.get_mut(&command.channel)?;
+        let (from, message) = (
+            (source.queue.as_str(), key.as_str()),
+            command.message.as_ref()?,
+        );
+        let receipt = self
+            .view
+            .queues()
+            .deliver(from, message, *redelivered, &self.link);
+        if !source.no_ack {
+            channel.unacknowledged.insert(*tag, receipt.clone());
+        }
+        receipt
+    }
+
+    /// A channel ends, or with 0 all: the broker requeues what was not acknowledged there.
+    pub(super) fn release(&mut self, channel: u16) {
+        for (call, receipt) in self.forget(channel) {
+            self.director()
+                .queue_effects(&call, &[QueueEffect::Released(receipt)]);
+        }
+    }
+
+    /// Like [`Self::release`], without recording it. Gives the deliveries that were recorded.
+    pub(super) fn forget(&mut self, channel: u16) -> Vec<(Arc<Call>, String)> {
+        let ended: Vec<_> = match channel {
+            0 => std::mem::take(&mut self.channels).into_values().collect(),
+            _ => self.channels.remove(&channel).into_iter().collect(),
+        };
+        let receipts = ended
+            .into_iter()
+            .flat_map(|it| it.unacknowledged.into_values());
+        let mut queues = self.view.queues();
+        receipts
+            .flatten()
+            .filter_map(|receipt| Some((queues.release(&receipt)?, receipt)))
+            .collect()
+    }
+
+    /// Lets go what is free to go, up to the next delivery.
+    fn next_delivery(&mut self) {
+        while self.held_delivery.is_none() && self.client.is_there() {
+            match self.down.front() {
+                Some(Down::Bytes(bytes)) => self.out.extend_from_slice(bytes),
+                Some(Down::Delivery(delivery)) if !self.context.tap.gate.is_closed() => {
+                    if let Some(request) = self.request_of(delivery) {
+                        self.held_delivery = Some(self.before(request));
+                        return;
+                    }
+                }
+                _ => return,
+            }
+            self.down.pop_front();
+        }
+    }
+
+    /// Nothing if the broker has taken the delivery back while it waited.
+    fn request_of(&self, delivery: &Delivery) -> Option<AmqpRequest> {
+        let item = match &delivery.receipt {
+            Some(receipt) => self.view.queues().held(receipt)?,
+            None => delivery.command.message.as_ref()?.item("", ""),
+        };
+        let operation = Operation {
+            method: DELIVER,
+            queues: Vec::from_iter(delivery.receipt.is_some().then(|| item.queue.clone())),
+            item: Some(item),
+            receipt: None,
+        };
+        Some(AmqpRequest {
+            method: DELIVER,
+            operations: vec![operation],
+        })
+    }
+
+    async fn go_on_with_delivery(
+        &mut self,
+        call: &Arc<Call>,
+        decision: Decision,
+    ) -> Result<(), AmqpEnding> {
+        let Some(Down::Delivery(delivery)) = self.down.front_mut() else {
+            unreachable!("a held delivery is the first that waits");
+        };
+        match decision {
+            Decision::Before(Before::Discard(how)) | Decision::After(After::Discard(how)) => {
+                return Err(AmqpEnding::Discarded(how));
+            }
+            Decision::Before(Before::Answer(reply)) | Decision::After(After::Replace(reply)) => {
+                let (channel, receipt) = (delivery.command.channel, delivery.receipt.clone());
+                self.refuse(channel, &reply).await?;
+                // One that needs no acknowledgement is not among those of its channel.
+                receipt.and_then(|receipt| self.view.queues().release(&receipt));
+            }
+            Decision::After(After::Deliver) => self.out.extend_from_slice(&delivery.command.bytes),
+            Decision::Before(_) => {
+                let effects = match &delivery.receipt {
+                    Some(receipt) => self.view.queues().hand_over(receipt, call, delivery.no_ack),
+                    None => Some(Vec::new()),
+                };
+                let reply = if let Some(effects) = effects {
+                    Reply::new(AmqpReply {
+                        effects,
+                        ..AmqpReply::default()
+                    })
+                } else {
+                    delivery.command.bytes.clear();
+                    Reply::Broken {
+                        reason: "its channel was closed".to_owned(),
+                    }
+                };
+                self.director().forwarded(call, Extent::Whole);
+                self.held_delivery = Some(self.after(call, reply, true));
+                return Ok(());
+            }
+        }
+        self.down.pop_front();
+        Ok(())
+    }
+
+    async fn end(&mut self, ending: &AmqpEnding) {
+        let _over = self.link.over.clone().drop_guard();
+        if let AmqpEnding::Revoked = ending {
+            // The fault that asked for it may be at a call of this very connection.
+            self.end_broker(false).await;
+            self.finish_decisions().await;
+            return self.end_client(ending).await;
+        }
+        if let AmqpEnding::Swallowed = ending {
+            // Without heartbeats neither side ever learns that nothing passes any more.
+            tokio::select! {
+                () = tokio::time::sleep(MISSED_HEARTBEATS), if self.beats => {}
+                () = self.client.side.drained() => {}
+                () = self.link.revoked.cancelled() => {}
+                () = self.context.closing.cancelled() => {}
+            }
+        }
+        let is_gated = self.context.tap.gate.is_closed();
+        if is_gated {
+            self.finish_decisions().await;
+        }
+        self.abandon();
+        if let AmqpEnding::GateClosed = ending {
+            // A client that is about to be killed must not see its connection end before.
+            tokio::select! {
+                () = self.client.side.drained() => {}
+                () = self.context.closing.cancelled() => {}
+            }
+        }
+        self.end_broker(is_gated || matches!(ending, AmqpEnding::Client(_)))
+            .await;
+        self.end_client(ending).await;
+    }
+
+    /// Lets the director finish what it does at held calls, for as long as the client stays.
+    async fn finish_decisions(&mut self) {
+        while self.held_call.is_some() || self.held_delivery.is_some() {
+            tokio::select! {
+                biased;
+                _ = decided(&mut self.held_call) => {}
+                _ = decided(&mut self.held_delivery) => {}
+                () = self.client.side.drained() => self.abandon(),
+                () = self.context.closing.cancelled() => self.abandon(),
+            }
+        }
+    }
+
+    fn abandon(&mut self) {
+        for held in [self.held_call.take(), self.held_delivery.take()]
+            .into_iter()
+            .flatten()
+        {
+            // The stages of a reply are passed when its decision is first polled.
+            if held.side == Boundary::Before || held.decision.now_or_never().is_none() {
+                self.director().abandoned(&held.call, held.side);
+            }
+        }
+    }
+
+    async fn end_broker(&mut self, may_be_dead: bool) {
+        self.client.side.left.get_or_insert_default();
+        self.last_answer().await;
+        let mut unacknowledged = self
+            .channels
+            .values()
+            .flat_map(|it| it.unacknowledged.values());
+        let has_in_hand = unacknowledged.any(Option::is_some);
+        // The history tells what a process died with, so the broker learns of it only then.
+        if has_in_hand && may_be_dead && self.director().died(&self.context.tap.author).await {
+            self.forget(0);
+        }
+        self.release(0);
+        for down in self.down.drain(..) {
+            if let Down::Delivery(delivery) = down {
+                delivery
+                    .receipt
+                    .and_then(|receipt| self.view.queues().release(&receipt));
+            }
+        }
+        self.broker.side.finish().await;
+        self.broker.side.drained().await;
+        self.link.over.cancel();
+    }
+
+    /// Records the outcome of a call that the broker has got.
+    async fn last_answer(&mut self) {
+        let Some(current) = self.current.as_ref().filter(|_| self.awaits_broker()) else {
+            return;
+        };
+        self.director().abandoned(&current.call, Boundary::After);
+        while self.read_broker().await.is_ok() && self.awaits_broker() {
+            self.broker.side.left = ended(self.broker.side.fill().await);
+        }
+        if let Some(held) = self.held_call.take() {
+            held.decision.await;
+        }
+    }
+
+    async fn end_client(&mut self, ending: &AmqpEnding) {
+        self.current = None;
+        if self.context.cut.is_cancelled()
+            || matches!(ending, AmqpEnding::Discarded(Discard::Reset))
+        {
+            // Closing sends a reset when nothing may linger.
+            let _ = self.client.side.stream.set_zero_linger();
+            return;
+        }
+        let in_order = async {
+            let stream = &self.client.side.stream;
+            let _ = stream.write_buffered(&mut self.out, &mut self.unsent).await;
+            self.client.side.finish().await;
+            // Bytes that are left unread would make a reset of it.
+            self.client.side.drained().await;
+        };
+        let _ = tokio::time::timeout(FAREWELL, self.context.closing.run_until_cancelled(in_order))
+            .await;
+    }
+}
+
+/// The consumer that a barrier cancels.
+pub(super) const BARRIER: &str = "rehearsal.barrier";
+
+/// The client's call that is under way.
+pub(super) struct Current {
+    pub(super) call: Arc<Call>,
+    command: AmqpCommand,
+    /// The number by which the client expects a confirm. Faults make the broker's differ.
+    confirm: Option<u64>,
+    /// Whether this is the first of two times, of which the client hears nothing.
+    first_of_two: bool,
+    /// Set while the broker's answer is awaited.
+    awaited: Option<Moved>,
+    /// Whether the broker has returned the message.
+    returned: bool,
+    /// Whether the client was there when the answer came.
+    heard: bool,
+    /// What the client gets once the director lets it.
+    answer: Bytes,
+    moving: Option<Arc<()>>,
+}
+
+fn confirm(channel: u16, id: method::Id, number: u64) -> Bytes {
+    frame::method(channel, id, |fields| fields.u64(number).u8(0))
+}
+
+/// Something on its way to the client.
+pub(super) enum Down {
+    Bytes(Bytes),
+    /// The place of a reply that is held.
+    Reply,
+    Delivery(Box<Delivery>),
+}
+
+pub(super) struct Delivery {
+    command: AmqpCommand,
+    /// Set if it comes from a queue of the manifest.
+    pub(super) receipt: Option<String>,
+    no_ack: bool,
+}
+
+/// How long a client has to read the rest and close its side. An idle one may never look.
+const FAREWELL: Duration = Duration::from_secs(1);
+
+/// Stands in for the heartbeat timeout, which is often a minute.
+const MISSED_HEARTBEATS: Duration = Duration::from_secs(2);
+
+/// Why a connection ends.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AmqpEnding {
+    #[error("the client {0}")]
+    Client(String),
+    #[error("the dependency {0}")]
+    Broker(String),
+    #[error("the tap was closed")]
+    Closing,
+    #[error("{} by a fault", if *.0 == Discard::Reset { "reset" } else { "closed" })]
+    Discarded(Discard),
+    #[error("closed to get its deliveries back")]
+    Revoked,
+    #[error("it fell silent when a call was swallowed")]
+    Swallowed,
+    #[error("the gate was closed")]
+    GateClosed,
+    #[error("the client was refused: {0}")]
+    Malformed(MalformedAmqp),
+}
+
+impl From<Stopped> for AmqpEnding {
+    fn from(stopped: Stopped) -> Self {
+        match stopped {
+            Stopped::GateClosed => Self::GateClosed,
+            Stopped::Client(reason) => Self::Client(reason),
+            Stopped::Closing => Self::Closing,
         }
     }
 }

@@ -19,8 +19,6 @@
 mod call;
 mod client;
 mod connection;
-mod downward;
-mod ending;
 mod field;
 mod frame;
 mod management;
@@ -32,7 +30,6 @@ mod session;
 mod subject;
 #[cfg(test)]
 mod tests;
-mod upward;
 mod view;
 
 use std::io;

@@ -6,27 +6,25 @@
 //! client ◀──bytes── after ◀── whole ◀────┴──reply────── dependency
 //! ```
 
-mod again;
-mod delivery;
-mod ending;
-
 use std::net::SocketAddr;
-use std::ops::ControlFlow::{self, Break};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-pub use self::again::AGAIN;
-pub(crate) use self::ending::HttpEnding;
-use super::HttpRequest;
-use super::body::Rest;
-use super::client::{Client, Incoming, Parting};
-use super::dialect::Dialect;
-use super::message::RequestMessage;
-use super::reader::{BODY_LIMIT, MalformedHttp};
-use super::upstream::{Forwarded, Hold, Upstream};
-use crate::tap::{Before, Call, ConnectionContext, Director, Discard, Gate, Request};
-use crate::tls::Stream;
 use rehearsal_core::boundary::{Extent, Side};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use super::body::{Passed, Rest};
+use super::client::{AHEAD_OF_STREAM, Client, Incoming, Parting};
+use super::dialect::Dialect;
+use super::message::{Delimited, RequestMessage, ResponseMessage, Version};
+use super::reader::{BODY_LIMIT, End, MalformedHttp, NoMessage};
+use super::upstream::{Broken, Forwarded, Hold, Instead, Upstream};
+use super::{HttpRequest, chunked};
+use crate::tap::{After, Before, Call, ConnectionContext, Director, Discard, Gate, Reply, Request};
+use crate::tls::Stream;
 
 /// Serves one connection to its end on both sides; returns the reason of the end.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
@@ -332,5 +330,355 @@ impl<D: Dialect> Exchanges<D> {
         }
         client.outlive();
         client.hold(&mut decision).await
+    }
+
+    /// Makes a call again as the process would, on a connection of its own to this tap; what is
+    /// answered is heard by nobody.
+    fn make_again(&self, call: &Arc<Call>, request: &RequestMessage, later: Option<Duration>) {
+        let (context, near) = (self.context.clone(), self.near);
+        let (call, mut request) = (Arc::clone(call), request.clone());
+        // What the first one is decided to be does not hold for this one.
+        request.headers.remove(INVOCATION);
+        let invocation = format!("{AGAIN}{}", call.id);
+        request.headers.push(INVOCATION, invocation.into_bytes());
+        tokio::spawn(async move {
+            let director = &context.tap.director;
+            let moment = async {
+                match later {
+                    Some(later) => {
+                        tokio::time::sleep(later).await;
+                        true
+                    }
+                    None => director.moment(&call).await,
+                }
+            };
+            let its_time = tokio::select! {
+                its_time = moment => its_time,
+                () = context.closing.cancelled() => false,
+            };
+            if !its_time || context.tap.gate.is_closed() {
+                return director.misbehaved(&call, Err("its process was gone before its time"));
+            }
+            let made = async {
+                let near = near.ok_or(std::io::ErrorKind::NotConnected)?;
+                let mut stream = TcpStream::connect(near).await?;
+                stream.write_all(&request.head()).await?;
+                stream.write_all(&request.body).await?;
+                director.misbehaved(&call, Ok("was made again"));
+                let mut answer = Vec::new();
+                tokio::select! {
+                    read = stream.read_buf(&mut answer) => read.map(|_| ()),
+                    () = context.closing.cancelled() => Ok(()),
+                }
+            };
+            let made: std::io::Result<()> = made.await;
+            if let Err(error) = made {
+                let reason = format!("it could not be made again: {error}");
+                director.misbehaved(&call, Err(&reason));
+            }
+        });
+    }
+
+    /// Reports a reply that nobody will get.
+    async fn undelivered(&self, call: &Arc<Call>, reply: Result<Answer, Broken>) {
+        let (reply, _) = self.read_reply(call, reply);
+        self.director().after(Arc::clone(call), reply, false).await;
+    }
+
+    fn read_reply(
+        &self,
+        call: &Call,
+        reply: Result<Answer, Broken>,
+    ) -> (Arc<Reply>, Result<Answer, Broken>) {
+        match reply {
+            Ok((mut response, rest)) => (
+                Arc::new(self.dialect.reply(call, &mut response)),
+                Ok((response, rest)),
+            ),
+            Err(broken) => (
+                Arc::new(Reply::Broken {
+                    reason: broken.reason.clone(),
+                }),
+                Err(broken),
+            ),
+        }
+    }
+
+    async fn deliver(
+        &self,
+        call: Arc<Call>,
+        request: &RequestMessage,
+        reply: Result<Answer, Broken>,
+        client: &mut Client,
+        upstream: &mut Upstream,
+    ) -> ControlFlow<HttpEnding> {
+        let (recorded, reply) = self.read_reply(&call, reply);
+        let deliverable = !self.gate().is_closed();
+        // What was recorded is kept, so that the client does not wait while it is freed.
+        let after = self
+            .director()
+            .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
+        match client.hold(after).await {
+            None => {
+                self.director().abandoned(&call, Side::After);
+                Break(HttpEnding::left())
+            }
+            Some(After::Deliver) => match reply {
+                Ok((response, None)) => self.send(&call, request, &response, client).await,
+                Ok((response, Some(rest))) => {
+                    self.send_stream(&call, request, &response, rest, client, upstream)
+                        .await
+                }
+                Err(Broken {
+                    reason,
+                    instead: Instead::Discard(how),
+                }) => Break(HttpEnding::new(Parting::Discard(how), reason)),
+                Err(Broken {
+                    reason,
+                    instead: Instead::Answer(response),
+                }) => self
+                    .send(&call, request, &response, client)
+                    .await
+                    .map_break(|ending| HttpEnding { reason, ..ending }),
+            },
+            Some(After::Discard(how)) => {
+                Self::leave_stream(&reply, upstream);
+                Break(HttpEnding::discarded(how))
+            }
+            Some(After::Replace(instead)) => {
+                let is_left = Self::leave_stream(&reply, upstream);
+                match self.dialect.answer(&instead) {
+                    Some(response) if is_left => {
+                        let closing = ResponseMessage {
+                            keeps_alive: false,
+                            ..response
+                        };
+                        self.send(&call, request, &closing, client).await
+                    }
+                    Some(response) => self.send(&call, request, &response, client).await,
+                    None => Break(HttpEnding::discarded(Discard::Close)),
+                }
+            }
+        }
+    }
+
+    /// Whether a reply was not read whole: nobody reads the rest of it.
+    fn leave_stream(reply: &Result<Answer, Broken>, upstream: &mut Upstream) -> bool {
+        let is_left = matches!(reply, Ok((_, Some(_))));
+        if is_left {
+            upstream.abandon();
+        }
+        is_left
+    }
+
+    /// Gives the client a response, unless it is as good as dead.
+    pub(in crate::http) async fn send(
+        &self,
+        call: &Call,
+        request: &RequestMessage,
+        response: &ResponseMessage,
+        client: &mut Client,
+    ) -> ControlFlow<HttpEnding> {
+        if self.gate().is_closed() {
+            self.director().abandoned(call, Side::After);
+            return Break(HttpEnding::gate_closed());
+        }
+        let is_wanted = request.keeps_alive();
+        let keeps_alive = is_wanted && response.keeps_alive;
+        if !client.send(response, request, keeps_alive).await {
+            self.director().abandoned(call, Side::After);
+            return Break(HttpEnding::left());
+        }
+        match (is_wanted, response.keeps_alive) {
+            (true, true) => Continue(()),
+            (false, _) => Break(HttpEnding::close(
+                "the client asked to close after its request",
+            )),
+            (true, false) => Break(HttpEnding::close("the dependency closes after its reply")),
+        }
+    }
+
+    /// Forwards a request whose body is not whole yet. Leaves `rest` empty once it is.
+    async fn forward_stream(
+        &self,
+        call: &Call,
+        request: &RequestMessage,
+        rest: &mut Option<Rest>,
+        client: &mut Client,
+        upstream: &mut Upstream,
+    ) -> Forwarded {
+        let Some(coming) = rest.as_mut() else {
+            return Forwarded::nothing();
+        };
+        let chunks = coming.length().is_none();
+        let begun = request.body.clone();
+        let mut passed = Passed::from(&begun);
+        let first = if chunks && !begun.is_empty() {
+            chunked::chunk(&begun)
+        } else {
+            begun
+        };
+        let head = request.head_with(coming.length());
+        let mut forwarded = upstream.forward(self.gate(), client, head, first).await;
+        let mut is_whole = false;
+        while forwarded.extent == Extent::Whole && !is_whole {
+            let piece = tokio::select! {
+                biased;
+                () = self.gate().closed() => {
+                    forwarded.extent = Extent::Partly;
+                    break;
+                }
+                piece = client.piece(coming) => piece,
+            };
+            let Ok(piece) = piece else {
+                forwarded.left = true;
+                forwarded.extent = Extent::Partly;
+                break;
+            };
+            if let Some(piece) = &piece {
+                passed.add(piece);
+            }
+            is_whole = piece.is_none();
+            let next = upstream.forward_piece(self.gate(), client, piece.as_ref(), chunks);
+            forwarded = next.await;
+            if forwarded.extent != Extent::Whole {
+                forwarded.extent = Extent::Partly;
+            }
+        }
+        is_whole &= forwarded.extent == Extent::Whole;
+        if is_whole {
+            *rest = None;
+        }
+        if forwarded.extent != Extent::Nothing {
+            self.tell_streamed(call, Side::Before, passed, is_whole);
+        }
+        forwarded
+    }
+
+    /// Gives the client a response whose body is not whole yet.
+    async fn send_stream(
+        &self,
+        call: &Call,
+        request: &RequestMessage,
+        response: &ResponseMessage,
+        mut rest: Rest,
+        client: &mut Client,
+        upstream: &mut Upstream,
+    ) -> ControlFlow<HttpEnding> {
+        if self.gate().is_closed() {
+            self.director().abandoned(call, Side::After);
+            return Break(HttpEnding::gate_closed());
+        }
+        let delimited = match (rest.length(), request.version) {
+            (Some(length), _) => Delimited::Length(length),
+            (None, Version::Eleven) => Delimited::Chunks,
+            (None, Version::Ten) => Delimited::End,
+        };
+        let chunks = delimited == Delimited::Chunks;
+        let keeps_alive =
+            request.keeps_alive() && response.keeps_alive && delimited != Delimited::End;
+        let head = response.begun(request, keeps_alive, delimited);
+        let mut passed = Passed::from(&response.body);
+        let mut ending = None;
+        if !client.send_begun(head, response.body.clone(), chunks).await {
+            ending = Some(HttpEnding::left());
+        }
+        while ending.is_none() {
+            let piece = tokio::select! {
+                biased;
+                () = self.gate().closed() => { ending = Some(HttpEnding::gate_closed()); break; }
+                piece = upstream.piece(&mut rest) => piece,
+                () = client.gone_within(AHEAD_OF_STREAM) => { ending = Some(HttpEnding::left()); break; }
+            };
+            match piece {
+                Ok(piece) => {
+                    if let Some(piece) = &piece {
+                        passed.add(piece);
+                    }
+                    if !client.send_piece(piece.as_ref(), chunks).await {
+                        ending = Some(HttpEnding::left());
+                    } else if piece.is_none() {
+                        break;
+                    }
+                }
+                Err(broken) => ending = Some(broken_off(&broken)),
+            }
+        }
+        self.tell_streamed(call, Side::After, passed, ending.is_none());
+        if let Some(ending) = ending {
+            if ending.parting != Parting::Discard(Discard::Reset) {
+                self.director().abandoned(call, Side::After);
+            }
+            upstream.abandon();
+            return Break(ending);
+        }
+        match (request.keeps_alive(), keeps_alive) {
+            (_, true) => Continue(()),
+            (false, _) => Break(HttpEnding::close(
+                "the client asked to close after its request",
+            )),
+            (true, false) => Break(HttpEnding::close("the dependency closes after its reply")),
+        }
+    }
+
+    fn tell_streamed(&self, call: &Call, side: Side, passed: Passed, whole: bool) {
+        let (len, sha256) = passed.told();
+        self.director().streamed(call, side, len, &sha256, whole);
+    }
+}
+
+/// What all wire attempts of one call of an SDK have in common.
+const INVOCATION: &str = "amz-sdk-invocation-id";
+
+/// How the invocation of a call begins that a tap makes again.
+pub const AGAIN: &str = "rehearsal-again-";
+
+/// A reply, and what of its body is still to come.
+type Answer = (ResponseMessage, Option<Rest>);
+
+/// A body that breaks off must not look whole to anybody.
+fn broken_off(no: &NoMessage) -> HttpEnding {
+    let reason = match no {
+        NoMessage::Ended(End::Closed) => {
+            "the dependency closed the connection within its reply".to_owned()
+        }
+        NoMessage::Ended(End::Lost(error)) => {
+            format!("the connection to the dependency broke within its reply: {error}")
+        }
+        NoMessage::Malformed(malformed) => {
+            format!("the rest of the dependency's reply could not be passed on: {malformed}")
+        }
+    };
+    HttpEnding::new(Parting::Discard(Discard::Reset), reason)
+}
+
+/// How a connection comes to its end.
+pub(crate) struct HttpEnding {
+    pub(crate) parting: Parting,
+    pub(crate) reason: String,
+}
+
+impl HttpEnding {
+    pub(crate) fn new(parting: Parting, reason: impl Into<String>) -> Self {
+        Self {
+            parting,
+            reason: reason.into(),
+        }
+    }
+
+    pub(crate) fn left() -> Self {
+        Self::new(Parting::Left, "the client closed the connection")
+    }
+
+    pub(crate) fn gate_closed() -> Self {
+        Self::new(Parting::AwaitDeath, "the gate was closed")
+    }
+
+    pub(crate) fn close(reason: impl Into<String>) -> Self {
+        Self::new(Parting::Discard(Discard::Close), reason)
+    }
+
+    pub(crate) fn discarded(how: Discard) -> Self {
+        Self::new(Parting::Discard(how), "the call was discarded")
     }
 }

@@ -37,7 +37,6 @@ mod headers;
 pub mod message;
 mod place;
 pub(crate) mod reader;
-mod streaming;
 mod subject;
 #[cfg(test)]
 mod tests;

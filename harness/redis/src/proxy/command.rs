@@ -1,5 +1,8 @@
 //! Commands: how a client writes them, which keys they name, and what they do.
 
+#[cfg(test)]
+mod tests;
+
 use bytes::Bytes;
 use rehearsal_core::timeless::timeless;
 use rehearsal_manifest::protocol::redis::commands::{
@@ -7,6 +10,7 @@ use rehearsal_manifest::protocol::redis::commands::{
 };
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
 
+use super::elements::{Element, Part, pairs};
 use super::value::{MalformedResp, RespValue, Scanner};
 
 /// How long a command in one line may be, as the server has it.
@@ -96,6 +100,7 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
 
 /// Scripts that name a queue may take from it.
 const SCRIPTS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
+
 /// So many may come where no limit is asked for.
 const MANY: u32 = 1_000;
 
@@ -268,11 +273,239 @@ impl Command {
     pub fn wrote(&self, answer: &RespValue) -> bool {
         !self.is_read() && self.took_effect(answer)
     }
+
+    /// What it says by itself, one part for each message that it may be about. Of what it
+    /// receives nothing is known before it is answered.
+    pub(crate) fn parts(&self) -> Vec<Part> {
+        if self.is_receive() {
+            return match self.name.as_str() {
+                "XCLAIM" => self.entries(4),
+                _ => Vec::new(),
+            };
+        }
+        let keys: Vec<Bytes> = self.keys().into_iter().cloned().collect();
+        let values: Vec<Bytes> = self.values().into_iter().cloned().collect();
+        let each = |texts: Vec<Bytes>| -> Vec<Part> {
+            let part = |text| Part {
+                keys: keys.clone(),
+                texts: vec![text],
+                ..Part::default()
+            };
+            texts.into_iter().map(part).collect()
+        };
+        match self.name.as_str() {
+            "LPUSH" | "RPUSH" | "LPUSHX" | "RPUSHX" | "SADD" | "SREM" | "ZREM" => each(values),
+            "ZADD" => each(
+                self.scored()
+                    .into_iter()
+                    .map(|(member, _)| member)
+                    .collect(),
+            ),
+            "XACK" => self.entries(2),
+            "XDEL" => self.entries(1),
+            "DEL" | "UNLINK" => keys
+                .iter()
+                .map(|key| Part {
+                    keys: vec![key.clone()],
+                    ..Part::default()
+                })
+                .collect(),
+            "HSET" | "HMSET" => vec![Part {
+                fields: pairs(values.iter().cloned()),
+                keys,
+                ..Part::default()
+            }],
+            "XADD" => vec![Part {
+                fields: self.added().map(|(_, fields)| fields).unwrap_or_default(),
+                keys,
+                ..Part::default()
+            }],
+            _ => vec![Part {
+                keys,
+                texts: values,
+                ..Part::default()
+            }],
+        }
+    }
+
+    fn entries(&self, from: usize) -> Vec<Part> {
+        let ids = self.arguments.iter().skip(from);
+        ids.map_while(|id| {
+            let is_id = id.contains(&b'-') || id.iter().all(u8::is_ascii_digit);
+            is_id.then(|| Part {
+                keys: self.arguments.first().cloned().into_iter().collect(),
+                entry: Some(id.clone()),
+                group: self.group().cloned(),
+                ..Part::default()
+            })
+        })
+        .collect()
+    }
+
+    /// The members of a ZADD with their scores.
+    pub(crate) fn scored(&self) -> Vec<(Bytes, f64)> {
+        let is_option = |word: &Bytes| {
+            ["NX", "XX", "GT", "LT", "CH", "INCR"]
+                .iter()
+                .any(|option| word.eq_ignore_ascii_case(option.as_bytes()))
+        };
+        let rest = self
+            .arguments
+            .iter()
+            .skip(1)
+            .skip_while(|word| is_option(word));
+        let pairs = pairs(rest.cloned());
+        let score = |text: &Bytes| std::str::from_utf8(text).ok()?.parse().ok();
+        pairs
+            .into_iter()
+            .map(|(at, member)| (member, score(&at).unwrap_or_default()))
+            .collect()
+    }
+
+    /// The id that an XADD asks for, and its fields.
+    pub(crate) fn added(&self) -> Option<(Bytes, Vec<(Bytes, Bytes)>)> {
+        let mut at = 1;
+        loop {
+            match self.word(at)?.as_str() {
+                "NOMKSTREAM" => at += 1,
+                "MAXLEN" | "MINID" => {
+                    at += 1;
+                    if matches!(self.word(at)?.as_str(), "=" | "~") {
+                        at += 1;
+                    }
+                    at += 1;
+                    if self.word(at)? == "LIMIT" {
+                        at += 2;
+                    }
+                }
+                _ => break,
+            }
+        }
+        let id = self.arguments.get(at)?.clone();
+        Some((id, pairs(self.arguments.iter().skip(at + 1).cloned())))
+    }
+
+    /// What its answer hands over, if it is a command that receives.
+    pub(crate) fn received(&self, answer: &RespValue) -> Vec<Element> {
+        let key = self
+            .keys()
+            .first()
+            .map(|key| (*key).clone())
+            .unwrap_or_default();
+        let plain = |key: &Bytes, value: &RespValue| {
+            Some(Element {
+                key: key.clone(),
+                text: value.text()?.clone(),
+                ..Element::default()
+            })
+        };
+        let every = |key: &Bytes, value: &RespValue| -> Vec<Element> {
+            match value {
+                RespValue::List(items) => {
+                    items.iter().filter_map(|item| plain(key, item)).collect()
+                }
+                value => plain(key, value).into_iter().collect(),
+            }
+        };
+        let named = |items: &[RespValue]| items.first().and_then(RespValue::text).cloned();
+        match self.name.as_str() {
+            "LPOP" | "RPOP" | "RPOPLPUSH" | "BRPOPLPUSH" | "LMOVE" | "BLMOVE" | "SPOP" => {
+                every(&key, answer)
+            }
+            "BLPOP" | "BRPOP" | "BZPOPMIN" | "BZPOPMAX" => match answer.items() {
+                [_, element, ..] => {
+                    let key = named(answer.items()).unwrap_or_default();
+                    plain(&key, element).into_iter().collect()
+                }
+                _ => Vec::new(),
+            },
+            "LMPOP" | "BLMPOP" => match answer.items() {
+                [_, elements] => every(&named(answer.items()).unwrap_or_default(), elements),
+                _ => Vec::new(),
+            },
+            "ZPOPMIN" | "ZPOPMAX" => members(answer)
+                .iter()
+                .filter_map(|member| plain(&key, member))
+                .collect(),
+            "ZMPOP" | "BZMPOP" => match answer.items() {
+                [_, elements] => {
+                    let key = named(answer.items()).unwrap_or_default();
+                    let members = members(elements);
+                    members
+                        .iter()
+                        .filter_map(|member| plain(&key, member))
+                        .collect()
+                }
+                _ => Vec::new(),
+            },
+            "XREADGROUP" => of_streams(answer),
+            "XCLAIM" => of_entries(&key, answer),
+            "XAUTOCLAIM" => match answer.items() {
+                [_, entries, ..] => of_entries(&key, entries),
+                _ => Vec::new(),
+            },
+            _ => Vec::new(),
+        }
+    }
 }
 
 pub(super) fn number(text: &[u8]) -> Option<usize> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-#[cfg(test)]
-mod tests;
+/// Members of an answer that lists them with their scores, as pairs or one after the other.
+fn members(answer: &RespValue) -> Vec<RespValue> {
+    match answer.items().first() {
+        Some(RespValue::List(_)) => {
+            let pairs = answer.items().iter();
+            pairs
+                .filter_map(|pair| pair.items().first().cloned())
+                .collect()
+        }
+        _ => answer.items().iter().step_by(2).cloned().collect(),
+    }
+}
+
+fn of_streams(answer: &RespValue) -> Vec<Element> {
+    let streams: Vec<(&RespValue, &RespValue)> = match answer {
+        RespValue::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
+        _ => answer
+            .items()
+            .iter()
+            .filter_map(|stream| match stream.items() {
+                [key, entries] => Some((key, entries)),
+                _ => None,
+            })
+            .collect(),
+    };
+    streams
+        .into_iter()
+        .flat_map(|(key, entries)| match key.text() {
+            Some(key) => of_entries(key, entries),
+            None => Vec::new(),
+        })
+        .collect()
+}
+
+fn of_entries(key: &Bytes, entries: &RespValue) -> Vec<Element> {
+    let entries = entries.items().iter();
+    entries
+        .filter_map(|entry| {
+            let (id, fields) = match entry {
+                RespValue::List(parts) => match parts.as_slice() {
+                    // What was deleted meanwhile has no fields.
+                    [id, RespValue::List(fields)] => (id.text()?, fields.as_slice()),
+                    _ => return None,
+                },
+                id => (id.text()?, &[][..]),
+            };
+            let fields = pairs(fields.iter().filter_map(|field| field.text().cloned()));
+            Some(Element {
+                key: key.clone(),
+                text: Bytes::new(),
+                entry: Some(id.clone()),
+                fields,
+            })
+        })
+        .collect()
+}

@@ -30,7 +30,6 @@ mod command;
 mod connection;
 pub(crate) mod describe;
 pub(crate) mod elements;
-mod ending;
 mod script;
 mod service;
 mod session;

@@ -13,11 +13,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use super::super::frame::{self, GREETING, HEARTBEAT};
-use super::super::message::AmqpMessage;
-use super::super::method::id;
-use super::super::upward::BARRIER;
-use super::super::{BrokerView, open_before};
+use crate::proxy::connection::BARRIER;
+use crate::proxy::frame::{self, GREETING, HEARTBEAT};
+use crate::proxy::message::AmqpMessage;
+use crate::proxy::method::id;
+use crate::proxy::{BrokerView, open_before};
 
 const PATIENCE: Duration = Duration::from_mins(1);
 

@@ -196,7 +196,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    use super::super::places::at_key;
+    use super::super::at_key;
     use super::super::tests::worker;
     use super::super::texts::is_meant;
     use super::*;
