@@ -1,0 +1,173 @@
+//! Layout rules of the harness that the compiler does not enforce.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use regex::Regex;
+
+/// The source of one crate without tests and comments, by path relative to `src`.
+type Sources = BTreeMap<PathBuf, String>;
+type Imports = BTreeMap<String, BTreeSet<String>>;
+
+fn crates() -> BTreeMap<String, Sources> {
+    let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut crates = BTreeMap::new();
+    for entry in fs::read_dir(harness).unwrap() {
+        let entry = entry.unwrap();
+        let source = entry.path().join("src");
+        if source.is_dir() {
+            let mut sources = Sources::new();
+            read(&source, Path::new(""), &mut sources);
+            crates.insert(entry.file_name().into_string().unwrap(), sources);
+        }
+    }
+    assert!(crates.contains_key("engine"));
+    crates
+}
+
+fn read(root: &Path, relative: &Path, sources: &mut Sources) {
+    for entry in fs::read_dir(root.join(relative)).unwrap() {
+        let path = relative.join(entry.unwrap().file_name());
+        if path
+            .file_stem()
+            .unwrap()
+            .to_string_lossy()
+            .ends_with("tests")
+        {
+            continue;
+        }
+        if root.join(&path).is_dir() {
+            read(root, &path, sources);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(root.join(&path)).unwrap();
+            let code: Vec<&str> = text
+                .lines()
+                .take_while(|line| !(line.starts_with("mod ") && line.ends_with("tests {")))
+                .filter(|line| !line.trim_start().starts_with("//"))
+                .collect();
+            sources.insert(path, code.join("\n"));
+        }
+    }
+}
+
+fn top_level_module(path: &Path) -> String {
+    let first = Path::new(path.iter().next().unwrap());
+    first.file_stem().unwrap().to_string_lossy().into_owned()
+}
+
+/// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
+fn first_segments(tree: &str) -> Vec<&str> {
+    let word = |start: usize| {
+        let mut words = tree[start..]
+            .trim_start()
+            .split(|c: char| !c.is_alphanumeric() && c != '_');
+        words.next().unwrap()
+    };
+    if !tree.starts_with('{') {
+        return vec![word(0)];
+    }
+    let (mut depth, mut segments) = (0, Vec::new());
+    for (index, character) in tree.char_indices() {
+        match character {
+            '}' if depth == 1 => break,
+            '}' => depth -= 1,
+            '{' => depth += 1,
+            _ => {}
+        }
+        if depth == 1 && matches!(character, '{' | ',') {
+            segments.push(word(index + 1));
+        }
+    }
+    segments
+}
+
+/// Lists the top-level modules that each one imports, directly or through a re-export.
+fn imports(sources: &Sources) -> Imports {
+    let mut owners = BTreeMap::new();
+    let reexport = Regex::new(r"use (?:self::|crate::)?(\w+)::([^;]*);").unwrap();
+    for found in reexport.captures_iter(&sources[Path::new("lib.rs")]) {
+        for name in found[2].split(|c: char| !c.is_alphanumeric() && c != '_') {
+            owners.insert(name.to_owned(), found[1].to_owned());
+        }
+    }
+    let modules = sources.keys().map(|path| top_level_module(path));
+    owners.extend(modules.map(|module| (module.clone(), module)));
+
+    let prefix = Regex::new(r"\bcrate::|(?:super::)+").unwrap();
+    let mut imports = Imports::new();
+    for (path, code) in sources {
+        let module = top_level_module(path);
+        let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
+        let targets = prefix
+            .find_iter(code)
+            .filter(|it| it.as_str() == "crate::" || it.len() == depth * "super::".len())
+            .flat_map(|it| first_segments(&code[it.end()..]))
+            .filter_map(|name| owners.get(name))
+            .filter(|target| **target != module);
+        let targets: Vec<String> = targets.cloned().collect();
+        imports.entry(module).or_default().extend(targets);
+    }
+    imports
+}
+
+/// Lists the modules that are in a cycle or import one.
+fn cyclic(mut imports: Imports) -> Vec<String> {
+    loop {
+        let remaining: BTreeSet<String> = imports.keys().cloned().collect();
+        imports.retain(|_, targets| !targets.is_disjoint(&remaining));
+        if imports.len() == remaining.len() {
+            return imports.into_keys().collect();
+        }
+    }
+}
+
+#[test]
+fn top_level_modules_have_no_import_cycles() {
+    for (name, sources) in crates() {
+        let cyclic = cyclic(imports(&sources));
+        assert!(cyclic.is_empty(), "import cycle in `{name}`: {cyclic:?}");
+    }
+}
+
+#[test]
+fn cycle_through_a_reexport_is_detected() {
+    let sources = [
+        ("lib.rs", "pub use reader::Reader;"),
+        ("reader/mod.rs", "use super::{other::{A, B}, writer};"),
+        ("writer.rs", "use crate::Reader;"),
+        ("other.rs", ""),
+    ];
+    let sources = sources.map(|(path, code)| (path.into(), code.to_owned()));
+    assert_eq!(cyclic(imports(&sources.into())), ["reader", "writer"]);
+}
+
+#[test]
+fn inherent_impls_are_in_the_file_of_their_type() {
+    let inherent = Regex::new(r"(?m)^impl(?:<[^<>]*>)? (\w+)(?:<[^<>]*>)? \{").unwrap();
+    for (name, sources) in crates() {
+        for (path, code) in &sources {
+            for found in inherent.captures_iter(code) {
+                let defines = |keyword| code.contains(&format!("{keyword} {}", &found[1]));
+                assert!(
+                    ["struct", "enum"].into_iter().any(defines),
+                    "{name}/src/{}: `{}` is defined in another file",
+                    path.display(),
+                    &found[1]
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn engine_names_protocol_crates_only_in_its_registry() {
+    let specific = Regex::new(r"rehearsal_(postgres|redis|amqp|sqs)\b|\.get::<|downcast").unwrap();
+    for (path, code) in &crates()["engine"] {
+        assert!(
+            path == Path::new("protocols.rs") || !specific.is_match(code),
+            "engine/src/{} depends on a specific protocol",
+            path.display()
+        );
+    }
+}
