@@ -11,7 +11,7 @@ use rehearsal_gherkin::report::{Recorded, Repeat};
 use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
 
 use super::options::{GateArguments, SystemArguments};
-use super::{Halt, Surroundings, explore, prove};
+use super::{Halt, Surroundings, explore, known_failures, prove};
 use crate::accepted::FileError;
 use crate::shards::{Command, Shards};
 
@@ -44,16 +44,11 @@ pub(super) fn merge(
         (Err(missing), _) => return Err(Halt::invalid(missing)),
     }
     let (runs, figures) = (shards.directories(), arguments.figures.as_deref());
-    let unsupported = |options: &str| {
-        let error = miette::miette!("{options} cannot be used with the shards of this command");
-        Err(Halt::invalid(error))
-    };
     match shards.command() {
-        Command::Run if gate.check.is_some() || gate.accept.is_some() => {
-            unsupported("`--check` and `--accept`")
-        }
-        Command::Explore if figures.is_some() => unsupported("`--figures`"),
-        Command::Run => merge_runs(&runs, system, surroundings),
+        Command::Run | Command::Explore if figures.is_some() => Err(Halt::invalid(
+            miette::miette!("`--figures` cannot be used with the shards of this command"),
+        )),
+        Command::Run => merge_runs(&runs, system, gate, surroundings),
         Command::Explore => explore::merge(&runs, &gate.open(&system.manifest)?, surroundings),
         Command::Prove => prove::merge(&runs, system, gate, figures, surroundings),
     }
@@ -63,8 +58,10 @@ pub(super) fn merge(
 fn merge_runs(
     runs: &[&Path],
     system: &SystemArguments,
+    gate: &GateArguments,
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
+    let gate = gate.open(&system.manifest)?;
     let shards: Result<Vec<_>, _> = runs.iter().map(|run| Recorded::read(run)).collect();
     let shards = shards.map_err(Halt::invalid)?;
     let run = system.new_run(&shards[0].run.system, shards[0].run.seed);
@@ -116,7 +113,7 @@ fn merge_runs(
     let mut reports = report::files(&merged.run.directory, &repeat, true);
     merged.tell(&mut reports);
     surroundings.say(&text);
-    let mut exit = merged.result.exit;
+    let mut exit = known_failures::apply(&gate, &merged.result, surroundings)?;
     for error in reports.errors() {
         surroundings.report(&miette::miette!("{error}"));
         exit = exit.max(Exit::Broken);

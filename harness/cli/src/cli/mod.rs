@@ -9,6 +9,7 @@ mod figure;
 mod glue;
 mod init;
 mod judge;
+mod known_failures;
 mod list;
 mod merge;
 mod options;

@@ -69,7 +69,8 @@ impl SystemArguments {
 #[derive(Clone, Debug, Args)]
 pub(super) struct GateArguments {
     /// Fail only if a result is worse than in this accepted-results file [default, beside the
-    /// manifest: rehearsal-explored.json for explore, features/rehearsal-proved.json for prove]
+    /// manifest: rehearsal-accepted.json for run, rehearsal-explored.json for explore,
+    /// features/rehearsal-proved.json for prove]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) check: Option<PathBuf>,
     /// Write the results to this accepted-results file [default: as for --check]

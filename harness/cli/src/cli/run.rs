@@ -11,9 +11,9 @@ use rehearsal_gherkin::report::{
 };
 use rehearsal_gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, rehearse};
 
-use super::options::SystemArguments;
+use super::options::{GateArguments, SystemArguments};
 use super::selection::{Picked, SelectionArguments, nothing_again};
-use super::{Application, Halt, REPORTS, Surroundings, list};
+use super::{Application, Halt, REPORTS, Surroundings, known_failures, list};
 
 const SEED: u64 = 1;
 
@@ -70,6 +70,8 @@ pub(super) struct RunArguments {
     /// Every random choice comes from it
     #[arg(long, value_name = "N", value_parser = super::figure::whole, default_value_t = SEED)]
     seed: u64,
+    #[command(flatten)]
+    gate: GateArguments,
 }
 
 /// The reports that are asked for.
@@ -141,6 +143,7 @@ pub(super) fn run<A: Application>(
     let requests = requests(&arguments.report)?;
     let reports_directory = arguments.system.reports();
     check_places(&requests, &reports_directory)?;
+    let gate = arguments.gate.open(&arguments.system.manifest)?;
     let (scenarios, whole) = match arguments.selection.pick(&arguments.system.manifest)? {
         Picked::Scenarios(scenarios, whole) => (scenarios, whole),
         Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
@@ -187,7 +190,7 @@ pub(super) fn run<A: Application>(
         &interrupt,
         &mut reports,
     );
-    let mut exit = result.exit;
+    let mut exit = known_failures::apply(&gate, &result, surroundings)?;
     if !reports.errors().is_empty() {
         exit = exit.max(Exit::Broken);
     }
