@@ -1,47 +1,48 @@
 //! A worker on `RabbitMQ` (`tests/amqp/`), through every fault and outage.
 
+use serde_json::json;
+
 use crate::foreign::run;
 use crate::needs;
 use crate::python::Programs;
+use crate::summary::assert_evidence;
 
 const AMQP: Programs = Programs {
     folder: "amqp",
     imports: "import pika",
 };
 
-/// The scenarios that must not pass: name, verdict, and what the report says.
-const NOT_PASSED: [(&str, &str, &str); 3] = [
-    (
-        "automatic acknowledgement",
-        "failed",
-        "deleted before any end",
-    ),
-    (
-        "a publish without a confirm is dropped",
-        "failed",
-        "all its copies were deleted",
-    ),
-    (
-        "a queue that the manifest lacks",
-        "error",
-        "uses a queue `other`",
-    ),
-];
-
 #[test]
 fn each_scenario_gets_its_verdict() {
     let Some(scenarios) = needs::rabbitmq().then(|| run(&AMQP, "pika", &[])).flatten() else {
         return;
     };
-    for (name, ..) in NOT_PASSED {
-        assert!(scenarios.iter().any(|it| it["name"] == name), "{name}");
+    let not_passed = [
+        (
+            "automatic acknowledgement",
+            "failed",
+            json!({ "rule": "early-delete", "mentions": ["M1"] }),
+        ),
+        (
+            "a publish without a confirm is dropped",
+            "failed",
+            json!({ "rule": "message-lost", "mentions": ["M1"], "entries": 2 }),
+        ),
+        (
+            "a queue that the manifest lacks",
+            "error",
+            json!({ "finding": "harness-error", "mentions": ["`other`", "`queues`"] }),
+        ),
+    ];
+    for (name, verdict, evidence) in &not_passed {
+        let scenario = scenarios.iter().find(|it| it["name"] == *name).expect(name);
+        assert_eq!(scenario["verdict"], *verdict, "{scenario}");
+        assert_evidence(scenario, evidence);
     }
     for scenario in scenarios {
-        let listed = NOT_PASSED
-            .into_iter()
-            .find(|(name, ..)| scenario["name"] == *name);
-        let (_, verdict, says) = listed.unwrap_or(("", "passed", ""));
-        assert_eq!(scenario["verdict"], verdict, "{scenario}");
-        assert!(scenario.to_string().contains(says), "{scenario}");
+        let is_listed = not_passed
+            .iter()
+            .any(|(name, ..)| scenario["name"] == *name);
+        assert!(is_listed || scenario["verdict"] == "passed", "{scenario}");
     }
 }

@@ -163,26 +163,25 @@ fn a_message_is_selected_and_its_lane_is_read() {
         assert!(!of_m2.iter().any(|mark| mark == "50 delivered"), "{seen}");
         assert_eq!(of("rows").first().unwrap(), "66", "{seen}");
         assert_eq!(of("cited"), ["63"]);
-        assert!(
-            seen["last"]
-                .as_str()
-                .unwrap()
-                .contains("M2: deleted its copy"),
-            "{seen}"
-        );
+        // Entry 87 is the deletion of M2.
+        let last = seen["last"].as_str().unwrap();
+        assert!(last.starts_with("87") && last.contains("M2"), "{seen}");
         assert!(
             seen["before"].as_str().unwrap().contains("packer-1#3"),
             "{seen}"
         );
+        let linked = seen["linked"].as_str().unwrap();
         assert!(
-            seen["linked"]
-                .as_str()
-                .unwrap()
-                .starts_with("63, at 0.060 s"),
+            linked.starts_with("63") && linked.contains("0.060"),
             "{seen}"
         );
         assert_eq!(seen["hidden"], true);
-        assert_eq!(seen["shown"], "0 of 1 scenario");
+        let shown = seen["shown"].as_str().unwrap();
+        assert_eq!(
+            shown.replace(|c: char| !c.is_ascii_digit(), ""),
+            "01",
+            "{seen}"
+        );
         assert_eq!(seen["found"], true);
         assert_eq!(
             seen["wide"], true,

@@ -6,8 +6,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+
 use crate::needs;
 use crate::python::{copy, said};
+use crate::summary::counts;
 
 const FIVE: &str = "Feature: five messages
 
@@ -68,7 +71,7 @@ fn a_compose_file_in_and_a_green_rehearsal_of_five_messages_out() {
     fs::create_dir(place.path().join("features")).unwrap();
     fs::write(place.path().join("features/five.feature"), FIVE).unwrap();
     let seen = rehearse(&[]);
-    assert!(seen.contains("1 passed, 0 failed"), "{seen}");
+    assert_eq!(counts(place.path()), json!({ "passed": 1 }), "{seen}");
     assert_eq!(
         fs::read_to_string(place.path().join("compose.yaml")).unwrap(),
         before

@@ -7,7 +7,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+
 use crate::needs;
+use crate::summary::counts;
 
 /// The repository with another manifest: database and queue in containers, and built
 /// already, because it stands elsewhere.
@@ -52,5 +55,5 @@ fn servers_in_containers_freeze_die_and_come_back_with_all_they_acknowledged() {
         String::from_utf8_lossy(&done.stderr)
     );
     assert_eq!(done.status.code(), Some(0), "{said}");
-    assert!(said.contains("\n6 passed, 0 failed"), "{said}");
+    assert_eq!(counts(place.path()), json!({ "passed": 6 }), "{said}");
 }

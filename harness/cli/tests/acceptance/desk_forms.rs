@@ -1,15 +1,16 @@
 //! The order desk writes its invoices in many forms, of which the wire shows more or less:
 //! none that writes is convicted, none that does not passes.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::mentions::mentions;
 use crate::python::{Programs, copy, said};
+use crate::summary::has_evidence;
 
 const DESK: Programs = Programs {
     folder: "python_system",
@@ -66,8 +67,8 @@ const OBSERVED: &str =
     "  invoiced: { stage: invoiced, requires_write: true, observation: invoice }\n";
 const INVOICE: &str = "observations:\n  invoice: { dependency: books, query: \"select amount from invoices where order_number = $1::bigint\" }\n";
 
-/// The verdict on each form of a desk whose end has this behind it.
-fn verdicts(forms: &[&str], backing: Backing) -> Option<(BTreeMap<String, String>, String)> {
+/// Runs one scenario for each form. Returns the summary and the output.
+fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
     let path = DESK.path()?;
     let root = TempDir::new().unwrap();
     copy(&DESK.source(), root.path());
@@ -136,23 +137,18 @@ fn verdicts(forms: &[&str], backing: Backing) -> Option<(BTreeMap<String, String
     let summary = fs::read(root.path().join("summary.json"));
     let summary: Value =
         serde_json::from_slice(&summary.unwrap_or_else(|error| panic!("{error}\n{seen}"))).unwrap();
-    let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let verdicts = summary["scenarios"].as_array().unwrap().iter();
-    let verdicts = verdicts
-        .map(|scenario| (text(&scenario["name"]), text(&scenario["verdict"])))
-        .collect();
-    Some((verdicts, seen))
+    Some((summary, seen))
 }
 
-fn expect(forms: &[&str], backing: Backing, wanted: &str) -> String {
-    let Some((verdicts, seen)) = verdicts(forms, backing) else {
-        return String::new();
-    };
+/// Asserts the verdict of each form and returns the summary, unless the test is skipped.
+fn expect(forms: &[&str], backing: Backing, wanted: &str) -> Option<Value> {
+    let (summary, seen) = run(forms, backing)?;
     for form in forms {
-        let verdict = verdicts.get(*form).map(String::as_str);
-        assert_eq!(verdict, Some(wanted), "{form}\n{seen}");
+        let mut scenarios = summary["scenarios"].as_array().unwrap().iter();
+        let scenario = scenarios.find(|it| it["name"] == *form).expect(form);
+        assert_eq!(scenario["verdict"], wanted, "{form}\n{seen}");
     }
-    seen
+    Some(summary)
 }
 
 #[test]
@@ -181,13 +177,22 @@ fn a_form_of_which_the_wire_tells_nothing_needs_a_claim() {
 /// As many invoices as orders may be other orders' invoices: looking for each finds it.
 #[test]
 fn an_observation_backs_an_end_and_tells_whose_it_is() {
-    let seen = expect(&["of-another-order"], Backing::Claim, "passed");
-    let told = "a claim counts them and does not say whose they are";
-    assert!(seen.is_empty() || seen.contains(told), "{seen}");
+    let Some(summary) = expect(&["of-another-order"], Backing::Claim, "passed") else {
+        return;
+    };
+    let remarks = summary["remarks"].as_array().unwrap();
+    let is_advice =
+        |remark: &str| mentions(remark, "`invoiced`") && mentions(remark, "`observation`");
+    assert!(
+        remarks.iter().filter_map(Value::as_str).any(is_advice),
+        "{summary}"
+    );
     let innocent = ["plain", "cte", "cte-twice", "conflict-twice"];
     expect(&innocent, Backing::Observation, "passed");
     let guilty = ["of-another-order", "deleted-later", "cte-nothing"];
-    let seen = expect(&guilty, Backing::Observation, "failed");
-    let told = "terminal-state-mismatch: M1 ended as `invoiced`, and there is no `invoice` of it";
-    assert!(seen.is_empty() || seen.contains(told), "{seen}");
+    let summary = expect(&guilty, Backing::Observation, "failed").unwrap();
+    let names = ["M1", "`invoiced`", "`invoice`"];
+    let mismatch = json!({ "rule": "terminal-state-mismatch", "mentions": names });
+    let mut scenarios = summary["scenarios"].as_array().unwrap().iter();
+    assert!(scenarios.any(|it| has_evidence(it, &mismatch)), "{summary}");
 }

@@ -2,12 +2,16 @@
 //! shown again; what is right survives at every point.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use rehearsal_core::excerpt::LEGEND;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::mentions::{assert_mentions, mentions};
 use crate::python::{Programs, copy, said};
+use crate::summary::{confirmed_counterexamples, has_full_coverage, latest_report, outcomes};
 
 const SYSTEMS: Programs = Programs {
     folder: "explore",
@@ -44,26 +48,14 @@ impl System {
     fn rehearse(&self, arguments: &[&str]) -> Output {
         Command::new(env!("CARGO_BIN_EXE_rehearse"))
             .args(arguments)
-            .current_dir(self.root.path().join("system"))
+            .current_dir(self.project())
             .env("PATH", &self.path)
             .output()
             .unwrap()
     }
 
-    /// What the latest run found at each point.
-    fn outcomes(&self) -> Vec<Value> {
-        let reports = self.root.path().join("system/reports");
-        let mut runs: Vec<_> = fs::read_dir(reports)
-            .unwrap()
-            .map(|entry| entry.unwrap().path().join("points.jsonl"))
-            .filter(|points| points.exists())
-            .collect();
-        runs.sort();
-        let text = fs::read_to_string(runs.last().unwrap()).unwrap();
-        let lines = text.lines();
-        lines
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect()
+    fn project(&self) -> PathBuf {
+        self.root.path().join("system")
     }
 }
 
@@ -91,25 +83,27 @@ fn found_broken(folder: &str, mark: &str, place: &str) {
     let done = system.rehearse(&["explore"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(1), "{seen}");
-    let outcomes = system.outcomes();
+    let outcomes = outcomes(&system.project());
     assert_eq!(marked(&outcomes, mark), [place], "{seen}");
     assert_eq!(
         marked(&outcomes, "survived").len(),
         outcomes.len() - 1,
         "{seen}"
     );
-    assert!(seen.contains("(fails again)"), "{seen}");
-    assert!(seen.contains("what led there"), "{seen}");
-    let report = seen
-        .lines()
-        .find_map(|line| line.strip_prefix("what was merged, and why: "));
-    let report =
-        fs::read_to_string(system.root.path().join("system").join(report.unwrap())).unwrap();
-    assert!(
-        report.contains("because nothing became durable between them"),
-        "{report}"
+    let confirmed = confirmed_counterexamples(&system.project());
+    assert_eq!(confirmed.len(), 1, "{seen}");
+    assert!(seen.contains(LEGEND), "{seen}");
+    assert!(seen.contains("/report.txt"), "{seen}");
+    let mut classes = outcomes.iter().map(|outcome| &outcome["point"]["class"]);
+    let merged = classes.find(|class| class["is_idle"] == false && class["merged"][0].is_object());
+    let boundary = &merged.expect(&seen)["merged"][0];
+    let (side, call) = (
+        boundary["side"].as_str().unwrap(),
+        boundary["call"].as_str().unwrap(),
     );
-    assert!(seen.contains("coverage 100 %"), "{seen}");
+    let report = latest_report(&system.project(), "report.txt");
+    assert!(report.contains(&format!("{side} \"{call}\"")), "{report}");
+    assert!(has_full_coverage(&seen), "{seen}");
 }
 
 fn survives(folder: &str) {
@@ -119,14 +113,14 @@ fn survives(folder: &str) {
     let done = system.rehearse(&["explore"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(0), "{seen}");
-    let outcomes = system.outcomes();
+    let outcomes = outcomes(&system.project());
     assert!(outcomes.len() >= 4, "{seen}");
     assert_eq!(
         marked(&outcomes, "survived").len(),
         outcomes.len(),
         "{seen}"
     );
-    assert!(seen.contains("coverage 100 %"), "{seen}");
+    assert!(has_full_coverage(&seen), "{seen}");
 }
 
 #[test]
@@ -195,16 +189,9 @@ fn a_counterexample_has_only_the_message_that_it_needs() {
         return;
     };
     let seen = said(&system.rehearse(&["explore", "--messages", "3", "--of", "M2"]));
-    let feature = seen.lines().find_map(|line| {
-        let rest = line.trim().strip_prefix("repeat:  rehearse ")?;
-        rest.strip_suffix(" (fails again)")
-    });
-    let feature = system
-        .root
-        .path()
-        .join("system")
-        .join(feature.expect(&seen));
-    let feature = fs::read_to_string(feature).unwrap();
+    let confirmed = confirmed_counterexamples(&system.project());
+    let feature = confirmed.first().expect(&seen)["feature"].as_str().unwrap();
+    let feature = fs::read_to_string(system.project().join(feature)).unwrap();
     assert!(feature.contains("Given the message M2\n"), "{feature}");
 }
 
@@ -233,14 +220,10 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
     let (first, second) = (run("1/2"), run("2/2"));
     let half = system.rehearse(&["merge", &first]);
     assert_eq!(half.status.code(), Some(4), "{}", said(&half));
-    assert!(said(&half).contains("not tried"), "{}", said(&half));
+    assert!(!has_full_coverage(&said(&half)), "{}", said(&half));
     let merged = system.rehearse(&["merge", &first, &second]);
     assert_eq!(merged.status.code(), Some(0), "{}", said(&merged));
-    assert!(
-        said(&merged).contains("coverage 100 %"),
-        "{}",
-        said(&merged)
-    );
+    assert!(has_full_coverage(&said(&merged)), "{}", said(&merged));
     let twice = system.rehearse(&["merge", &first, &first, &second]);
     assert_eq!(twice.status.code(), Some(2), "{}", said(&twice));
     for gate in ["--accept", "--check"] {
@@ -252,6 +235,7 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
     let resumed = system.rehearse(&["explore", "--resume", &first]);
     assert!(said(&resumed).contains("seed 7"), "{}", said(&resumed));
     assert_eq!(resumed.status.code(), Some(0), "{}", said(&resumed));
+    // Prose: no report marks the points that a resumed run took over.
     assert!(
         said(&resumed).contains("known from an earlier run"),
         "{}",
@@ -274,11 +258,10 @@ fn a_release_gate_passes_what_was_accepted_and_fails_what_is_worse() {
     fs::write(list, text.replace("\"lost\"", "\"survived\"")).unwrap();
     let worse = broken.rehearse(&["explore", "--check", list]);
     assert_eq!(worse.status.code(), Some(1), "{}", said(&worse));
-    assert!(
-        said(&worse).contains("lost, accepted as survived"),
-        "{}",
-        said(&worse)
-    );
+    let seen = said(&worse);
+    let regression = ["DeleteMessage", "lost", "survived"];
+    let is_regression = |line: &str| regression.iter().all(|data| mentions(line, data));
+    assert!(seen.lines().any(is_regression), "{seen}");
 }
 
 #[test]
@@ -286,19 +269,16 @@ fn what_cannot_be_asked_for_is_refused_with_what_can() {
     let Some(system) = System::new("acknowledges-first", "mended") else {
         return;
     };
-    for (arguments, told) in [
-        (
-            &["explore", "--effect", "kil"][..],
-            "is no effect; known: kill",
-        ),
-        (&["explore", "--process", "workr"], "did you mean `worker`?"),
-        (&["explore", "--of", "M2"], "the messages are M1 to M1"),
-        (&["explore", "--check", "nowhere.json"], "nowhere.json"),
-        (&["explore", "--resume", "nowhere"], "nowhere"),
-        (&["merge", "nowhere"], "nowhere"),
+    for (arguments, data) in [
+        (&["explore", "--effect", "kil"][..], &["kil", "kill"][..]),
+        (&["explore", "--process", "workr"], &["workr", "worker"]),
+        (&["explore", "--of", "M2"], &["M2", "M1", "--messages"]),
+        (&["explore", "--check", "nowhere.json"], &["nowhere.json"]),
+        (&["explore", "--resume", "nowhere"], &["nowhere"]),
+        (&["merge", "nowhere"], &["nowhere"]),
     ] {
         let done = system.rehearse(arguments);
         assert_eq!(done.status.code(), Some(2), "{}", said(&done));
-        assert!(said(&done).contains(told), "no `{told}` in {}", said(&done));
+        assert_mentions(&said(&done), data);
     }
 }

@@ -2,17 +2,17 @@
 //! its folder's `expected.json` says, by its own manifest and feature alone.
 //!
 //! `expected.json` gives a verdict for each variant, which the scenario's name tells
-//! (`broken`, `mended`, or `other`), the IDs of the `rules` that it must violate, and text that
-//! the report must contain (`says`).
+//! (`broken`, `mended`, or `other`), and patterns for the `evidence` that must be reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::python::{Programs, copy, said};
+use crate::summary::{assert_evidence, has_evidence};
 
 const FOREIGN: Programs = Programs {
     folder: "foreign",
@@ -24,11 +24,9 @@ const FOREIGN: Programs = Programs {
 #[serde(deny_unknown_fields)]
 struct Expected {
     verdict: String,
-    /// IDs of rules that must be reported, as evidence or as warnings.
+    /// Patterns for [`assert_evidence`].
     #[serde(default)]
-    rules: Vec<String>,
-    #[serde(default)]
-    says: Vec<String>,
+    evidence: Vec<Value>,
 }
 
 macro_rules! cases {
@@ -113,9 +111,12 @@ fn a_finding_is_what_the_manifest_makes_of_it() {
         for scenario in scenarios {
             assert_eq!(scenario["verdict"], "passed", "{scenario}");
             let is_broken = scenario["name"].as_str().unwrap().contains("broken");
-            let warnings = scenario["warnings"].to_string();
-            let says = warnings.contains("finished-dead-letter: M1 ended");
-            assert_eq!(says, is_broken && told, "{scenario}");
+            let warning = json!({ "rule": "finished-dead-letter", "mentions": ["M1"] });
+            assert_eq!(
+                has_evidence(&scenario, &warning),
+                is_broken && told,
+                "{scenario}"
+            );
         }
     }
 }
@@ -130,10 +131,9 @@ fn a_queue_that_nobody_consumes_is_asked_by_nobody() {
     };
     for scenario in scenarios {
         assert_eq!(scenario["verdict"], "error", "{scenario}");
-        let report = scenario.to_string();
-        let told = "`queue/second` is said to be consumed by nobody";
-        assert!(report.contains(told), "{report}");
-        assert!(report.contains("the finisher asks it"), "{report}");
+        let data = ["queue/second", "consumed: false", "finisher"];
+        let doubt = json!({ "finding": "ambiguous-observation", "mentions": data });
+        assert_evidence(&scenario, &doubt);
     }
 }
 
@@ -145,10 +145,9 @@ fn quiet_is_not_believed_where_nothing_tells_of_the_broker() {
     let altered = [(background, ""), ("quiet: 30s", "quiet: 3s")];
     for scenario in run(&FOREIGN, "unseen-broker", &altered).unwrap_or_default() {
         assert_eq!(scenario["verdict"], "error", "{scenario}");
-        assert!(
-            scenario.to_string().contains("quiet is not believed"),
-            "{scenario}"
-        );
+        let keys = ["consumes", "background", "backlog"];
+        let doubt = json!({ "finding": "ambiguous-observation", "mentions": keys });
+        assert_evidence(&scenario, &doubt);
     }
 }
 
@@ -224,19 +223,9 @@ pub(crate) fn judged_as_expected(programs: &Programs, case: &str) {
             .find(|variant| name.contains(variant))
             .unwrap_or("other");
         let wanted = &expected[variant];
-        let verdict = scenario["verdict"].as_str().unwrap();
-        let report = scenario.to_string();
-        assert_eq!(verdict, wanted.verdict, "{name}\n{report}");
-        for rule in &wanted.rules {
-            let lists = [&scenario["evidence"], &scenario["warnings"]];
-            let mut reported = lists.into_iter().filter_map(Value::as_array).flatten();
-            assert!(
-                reported.any(|it| it["rule"] == *rule),
-                "{name}: no `{rule}` in\n{report}"
-            );
-        }
-        for text in &wanted.says {
-            assert!(report.contains(text), "{name}: no `{text}` in\n{report}");
+        assert_eq!(scenario["verdict"], wanted.verdict, "{name}\n{scenario}");
+        for pattern in &wanted.evidence {
+            assert_evidence(&scenario, pattern);
         }
     }
 }

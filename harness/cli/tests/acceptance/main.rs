@@ -8,6 +8,8 @@
 mod driver_support;
 #[path = "../it/gherkin_toy/mod.rs"]
 mod gherkin_toy;
+#[path = "../it/mentions.rs"]
+mod mentions;
 #[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
 #[path = "../it/needs.rs"]
 mod needs;
@@ -33,5 +35,6 @@ mod redis_servers;
 mod redis_systems;
 mod reports;
 mod security;
+mod summary;
 mod table_systems;
 mod tls;

@@ -7,9 +7,14 @@ use std::ffi::OsString;
 use std::fs;
 use std::process::{Command, Output};
 
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::mentions::{assert_mentions, mentions};
 use crate::python::{Programs, copy, said};
+use crate::summary::{
+    assert_evidence, confirmed_counterexamples, counts, has_full_coverage, latest_json, outcomes,
+};
 
 const DESK: Programs = Programs {
     folder: "python_system",
@@ -42,6 +47,11 @@ impl Desk {
         fs::write(file, text).unwrap();
     }
 
+    /// The first scenario in the summary of the latest run.
+    fn scenario(&self) -> Value {
+        latest_json(self.root.path(), "summary.json")["scenarios"][0].take()
+    }
+
     fn rehearse(&self, selection: &[&str]) -> Output {
         Command::new(env!("CARGO_BIN_EXE_rehearse"))
             .args(selection)
@@ -66,7 +76,7 @@ fn a_system_in_python_passes_through_its_manifest_alone() {
         );
         assert!(seen.contains(&totals), "no `{totals}` in\n{seen}");
     }
-    assert!(seen.contains("6 passed, 0 failed"), "{seen}");
+    assert_eq!(counts(desk.root.path()), json!({ "passed": 6 }), "{seen}");
 }
 
 #[test]
@@ -75,7 +85,13 @@ fn every_wire_mutant_that_was_accepted_as_seen_is_seen() {
     let done = desk.rehearse(&["prove", "--only", "wire", "--check"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(0), "{seen}");
-    assert!(seen.contains("18 of 18 broken systems seen"), "{seen}");
+    let results = latest_json(desk.root.path(), "prove.json");
+    let mutants = results["variants"].as_array().unwrap();
+    assert_eq!(mutants.len(), 18, "{seen}");
+    for mutant in mutants {
+        let mark = mutant["mark"].as_str().unwrap();
+        assert!(matches!(mark, "seen" | "seen-by-rule"), "{mutant}");
+    }
 }
 
 #[test]
@@ -90,6 +106,7 @@ fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
     let done = desk.rehearse(&current);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(1), "{seen}");
+    // Prose: the reasons why a list is stale have no IDs.
     assert!(seen.contains("its scenario has changed"), "{seen}");
     assert!(seen.contains("--only wire --stale --accept"), "{seen}");
     assert!(!seen.contains("the manifest has changed"), "{seen}");
@@ -105,9 +122,15 @@ fn exploring_without_stages_names_where_an_order_is_set_aside() {
     let done = desk.rehearse(&["explore", "--manifest", manifest, "--process", "packer"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(1), "{seen}");
-    assert!(seen.contains(" survived, 2 lost\ncoverage 100 %"), "{seen}");
+    let outcomes = outcomes(desk.root.path());
+    let marks = outcomes.iter().map(|one| one["mark"].as_str().unwrap());
+    let bad: Vec<&str> = marks.filter(|mark| *mark != "survived").collect();
+    assert_eq!(bad, ["lost", "lost"], "{seen}");
+    assert!(has_full_coverage(&seen), "{seen}");
+    let confirmed = confirmed_counterexamples(desk.root.path());
+    assert_eq!(confirmed.len(), 2, "{seen}");
     for call in ["insert-into-parcels", "post-parcels"] {
-        let repeat = format!("after-{call}-of-m1.feature --manifest {manifest} (fails again)");
+        let repeat = format!("after-{call}-of-m1.feature --manifest {manifest}");
         assert!(seen.contains(&repeat), "no `{repeat}` in\n{seen}");
     }
 }
@@ -122,8 +145,8 @@ fn a_packer_that_counts_after_its_work_is_seen() {
     let done = desk.rehearse(&["--name", "patience: 1"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(1), "{seen}");
-    assert!(seen.contains("the totals differ"), "{seen}");
-    assert!(seen.contains("0 passed, 1 failed"), "{seen}");
+    assert_evidence(&desk.scenario(), &json!({ "differs": "tries begun" }));
+    assert_eq!(counts(desk.root.path()), json!({ "failed": 1 }), "{seen}");
 }
 
 /// The rule says so by itself, whatever the feature compares.
@@ -133,22 +156,21 @@ fn a_record_at_the_limit_that_is_cut_or_too_early_is_seen() {
         (
             "reached, article, note.encode()",
             "reached, article[:-1], note.encode()",
-            "the content that was kept is another",
+            json!({ "rule": "wrong-exhaustion-record", "mentions": ["SHA-256"] }),
         ),
         (
             "if failed >= LIMIT else",
             "if failed >= LIMIT - 1 else",
-            "2 counted",
+            json!({ "rule": "wrong-exhaustion-record", "prose": "2 counted" }),
         ),
     ];
-    for (from, to, told) in changes {
+    for (from, to, evidence) in changes {
         let Some(desk) = Desk::new() else { return };
         desk.break_rule("desk/packer.py", &[(from, to)]);
         let done = desk.rehearse(&["--name", "patience: 3"]);
         let seen = said(&done);
         assert_eq!(done.status.code(), Some(1), "{seen}");
-        assert!(seen.contains("wrong-exhaustion-record"), "{seen}");
-        assert!(seen.contains(told), "{seen}");
+        assert_evidence(&desk.scenario(), &evidence);
     }
 }
 
@@ -177,9 +199,9 @@ fn a_misspelt_announcement_is_told_with_its_process_and_the_nearest_stage() {
     let done = desk.rehearse(&["--name", "patience: 1"]);
     let seen = said(&done);
     assert_ne!(done.status.code(), Some(0), "{seen}");
-    let told = "the packer announced the stage `prising`, which the manifest does not know: did \
-                you mean `pricing`?";
-    assert!(seen.contains(told), "{seen}");
+    let names = ["packer", "prising", "pricing"];
+    let doubt = json!({ "finding": "ambiguous-observation", "mentions": names });
+    assert_evidence(&desk.scenario(), &doubt);
 }
 
 #[test]
@@ -213,16 +235,27 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
     let done = desk.rehearse(&[]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(3), "{seen}");
-    let joined = seen.split_whitespace().collect::<Vec<_>>().join(" ");
-    for told in [
-        "`invoiced` (a transaction with `insert into bills`; the nearest calls to the books that were seen: ",
-        "insert into invoices",
-        "nobody ever passed `noted` (a transaction with `insert into attempts`); the nearest calls to the books that were seen: ",
-        "insert into tries",
-        "stages were passed by nobody in the whole run: ",
+    let scenario = desk.scenario();
+    for (finding, data) in [
+        (
+            Some("total-not-observed"),
+            ["`invoiced`", "insert into bills", "insert into invoices"],
+        ),
+        (
+            None,
+            ["`noted`", "insert into attempts", "insert into tries"],
+        ),
     ] {
-        assert!(joined.contains(told), "no `{told}` in\n{seen}");
+        assert_mentions(&seen, &data);
+        assert_evidence(&scenario, &json!({ "finding": finding, "mentions": data }));
     }
+    let summary = latest_json(desk.root.path(), "summary.json");
+    let remarks = summary["remarks"].as_array().unwrap();
+    let names_both = |remark: &str| mentions(remark, "invoiced") && mentions(remark, "noted");
+    assert!(
+        remarks.iter().filter_map(Value::as_str).any(names_both),
+        "{seen}"
+    );
 }
 
 /// Nought calls of what is misspelt are nought calls of nothing.
@@ -230,10 +263,10 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
 fn a_misspelt_call_is_not_counted_as_never_made() {
     let Some(desk) = Desk::new() else { return };
     let feature = desk.root.path().join("none.feature");
-    for (call, exit) in [
-        ("POST /parcles", 2),
-        ("insert into invoice", 2),
-        ("DELETE /parcels", 0),
+    for (call, exit, suggestion) in [
+        ("POST /parcles", 2, Some("POST /parcels")),
+        ("insert into invoice", 2, Some("insert into invoices")),
+        ("DELETE /parcels", 0, None),
     ] {
         let text = format!(
             "Feature: F\n  Scenario: S\n    Given the message M1\n    When all messages are \
@@ -243,6 +276,6 @@ fn a_misspelt_call_is_not_counted_as_never_made() {
         let done = desk.rehearse(&["none.feature"]);
         let seen = said(&done);
         assert_eq!(done.status.code(), Some(exit), "{seen}");
-        assert_eq!(seen.contains("did you mean"), exit == 2, "{seen}");
+        assert_mentions(&seen, suggestion.as_slice());
     }
 }

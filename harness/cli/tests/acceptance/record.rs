@@ -6,7 +6,9 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
+use crate::mentions::assert_mentions;
 use crate::python::{Programs, copy, said};
+use crate::summary::has_full_coverage;
 
 const SYSTEMS: Programs = Programs {
     folder: "explore",
@@ -84,10 +86,7 @@ fn what_is_missing_is_put_in_and_nothing_else_is_touched() {
     };
     fs::write(system.manifest(), SPARSE).unwrap();
     let seen = system.ends(0, &["record"]);
-    assert!(
-        seen.contains("`--write` puts this into the manifest"),
-        "{seen}"
-    );
+    assert_mentions(&seen, &["--write"]);
     assert_eq!(system.text(), SPARSE);
     system.ends(0, &["record", "--write"]);
     let written = system.text();
@@ -104,14 +103,10 @@ fn what_is_missing_is_put_in_and_nothing_else_is_touched() {
     }
     let checked = system.ends(0, &["check"]);
     assert!(!checked.contains("warning"), "{checked}");
-    let again = system.ends(0, &["record", "--write"]);
-    assert!(
-        again.contains("lacks nothing that can be learnt"),
-        "{again}"
-    );
+    system.ends(0, &["record", "--write"]);
     assert_eq!(system.text(), written);
     let explored = system.ends(0, &["explore"]);
-    assert!(explored.contains("coverage 100 %"), "{explored}");
+    assert!(has_full_coverage(&explored), "{explored}");
     // What was learnt from the right one convicts the other without any fault.
     let broken = written.replace("VARIANT: mended", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
@@ -152,7 +147,7 @@ fn the_routes_of_a_service_and_the_key_that_it_gets_are_learnt() {
     let found = system.ends(1, &["explore"]);
     assert!(found.contains("after \"POST /labels\" of M1"), "{found}");
     let refused = system.ends(2, &arguments);
-    assert!(refused.contains("is there already"), "{refused}");
+    assert_mentions(&refused, &["rehearsal.yaml", "--force"]);
     assert_eq!(system.text(), text);
 }
 
@@ -182,35 +177,41 @@ fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
         "absent.yaml",
         "services: { app: { image: no-such-image-here } }",
     );
-    for (arguments, told) in [
-        (&["init"][..], "what does the system consist of?"),
-        (&["init", "--process", "worker"], "has no command"),
+    for (arguments, data) in [
+        (&["init"][..], &["--process", "--from"][..]),
+        (
+            &["init", "--process", "worker"],
+            &["`worker`", "NAME=COMMAND"],
+        ),
         (
             &["init", "--process", "worker=python3 w.py"],
-            "what does the system talk to?",
+            &["--queue", "--database", "--outside"],
         ),
         (
             &["init", "--process", "w=x", "--queue", "kafka"],
-            "known: sqs, redis",
+            &["kafka", "sqs", "redis"],
         ),
         (
             &["init", "--process", "w=x", "--queue", "sqs:a,b"],
-            "how does a message come in?",
+            &["--submit"],
         ),
-        (&["init", "--from", "nowhere.yaml"], "nowhere.yaml"),
-        (&["init", "--from", "kafka.yaml"], "is Kafka"),
+        (&["init", "--from", "nowhere.yaml"], &["nowhere.yaml"]),
+        (&["init", "--from", "kafka.yaml"], &["broker", "Kafka"]),
+        (&["init", "--from", "unset.yaml"], &["$IMAGE", "which"]),
+        (&["init", "--from", "none.yaml"], &["`services`"]),
         (
-            &["init", "--from", "unset.yaml"],
-            "$IMAGE must be set: which",
+            &["init", "--from", "extends.yaml"],
+            &["docker compose config"],
         ),
-        (&["init", "--from", "none.yaml"], "has no `services`"),
-        (&["init", "--from", "extends.yaml"], "docker compose config"),
-        (&["init", "--from", "absent.yaml"], "what does `app` start?"),
-        (&["record"], "`rehearse init` makes one"),
+        (
+            &["init", "--from", "absent.yaml"],
+            &["`app`", "no-such-image-here", "entrypoint"],
+        ),
+        (&["record"], &["rehearse init"]),
     ] {
         let (code, seen) = run(arguments);
         assert_eq!(code, Some(2), "{arguments:?}: {seen}");
-        assert!(seen.contains(told), "no `{told}` in {seen}");
+        assert_mentions(&seen, data);
     }
     assert!(!Path::new(&directory.path().join("rehearsal.yaml")).exists());
 }

@@ -9,6 +9,7 @@ use rehearsal_gherkin::report::Ci;
 use serde_json::Value;
 
 use crate::gherkin_toy::command::Workshop;
+use crate::mentions::assert_mentions;
 use crate::python::Programs;
 
 const FEATURE: &str = "\
@@ -102,16 +103,12 @@ fn a_report_for_a_program_is_alone_on_standard_output() {
         let done = workshop.run(&["DIR/features", "--report", &format!("{kind}=-")]);
         assert_eq!(done.exit, Exit::Failed);
         assert!(done.out.starts_with(begins), "{kind}: {}", done.out);
-        assert!(done.err.contains("1 passed, 2 failed"), "{}", done.err);
+        assert_mentions(&done.err, &["1 passed", "2 failed"]);
         assert!(!workshop.path("-").exists());
     }
     let done = workshop().run(&["DIR/features", "--report", "json=-", "--report", "html=-"]);
     assert_eq!(done.exit, Exit::Invalid);
-    assert!(
-        done.err.contains("two reports are to be written to `-`"),
-        "{}",
-        done.err
-    );
+    assert_mentions(&done.err, &["`-`"]);
     let done = workshop().run(&["DIR/features", "--report", "pdf=x"]);
     assert_eq!(done.exit, Exit::Invalid);
     assert!(done.err.contains("`html`, `junit`, `json`"), "{}", done.err);
@@ -122,10 +119,7 @@ fn the_markdown_page_tells_what_did_not_pass_and_nothing_in_it_is_markup_of_othe
     let workshop = workshop();
     workshop.run(&["DIR/features"]);
     let page = workshop.report("summary.md");
-    assert!(
-        page.contains("3 scenarios: 1 error, 1 failed, 1 passed"),
-        "{page}"
-    );
+    assert_mentions(&page, &["1 error", "1 failed", "1 passed"]);
     assert!(
         page.contains("too few &lt;b&gt;of them&lt;/b&gt;"),
         "{page}"
@@ -233,9 +227,5 @@ fn reports_are_made_again_from_a_runs_folder() {
     assert!(done.out.starts_with("<?xml"), "{}", done.out);
     let done = workshop.rehearse(&["report", "DIR/features"]);
     assert_eq!(done.exit, Exit::Invalid);
-    assert!(
-        done.err.contains("name the folder of a run"),
-        "{}",
-        done.err
-    );
+    assert_mentions(&done.err, &["reports/latest", "summary.json"]);
 }

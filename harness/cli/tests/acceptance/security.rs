@@ -191,6 +191,7 @@ fn a_state_directory_that_another_user_controls_is_refused() {
             let mut command = project.rehearse(&[command]);
             let output = command.env("TMPDIR", project.path("tmp")).output().unwrap();
             assert_eq!(output.status.code(), Some(3), "{}", said(&output));
+            // Prose: errors outside a scenario have no IDs.
             assert!(said(&output).contains("refusing"), "{}", said(&output));
             assert!(precious.exists());
             assert_eq!(victim.0.try_wait().unwrap(), None);

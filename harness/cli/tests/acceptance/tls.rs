@@ -7,11 +7,14 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use serde_json::json;
 use tempfile::TempDir;
 
+use crate::mentions::assert_mentions;
 use crate::needs::{self, Need};
 use crate::postgres_server as server;
 use crate::python::{Programs, copy, said};
+use crate::summary::counts;
 
 const TLS: Programs = Programs {
     folder: "tls",
@@ -94,17 +97,21 @@ impl Drop for Project {
     }
 }
 
+/// Runs the command, checks its exit code, and returns its output.
 #[track_caller]
-fn ends(command: &mut Command, code: i32, says: &str) {
+fn ends(command: &mut Command, code: i32) -> String {
     let done = command.output().unwrap();
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(code), "{seen}");
-    let words: Vec<_> = seen
-        .split_whitespace()
-        .filter(|word| *word != "│")
-        .collect();
-    assert!(words.join(" ").contains(says), "no `{says}` in\n{seen}");
     holds_no_credentials(&seen);
+    seen
+}
+
+#[track_caller]
+fn passes(command: &mut Command) {
+    let seen = ends(command, 0);
+    let project = command.get_current_dir().unwrap();
+    assert_eq!(counts(project), json!({ "passed": 1 }), "{seen}");
 }
 
 fn holds_no_credentials(text: &str) {
@@ -125,11 +132,7 @@ fn kills_are_exact_where_every_wire_is_encrypted() {
     let Some(project) = Project::with_servers() else {
         return;
     };
-    ends(
-        &mut project.rehearse("template.yaml", &[], "kills"),
-        0,
-        "1 passed",
-    );
+    passes(&mut project.rehearse("template.yaml", &[], "kills"));
     // The service's own record, which no tap has a part in.
     let charges = fs::read_to_string(project.root.path().join("charges")).unwrap();
     assert_eq!(charges.lines().count(), 3);
@@ -143,7 +146,7 @@ fn kills_are_exact_where_every_wire_is_encrypted() {
         ("verify-full", "disable"),
     ];
     let mut other = project.rehearse("template.yaml", &altered, "one");
-    ends(other.env("SSL_CERT_FILE", "ca.pem"), 0, "1 passed");
+    passes(other.env("SSL_CERT_FILE", "ca.pem"));
 }
 
 #[test]
@@ -152,13 +155,10 @@ fn what_cannot_be_verified_is_an_error_and_never_a_verdict_on_the_system() {
         return;
     };
     let distrust = "SSL_CERT_FILE: ca.pem\n      BANK: ";
-    for (as_it_is, instead, says) in [
-        (
-            "=ca.pem",
-            "=self-signed.pem",
-            "certificate authority in `ca`",
-        ),
-        (", ca: ca.pem", "", "certificate authority in `ca`"),
+    // Prose: TLS errors have no IDs, so some are identified by their wording.
+    for (as_it_is, instead, cause) in [
+        ("=ca.pem", "=self-signed.pem", "`ca`"),
+        (", ca: ca.pem", "", "`ca`"),
         (
             "localhost:POSTGRES",
             "127.0.0.1:POSTGRES",
@@ -170,31 +170,21 @@ fn what_cannot_be_verified_is_an_error_and_never_a_verdict_on_the_system() {
         ("REDIS_PORT", "MUTUAL_PORT", "no client certificate"),
         ("pg%40secret", "mistaken", "password authentication failed"),
         ("eu-north-1", "eu-west-1", "token ***"),
-        ("BANK: ", distrust, "let it trust the file `${bank.ca}`"),
+        ("BANK: ", distrust, "${bank.ca}"),
     ] {
         let altered = [(as_it_is, instead), ("quiet: 30s", "quiet: 4s")];
-        ends(
-            &mut project.rehearse("template.yaml", &altered, "one"),
-            3,
-            says,
-        );
+        let seen = ends(&mut project.rehearse("template.yaml", &altered, "one"), 3);
+        assert_mentions(&seen, &[cause]);
     }
     let mut unsigned = project.rehearse("template.yaml", &[], "one");
-    ends(
-        unsigned.env_remove("AWS_SECRET_ACCESS_KEY"),
-        3,
-        "AWS_SECRET_ACCESS_KEY",
-    );
+    let seen = ends(unsigned.env_remove("AWS_SECRET_ACCESS_KEY"), 3);
+    assert_mentions(&seen, &["AWS_SECRET_ACCESS_KEY"]);
     no_file_holds_credentials(project.root.path());
 }
 
 #[test]
 fn a_process_in_a_container_trusts_its_tap() {
     if let Some(project) = needs::docker().then(Project::new).flatten() {
-        ends(
-            &mut project.rehearse("containers.yaml", &[], "one"),
-            0,
-            "1 passed",
-        );
+        passes(&mut project.rehearse("containers.yaml", &[], "one"));
     }
 }

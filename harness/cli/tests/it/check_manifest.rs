@@ -4,6 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use crate::check::scenario;
+use crate::mentions::assert_mentions;
+use crate::wording::assert_wording;
 
 /// A system of a database and nothing that runs.
 const BOOKS: &str = "\
@@ -52,6 +54,7 @@ fn checked(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
 fn queries_are_looked_at_by_a_prepared_database_with_their_line() {
     let (code, said) = checked(BOOKS, &[]);
     assert_eq!(code, Some(0), "{said}");
+    // Prose: `check` has no JSON output that says whether a database examined the queries.
     if said.contains("no database looked at") {
         // Told where a server is needed: without one the rest is static.
         return;
@@ -73,30 +76,27 @@ fn queries_are_looked_at_by_a_prepared_database_with_their_line() {
         .replace("select relname from", "select relname, oid from");
     let (code, said) = checked(&wrong, &[]);
     assert_eq!(code, Some(2), "{said}");
-    for part in [
-        "has 2 mistakes",
-        "column \"relnam\" does not exist",
-        "rehearsal.yaml:20:15",
-        "gives 2 columns (name, oid), and one column is wanted",
-        "rehearsal.yaml:22",
-    ] {
-        assert!(said.contains(part), "no `{part}` in {said}");
-    }
-    let (code, said) = checked(&wrong, &["--static"]);
-    assert!(
-        code == Some(0) && said.contains("no database looked at"),
-        "{said}"
+    assert_mentions(
+        &said,
+        &[
+            "column \"relnam\" does not exist",
+            "rehearsal.yaml:20:15",
+            "name, oid",
+            "rehearsal.yaml:22",
+        ],
     );
+    assert_eq!(said.matches("rehearsal.yaml:").count(), 2, "{said}");
+    let (code, said) = checked(&wrong, &["--static"]);
+    assert_eq!(code, Some(0), "{said}");
+    assert_wording("manifest_static_check", &said);
 }
 
 #[test]
 fn what_a_query_cannot_be_is_found_without_a_database() {
     let wrong = BOOKS.replace("select count(*)", "delete from x; select count(*");
     let (code, said) = checked(&wrong, &["--static"]);
-    assert!(
-        code == Some(2) && said.contains("holds 2 statements"),
-        "{said}"
-    );
+    assert_eq!(code, Some(2), "{said}");
+    assert_wording("manifest_two_statements", &said);
 }
 
 #[test]
@@ -118,12 +118,10 @@ fn a_slip_at_the_top_is_one_mistake() {
         };
         let (code, said) = checked(&wrong, &["--static"]);
         assert_eq!(code, Some(2), "{said}");
-        assert!(said.contains("has a mistake"), "{slip}: {said}");
+
         let meant = key.trim_end_matches(':');
-        assert!(
-            said.contains(&format!("did you mean `{meant}`?")),
-            "{slip}: {said}"
-        );
+        assert_mentions(&said, &[&format!("`{meant}`")]);
+        assert_wording(&format!("manifest_misspelled_{meant}"), &said);
     }
 }
 
@@ -141,13 +139,8 @@ fn what_nothing_uses_is_remarked_and_setting_it_is_a_mistake() {
         );
     let (code, said) = checked(&idle, &["--static"]);
     assert_eq!(code, Some(0), "{said}");
-    for part in [
-        "nothing uses the setting `patience`",
-        "no process is given the address of `spare`",
-        "no process `consumes` `queue/orders`",
-    ] {
-        assert!(said.contains(part), "no `{part}` in {said}");
-    }
+    assert_mentions(&said, &["`patience`", "`spare`", "`queue/orders`"]);
+    assert_wording("manifest_unused_parts", &said);
 }
 
 #[test]
@@ -155,16 +148,8 @@ fn attributes_of_queues_that_no_service_takes() {
     let queue = "{ orders: { attributes: { VisibilityTimeout: 30s, DelaySeconds: 901 }, dead_letter: { queue: dead, max_receives: ten } }, dead: {} }";
     let (code, said) = checked(&BOOKS.replace("{ orders: {} }", queue), &["--static"]);
     assert_eq!(code, Some(2), "{said}");
-    for part in [
-        "has 3 mistakes",
-        "from 0 to 43200",
-        "this is `30s`",
-        "from 0 to 900",
-        "from 1 to 1000",
-        "this is `ten`",
-    ] {
-        assert!(said.contains(part), "no `{part}` in {said}");
-    }
+    assert_mentions(&said, &["43200", "`30s`", "900", "1000", "`ten`"]);
+    assert_wording("manifest_invalid_queue_attributes", &said);
 }
 
 #[test]
@@ -180,16 +165,12 @@ fn a_manifest_without_features_and_reports_that_cannot_be_written() {
         (output.status.code(), said)
     };
     let (code, said) = rehearse(&[]);
-    assert!(
-        code == Some(2) && said.contains("there is neither a manifest `rehearsal.yaml` nor"),
-        "{said}"
-    );
+    assert_eq!(code, Some(2), "{said}");
+    assert_wording("run_without_manifest", &said);
     fs::write(directory.path().join("rehearsal.yaml"), BOOKS).unwrap();
     let (code, said) = rehearse(&[]);
-    assert!(
-        code == Some(2) && said.contains("there is no `features/`"),
-        "{said}"
-    );
+    assert_eq!(code, Some(2), "{said}");
+    assert_wording("run_without_features", &said);
     let feature = scenario("Given the message M1\nWhen all messages are submitted");
     fs::create_dir(directory.path().join("features")).unwrap();
     fs::write(directory.path().join("features/a.feature"), feature).unwrap();

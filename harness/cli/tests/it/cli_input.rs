@@ -6,6 +6,8 @@ use insta::Settings;
 use rehearsal_gherkin::Exit;
 
 use crate::gherkin_toy::command::Workshop;
+use crate::mentions::assert_mentions;
+use crate::wording::assert_wording;
 
 const FEATURE: &str = "\
 Feature: Delivery
@@ -156,11 +158,11 @@ fn the_command_explains_itself() {
     assert!(out(&["man", "check"]).contains("rehearse\\-check"));
     assert!(out(&["help", "manifest"]).starts_with("# `rehearsal.yaml`"));
     assert!(out(&["help", "steps"]).contains("--glue"));
-    assert!(out(&["help"]).contains("Exit codes:"));
+    assert_mentions(&out(&["help"]), &["explore", "130"]);
     let schema: serde_json::Value = serde_json::from_str(&out(&["schema"])).unwrap();
     assert_eq!(schema["required"][0], "version");
     let done = workshop.rehearse(&["help", "chek"]);
-    assert!(done.exit == Exit::Invalid && done.err.contains("did you mean `check`?"));
+    assert!(done.exit == Exit::Invalid && done.err.contains("`check`"));
 }
 
 #[test]
@@ -203,7 +205,9 @@ fn phrases_are_listed_where_there_is_no_manifest() {
     };
     let (code, told) = rehearse(&["steps"]);
     assert_eq!(code, Some(0));
-    assert!(told.contains("the {process} is killed") && told.contains("There is no manifest here"));
+    assert!(told.contains("the {process} is killed"));
+    // Prose: nothing else shows that the list was made without a manifest.
+    assert!(told.contains("There is no manifest here"));
     assert!(
         rehearse(&["steps", "crash"])
             .1
@@ -231,10 +235,7 @@ fn a_check_starts_nothing() {
     let workshop = Workshop::new(&[("features/a.feature", FEATURE)]);
     let done = workshop.rehearse(&["check", "DIR/features", "--manifest", "DIR/rehearsal.yaml"]);
     assert_eq!(done.exit, Exit::Passed, "{}", done.err);
-    assert_eq!(
-        done.out,
-        "nothing wrong: DIR/rehearsal.yaml, 1 feature, 3 scenarios, 6 steps\n"
-    );
+    assert_wording("check_passed", &done.out);
 }
 
 #[test]
@@ -260,7 +261,7 @@ fn the_real_binary_maps_to_the_same_codes() {
     assert!(code == Some(2) && told.contains("--frobnicate"), "{told}");
     let (code, told) = rehearse(&["no/such.feature"]);
     assert!(
-        code == Some(2) && told.contains("`no/such.feature` does not exist"),
+        code == Some(2) && told.contains("no/such.feature"),
         "{told}"
     );
 }

@@ -125,7 +125,16 @@ fn a_signal_closes_the_world_completes_the_reports_and_exits_130() {
             printed.iter().any(|line| line == "0 passed, 1 failed"),
             "{printed:?}"
         );
-        assert!(workshop.report("junit.xml").contains("interrupted in step"));
+        let summary: serde_json::Value =
+            serde_json::from_str(&workshop.report("summary.json")).unwrap();
+        let evidence = &summary["scenarios"][0]["evidence"][0];
+        assert_eq!(evidence["verdict"], "interrupted", "{summary}");
+        let message = evidence["message"].as_str().unwrap();
+        assert!(
+            message.contains("When nothing happens for 1 hour"),
+            "{message}"
+        );
+        assert!(workshop.report("junit.xml").contains(message));
         assert!(workshop.report("summary.json").contains("\"code\": 130"));
     }
 }
@@ -137,7 +146,7 @@ fn a_second_signal_waits_for_no_closing() {
     let (mut child, mut lines) = start(&workshop);
     await_diary(&workshop, "open S");
     signal(&child, Signal::SIGINT);
-    assert!(lines.any(|line| line.starts_with("interrupted:")));
+    assert!(lines.any(|line| line.starts_with("interrupted")));
     signal(&child, Signal::SIGINT);
     let printed: Vec<String> = lines.collect();
     assert_eq!(child.wait().unwrap().code(), Some(130), "{printed:?}");
@@ -155,10 +164,7 @@ fn a_served_queue_says_where_it_is_and_ends_well() {
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let line = lines.next().unwrap().unwrap();
-    assert!(
-        line.starts_with("queue server ready: http://127.0.0.1:"),
-        "{line}"
-    );
+    assert!(line.contains("http://127.0.0.1:"), "{line}");
     signal(&child, Signal::SIGTERM);
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }

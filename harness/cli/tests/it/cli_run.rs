@@ -2,8 +2,11 @@
 
 use insta::Settings;
 use rehearsal_gherkin::Exit;
+use serde_json::{Value, json};
 
 use crate::gherkin_toy::command::Workshop;
+use crate::mentions::assert_mentions;
+use crate::wording::assert_wording;
 
 const FEATURE: &str = "\
 Feature: Delivery
@@ -46,6 +49,12 @@ fn verdict(steps: &str) -> (Exit, u8) {
     let text = format!("Feature: F\n  Scenario: S\n    {steps}\n");
     let done = Workshop::new(&[("a.feature", &text)]).run(&["DIR/a.feature"]);
     (done.exit, done.exit.code())
+}
+
+/// The number of scenarios per verdict in the latest run.
+fn counts(workshop: &Workshop) -> Value {
+    let summary = std::fs::read(workshop.path("reports/latest/summary.json")).unwrap();
+    serde_json::from_slice::<Value>(&summary).unwrap()["counts"].take()
 }
 
 #[test]
@@ -106,10 +115,13 @@ fn the_summary_holds_verdicts_evidence_and_figures() {
 #[test]
 fn what_did_not_pass_is_run_again_from_its_list() {
     let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let first = workshop.run(&["DIR/features"]);
-    assert!(first.out.ends_with("2 passed, 2 failed\n"), "{}", first.out);
-    let again = workshop.run(&["@DIR/reports/rerun.txt"]);
-    assert!(again.out.ends_with("0 passed, 2 failed\n"), "{}", again.out);
+    workshop.run(&["DIR/features"]);
+    assert_eq!(
+        counts(&workshop),
+        json!({ "error": 1, "failed": 1, "passed": 2 })
+    );
+    workshop.run(&["@DIR/reports/rerun.txt"]);
+    assert_eq!(counts(&workshop), json!({ "error": 1, "failed": 1 }));
 }
 
 #[test]
@@ -139,11 +151,7 @@ fn nothing_is_to_run_again_after_a_green_run() {
     assert_eq!(workshop.run(&[]).exit, Exit::Passed);
     let again = workshop.run(&["@DIR/reports/rerun.txt"]);
     assert_eq!(again.exit, Exit::Passed);
-    assert!(
-        again.out.contains("nothing is to run again"),
-        "{}",
-        again.out
-    );
+    assert_wording("rerun_of_nothing", &again.out);
     assert_eq!(again.err, "");
 }
 
@@ -155,6 +163,7 @@ fn no_further_scenario_starts_after_the_first_that_did_not_pass() {
         .map(|name| scenario(name, "failed"))
         .concat();
     let workshop = Workshop::new(&[("features/a.feature", &format!("Feature: F\n{bad}"))]);
+    // CI parses the last line, so its format is stable.
     for (option, last) in [
         ("--fail-fast", "0 passed, 1 failed, 2 skipped\n"),
         ("--fail-fast=2", "0 passed, 2 failed, 1 skipped\n"),
@@ -181,8 +190,7 @@ fn repetitions_are_counted_and_none_hides_another() {
     );
     let ending = done.out.split("\n\n").last().unwrap().to_owned();
     insta::assert_snapshot!("repeated", ending);
-    let summary: serde_json::Value =
-        serde_json::from_str(&workshop.report("summary.json")).unwrap();
+    let summary: Value = serde_json::from_str(&workshop.report("summary.json")).unwrap();
     assert_eq!(summary["scenarios"][5]["repetition"], 3);
     assert_eq!(
         summary["scenarios"][0]["seed"],
@@ -217,15 +225,15 @@ fn colours_are_as_they_are_asked_for() {
 #[test]
 fn a_profile_says_what_nobody_else_does() {
     let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let done = workshop.run(&["--profile", "fast"]);
-    assert!(done.out.ends_with("2 passed, 0 failed\n"), "{}", done.out);
-    let done = workshop.run(&["--profile", "fast", "--repeat", "1"]);
-    assert!(done.out.ends_with("1 passed, 0 failed\n"), "{}", done.out);
+    workshop.run(&["--profile", "fast"]);
+    assert_eq!(counts(&workshop), json!({ "passed": 2 }));
+    workshop.run(&["--profile", "fast", "--repeat", "1"]);
+    assert_eq!(counts(&workshop), json!({ "passed": 1 }));
     let done = workshop.run(&["run", "--profile", "fast"]);
     assert_eq!(done.exit, Exit::Invalid, "options stand behind the command");
     let done = workshop.run(&["--profile", "fst"]);
     assert_eq!(done.exit, Exit::Invalid);
-    assert!(done.err.contains("there is no profile `fst`") && done.err.contains("`fast`"));
+    assert_mentions(&done.err, &["`fst`", "`fast`"]);
 }
 
 #[test]
@@ -233,11 +241,7 @@ fn an_empty_place_runs_nothing_and_says_so() {
     let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
     let done = workshop.run(&["DIR/features", "--tags", "@nobody"]);
     assert_eq!(done.exit, Exit::Invalid);
-    assert!(
-        done.err.contains("none of 4 scenarios has these tags"),
-        "{}",
-        done.err
-    );
+    assert_wording("no_scenario_with_tags", &done.err);
     assert_eq!(done.out, "");
 }
 
@@ -247,7 +251,7 @@ fn a_report_that_cannot_be_written_is_the_harnesss_failure() {
     let request = "junit=DIR/rehearsal.yaml/junit.xml";
     let done = workshop.run(&["DIR/features", "--tags", "@fast", "--report", request]);
     assert_eq!(done.exit, Exit::Broken);
-    assert!(done.err.contains("cannot write the report"), "{}", done.err);
+    assert_mentions(&done.err, &["DIR/rehearsal.yaml/junit.xml"]);
     assert!(done.out.contains("1 passed, 0 failed"));
 }
 
@@ -273,8 +277,22 @@ fn merged_shards_have_all_scenarios_and_the_worst_verdict() {
     assert_eq!(merge(&[&first, &second, &second]), Exit::Invalid);
     assert_eq!(merge(&[&first, &foreign]), Exit::Invalid);
     assert_eq!(merge(&[&second, &first]), Exit::Failed);
-    let summary: serde_json::Value =
-        serde_json::from_str(&workshop.report("summary.json")).unwrap();
-    let counts = serde_json::json!({ "error": 1, "failed": 1, "passed": 2 });
+    let summary: Value = serde_json::from_str(&workshop.report("summary.json")).unwrap();
+    let counts = json!({ "error": 1, "failed": 1, "passed": 2 });
     assert_eq!(summary["counts"], counts);
+}
+
+#[test]
+fn check_passes_only_accepted_failures() {
+    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
+    let run = |options: &[&str]| workshop.run(options).exit;
+    let file = "DIR/accepted.json";
+    assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
+    assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Failed);
+
+    assert_eq!(run(&["--accept", file]), Exit::Failed);
+    assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Passed);
+    // The file also lists a harness error, which cannot be accepted.
+    assert_eq!(run(&["--check", file]), Exit::Broken);
+    assert_eq!(run(&["--check", "DIR/missing.json"]), Exit::Invalid);
 }

@@ -14,6 +14,7 @@ use rehearsal_process::{ExitOutcome, RunGuard, Signal, procfs};
 use sqlx::{Connection, Executor, PgConnection, Row};
 
 use crate::driver_support::{LIMIT, ambient, begin, gone, within};
+use crate::wording::assert_wording;
 
 struct Fixture {
     run: RunGuard,
@@ -292,10 +293,11 @@ async fn a_port_in_use_is_named() {
         })
         .await
         .unwrap_err();
-    let expected = format!(
-        "the database cannot listen on 127.0.0.1:{port}: the port is in use; use port 0 to take a free one"
+    assert!(
+        matches!(error, DatabaseError::PortInUse { port: named } if named == port),
+        "{error}"
     );
-    assert_eq!(error.to_string(), expected);
+    assert_wording("database_port_in_use", &error.to_string());
     within(fixture.run.finish()).await;
 }
 
@@ -314,10 +316,8 @@ async fn kept_data_is_there_at_the_next_start_and_has_one_server_at_most() {
         .await
         .unwrap();
     let second = fixture.try_start(options()).await.unwrap_err();
-    assert!(
-        second.to_string().ends_with("another server runs on it"),
-        "{second}"
-    );
+    assert!(matches!(second, DatabaseError::Data { .. }), "{second}");
+    assert_wording("database_directory_locked", &second.to_string());
     assert_eq!(server.stop().await.unwrap(), ExitOutcome::Code(0));
     drop(server);
     let server = fixture.try_start(options()).await.unwrap();
@@ -345,12 +345,8 @@ async fn a_directory_with_other_things_is_not_taken() {
         })
         .await
         .unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .ends_with("it holds other things; name an empty or a new directory"),
-        "{error}"
-    );
+    assert!(matches!(error, DatabaseError::Data { .. }), "{error}");
+    assert_wording("database_directory_not_empty", &error.to_string());
     assert!(data.join("thesis").exists());
     within(fixture.run.finish()).await;
 }

@@ -143,6 +143,7 @@ async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
     };
     assert_eq!(swept.problems, [""; 0]);
     assert_eq!(swept.removed.len(), 1);
+    // Prose: `killed` describes each process in words.
     assert!(
         swept
             .killed
@@ -190,6 +191,7 @@ async fn a_daemon_without_its_session_and_its_environment_is_found_at_the_end_an
     assert_eq!(swept.killed, [""; 0], "it is another run's");
     assert!(procfs::stat(daemon).is_some_and(|stat| !stat.is_dead()));
     let swept = within(run.finish()).await;
+    // Prose: `killed` describes each process in words.
     let told = format!("escaped process ({daemon})");
     assert!(swept.killed.contains(&told), "{:?}", swept.killed);
     nothing_left(root.path(), &[daemon, child.pid()]).await;

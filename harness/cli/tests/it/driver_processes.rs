@@ -12,6 +12,7 @@ use rehearsal_process::{
 
 use crate::driver_support::{self, begin, gone, shell, start_telling, within};
 use crate::needs::Need;
+use crate::wording::assert_wording;
 
 struct Fixture {
     run: RunGuard,
@@ -155,10 +156,7 @@ async fn a_dead_process_takes_no_signal() {
             ..
         }
     ));
-    assert_eq!(
-        refused.to_string(),
-        "cannot send SIGKILL to `probe-1#1`: it exited with code 0"
-    );
+    assert_wording("signal_after_exit", &refused.to_string());
     within(fixture.run.finish()).await;
 }
 
@@ -260,11 +258,7 @@ async fn a_program_that_does_not_exist_is_named() {
         .await
         .unwrap_err();
     assert!(matches!(error, StartError::Launch { .. }));
-    let expected = format!(
-        "cannot start `probe-1#1`: there is no program `target/debug/no-such-worker` (looked for from {}); is it built?",
-        fixture.path().display()
-    );
-    assert_eq!(error.to_string(), expected);
+    assert_wording("missing_program", &error.to_string());
     within(fixture.run.finish()).await;
 }
 

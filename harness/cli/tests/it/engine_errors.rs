@@ -13,6 +13,8 @@ use std::thread;
 
 use tempfile::TempDir;
 
+use crate::wording::assert_wording;
+
 const INSTEAD: &str = "--driver processes";
 
 /// What an engine answers to a method and a path.
@@ -131,11 +133,12 @@ fn broken(output: &Output) -> String {
         .join(" ")
 }
 
-/// It says this, and what to do instead, once.
-fn says(said: &str, parts: &[&str]) {
-    for part in parts.iter().chain(&[INSTEAD]) {
+/// Asserts that the output has `data` and the alternative once each, and matches the snapshot `name`.
+fn says(name: &str, said: &str, data: &[&str]) {
+    for part in data.iter().chain(&[INSTEAD]) {
         assert_eq!(said.matches(part).count(), 1, "`{part}` in: {said}");
     }
+    assert_wording(&format!("engine_{name}"), said);
 }
 
 fn version(api: &str) -> (u16, String) {
@@ -151,19 +154,9 @@ fn message(status: u16, text: &str) -> (u16, String) {
 #[test]
 fn no_engine_at_all() {
     let desk = Desk::new();
-    says(
-        &desk.refused(),
-        &[
-            "no container engine answers",
-            "no such socket",
-            "start Docker",
-        ],
-    );
+    says("no_socket", &desk.refused(), &[]);
     drop(UnixListener::bind(desk.socket()).unwrap());
-    says(
-        &desk.refused(),
-        &["no container engine answers", "refused", "start Docker"],
-    );
+    says("connection_refused", &desk.refused(), &[]);
 }
 
 /// Nobody but root may use a socket without permissions, so root becomes somebody else.
@@ -183,8 +176,9 @@ fn an_engine_that_one_may_not_use() {
         command.uid(NOBODY).gid(NOBODY);
     }
     says(
+        "permission_denied",
         &broken(&command.output().unwrap()),
-        &["may not use", "group `docker`"],
+        &[],
     );
 }
 
@@ -192,7 +186,7 @@ fn an_engine_that_one_may_not_use() {
 fn something_else_answers() {
     let desk = Desk::new();
     desk.engine(|_, _| (200, "<html></html>".to_owned()));
-    says(&desk.refused(), &["what answers is no container engine"]);
+    says("other_server", &desk.refused(), &[]);
 }
 
 #[test]
@@ -203,25 +197,25 @@ fn an_engine_that_is_silent() {
             thread::park();
         }
     });
-    says(&desk.refused(), &["it was silent for 10s"]);
+    says("timeout", &desk.refused(), &["10s"]);
 }
 
 #[test]
 fn an_engine_that_is_too_old() {
     let desk = Desk::new();
     desk.engine(|_, _| version("1.40"));
-    says(
-        &desk.refused(),
-        &["speaks API 1.40", "1.41 is needed (Docker 20.10)"],
-    );
+    says("too_old", &desk.refused(), &[]);
 }
 
 #[test]
 fn an_engine_elsewhere() {
     let desk = Desk::new();
-    for host in ["tcp://10.0.0.1:2375", "ssh://somebody@example.com"] {
+    for (name, host) in [
+        ("remote_tcp", "tcp://10.0.0.1:2375"),
+        ("remote_ssh", "ssh://somebody@example.com"),
+    ] {
         let said = broken(&desk.run(host).output().unwrap());
-        says(&said, &[host, "on another machine", "unset DOCKER_HOST"]);
+        says(name, &said, &[host, "unset DOCKER_HOST"]);
     }
 }
 
@@ -240,13 +234,7 @@ fn an_image_that_is_missing_and_cannot_be_built() {
     fs::create_dir(&no_docker).unwrap();
     std::os::unix::fs::symlink("/bin/sh", no_docker.join("sh")).unwrap();
     let done = desk.run(&host).env("PATH", &no_docker).output().unwrap();
-    says(
-        &broken(&done),
-        &[
-            "cannot build the image `rehearsal/process:1`",
-            "there is no docker command on the PATH",
-        ],
-    );
+    says("no_docker_command", &broken(&done), &[]);
 }
 
 #[test]
@@ -268,11 +256,9 @@ fn an_image_with_a_name_that_is_none() {
         }
     });
     says(
+        "invalid_image",
         &desk.refused(),
-        &[
-            "there is no image `No Such/Image`",
-            "invalid reference format",
-        ],
+        &["invalid reference format"],
     );
 }
 
@@ -288,5 +274,5 @@ fn no_space_is_left() {
             version("1.41")
         }
     });
-    says(&desk.refused(), &["the container engine has no space left"]);
+    says("no_space", &desk.refused(), &[]);
 }

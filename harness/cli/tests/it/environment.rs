@@ -213,7 +213,7 @@ async fn what_fails_to_begin_leaves_nothing_on_an_external_database_server() {
     let environment = open(run, &place.join("idle.yaml"), place, None).await;
     let environment = environment.unwrap();
     let refused = start(run, &environment, place).await.err().unwrap();
-    assert!(refused.to_string().starts_with("`cache` at "), "{refused}");
+    assert!(refused.to_string().contains("`cache`"), "{refused}");
     assert_eq!(databases(&server).await, ["no-cache-template-books"]);
     assert_eq!(environment.close().await, [""; 0]);
     assert_eq!(databases(&server).await, [""; 0]);

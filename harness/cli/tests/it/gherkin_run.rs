@@ -13,6 +13,7 @@ use rehearsal_gherkin::{
 };
 
 use crate::gherkin_toy::ToyProject;
+use crate::wording::assert_wording;
 
 fn plan(project: &ToyProject, feature: &str) -> Plan<crate::gherkin_toy::Toy> {
     let directory = tempfile::tempdir().unwrap();
@@ -123,10 +124,7 @@ fn a_panic_of_a_task_is_not_lost() {
 fn a_step_that_lasts_too_long_is_ended_and_the_world_is_closed() {
     let (result, diary) = run("When nothing happens for 1 hour\n");
     assert_eq!(result.exit, Exit::Broken);
-    assert_eq!(
-        message(&result),
-        "step `When nothing happens for 1 hour` did not end within 300ms"
-    );
+    assert_wording("step_timeout", &message(&result));
     assert_eq!(diary[2], "close S error");
 }
 
@@ -136,7 +134,7 @@ fn a_blocked_thread_is_given_up_and_the_others_go_on() {
     let feature = "Feature: F\n  Scenario: blocked\n    When the thread is blocked for 1 hour\n  Scenario: other\n    When M1 is handled\n";
     let result = run_with(&project, feature, &Interrupt::new(), &mut |_: &RunEvent| {});
     assert_eq!(result.exit, Exit::Broken);
-    assert!(message(&result).contains("blocks its thread"));
+    assert_wording("blocked_thread", &message(&result));
     assert_eq!(result.scenarios[1].1.verdict, Exit::Passed);
     assert_eq!(project.diary.read().last().unwrap(), "finish");
 }

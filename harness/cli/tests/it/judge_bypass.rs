@@ -4,13 +4,15 @@
 use std::path::Path;
 use std::process::Command;
 
-use rehearsal_checker::judge::{Judgement, Verdict};
+use regex::Regex;
+use rehearsal_checker::judge::{FindingKind, Judgement, Verdict};
 use rehearsal_engine::rehearsal::EnvironmentError;
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{Connection as _, Executor as _};
 
 use crate::environment::{idle, idle_but, open, start};
 use crate::needs;
+use crate::wording::assert_wording;
 
 /// Rehearses nothing, while `meanwhile` is done with the place of the run's logs. None
 /// where there is no container engine and one is needed.
@@ -34,6 +36,19 @@ async fn rehearse(
     let judgement = rehearsal.judgement();
     environment.close().await;
     Some(judgement)
+}
+
+/// Asserts that the first error reports a connection that bypassed the proxy of `dependency`.
+#[track_caller]
+fn assert_bypassed(judgement: &Judgement, dependency: &str) {
+    assert_eq!(judgement.verdict, Verdict::Error, "{judgement:?}");
+    let error = &judgement.errors[0];
+    assert_eq!(error.kind, FindingKind::HarnessError, "{error}");
+    let ports = Regex::new(r"\d+(, \d+)*").unwrap();
+    let text = error
+        .text
+        .replace(&format!("`{dependency}`"), "`DEPENDENCY`");
+    assert_wording("bypassed_proxy", &ports.replace_all(&text, "PORT"));
 }
 
 /// The embedded queue server's address, as its log tells it.
@@ -68,14 +83,7 @@ async fn a_call_past_the_taps_is_an_error() {
         send(&queue_server(logs), "bypass-1-1-orders").await;
     });
     let judgement = judgement.await.unwrap();
-    assert_eq!(judgement.verdict, Verdict::Error, "{judgement:?}");
-    assert!(
-        judgement.errors[0]
-            .text
-            .starts_with("`queue` was reached past the taps, from port "),
-        "{:?}",
-        judgement.errors
-    );
+    assert_bypassed(&judgement, "queue");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,15 +138,8 @@ async fn a_call_past_the_taps_to_a_queue_in_a_container_is_an_error() {
     let Some(judgement) = judgement.await else {
         return;
     };
-    assert_eq!(judgement.verdict, Verdict::Error, "{judgement:?}");
     assert_eq!(judgement.errors.len(), 1, "{:?}", judgement.errors);
-    assert!(
-        judgement.errors[0]
-            .text
-            .starts_with("`queue` was reached past the taps, from port "),
-        "{:?}",
-        judgement.errors
-    );
+    assert_bypassed(&judgement, "queue");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,15 +160,8 @@ async fn a_connection_past_the_taps_to_a_database_in_a_container_is_an_error() {
     let Some(judgement) = judgement.await else {
         return;
     };
-    assert_eq!(judgement.verdict, Verdict::Error, "{judgement:?}");
     assert_eq!(judgement.errors.len(), 1, "{:?}", judgement.errors);
-    assert!(
-        judgement.errors[0]
-            .text
-            .starts_with("`database` was reached past the taps, from port "),
-        "{:?}",
-        judgement.errors
-    );
+    assert_bypassed(&judgement, "database");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -122,7 +122,9 @@ fn what_is_no_history_is_an_invalid_request() {
     let (output, _) = rehearse_judge("rehearsal.yaml");
     assert_eq!(output.status.code(), Some(2));
     let text = String::from_utf8(output.stderr).unwrap();
-    assert!(text.contains("is no entry of a history"), "{text}");
+    // The error names the line, so the file was found. Long paths are wrapped.
+    let text = text.replace([' ', '\n', '│'], "");
+    assert!(text.contains("rehearsal.yaml:1"), "{text}");
     let (output, _) = rehearse_judge("missing.jsonl");
     assert_eq!(output.status.code(), Some(2));
 }

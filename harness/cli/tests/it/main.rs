@@ -30,13 +30,16 @@ mod judge_histories;
 mod manifest_load;
 mod manifest_messages;
 mod manifest_properties;
+mod mentions;
 #[allow(dead_code, reason = "shared with the slow tier")]
 mod needs;
 mod no_leak;
 mod queue_server;
 mod show;
+mod structure;
 mod stub;
 mod tap_http;
 mod tap_postgres;
 mod tap_sqs;
 mod told_plainly;
+mod wording;

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use rehearsal_gherkin::Exit;
 
 use crate::gherkin_toy::command::{Done, Workshop};
+use crate::mentions::assert_mentions;
+use crate::wording::assert_wording;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -32,7 +34,8 @@ fn a_history_is_told_without_its_noise() {
 fn the_way_of_one_message_is_its_calls_too() {
     let told = show(&["--message", "M2"]).out;
     assert!(told.contains("insert into put_aside"), "{told}");
-    assert!(told.contains("with M2 in hand"), "{told}");
+    // Entry 71 is the death of the process that held M2.
+    assert!(told.contains(" 71 "), "{told}");
     assert!(told.contains("When M1 and M2 are submitted"), "{told}");
     assert!(!told.contains(" M1  "), "{told}");
 }
@@ -49,6 +52,7 @@ fn one_process_or_one_incarnation_of_it() {
 #[test]
 fn what_stands_around_an_entry_is_shown_whole() {
     let told = show(&["--around", "43"]).out;
+    // The reason is data from the fixture.
     assert!(
         told.contains(" 43 ") && told.contains("the gate was closed"),
         "{told}"
@@ -59,22 +63,18 @@ fn what_stands_around_an_entry_is_shown_whole() {
 
 #[test]
 fn what_the_history_does_not_know_is_a_mistake_with_the_nearest_name() {
-    for (arguments, hint) in [
-        (["--message", "M3"], "did you mean `M1`?"),
-        (["--process", "paker-1"], "did you mean `packer-1`?"),
-        (["--around", "4711"], "its entries are 1 to 100"),
+    for (arguments, data) in [
+        (["--message", "M3"], ["`M3`", "`M1`"]),
+        (["--process", "paker-1"], ["`paker-1`", "`packer-1`"]),
+        (["--around", "4711"], ["1", "100"]),
     ] {
         let done = show(&arguments);
         assert_eq!(done.exit, Exit::Invalid);
-        assert!(done.err.contains(hint), "{}", done.err);
+        assert_mentions(&done.err, &data);
     }
     let done = Workshop::new(&[]).rehearse(&["show", "DIR"]);
     assert_eq!(done.exit, Exit::Invalid);
-    assert!(
-        done.err.contains("name the folder of a run"),
-        "{}",
-        done.err
-    );
+    assert_mentions(&done.err, &["reports/latest", "summary.json"]);
 }
 
 /// A run's folder as it is written, with one scenario whose history is the fixture's.
@@ -115,7 +115,7 @@ fn a_run_or_a_scenario_is_named_by_its_folder_and_what_its_verdict_cites_is_mark
             .filter(|line| line.starts_with('▶'))
             .collect();
         assert_eq!(marked.len(), 1, "{}", done.out);
-        assert!(marked[0].contains("deleted its copy"), "{marked:?}");
+        assert!(marked[0].contains(" 63 "), "{marked:?}");
     }
 }
 
@@ -127,5 +127,5 @@ fn a_history_that_breaks_off_is_shown_as_far_as_it_goes() {
     fs::write(&path, &whole[..whole.len() / 2]).unwrap();
     let done = Workshop::new(&[]).rehearse(&["show", path.to_str().unwrap()]);
     assert_eq!(done.exit, Exit::Passed);
-    assert!(done.out.contains("it breaks off here"), "{}", done.out);
+    assert_wording("show_truncated_history", done.out.lines().last().unwrap());
 }

@@ -10,7 +10,11 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use rehearsal_manifest::protocol::http::{ReplyBody, Route, RouteReply};
 use rehearsal_manifest::{PathStep, Pipeline, Place, Reading, Template};
-use rehearsal_proxy::dependency::stub::{Contents, Performed, PlayedRoute, Stub, StubContent};
+use rehearsal_proxy::dependency::stub::{
+    Contents, Performed, PlayedRoute, Stub, StubContent, UnplayableRoute,
+};
+
+use crate::mentions::assert_mentions;
 
 struct Library;
 
@@ -204,10 +208,8 @@ async fn a_key_of_another_request_is_refused_and_keeps_its_meaning() {
     assert_eq!(pay(&stub, "j-1", "k-1", "ten").await.0, 201);
     for (job, body) in [("j-1", "eleven"), ("j-2", "ten")] {
         let answer = pay(&stub, job, "k-1", body).await;
-        assert_eq!(
-            answer,
-            (422, "`k-1` was the key of another request\n".to_owned())
-        );
+        assert_eq!(answer.0, 422);
+        assert_mentions(&answer.1, &["k-1"]);
     }
     assert_eq!(pay(&stub, "j-1", "k-1", "ten").await.0, 201);
     assert_eq!((stub.writes(), stub.writes_for("j-2")), (1, 0));
@@ -238,15 +240,11 @@ fn a_route_whose_key_header_cannot_be_is_not_played() {
         ..route("POST", "/payments", 201, ReplyBody::Empty)
     };
     let error = PlayedRoute::new(keyed.clone(), &|_| Some("a key".to_owned())).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "`POST /payments` cannot honour keys in a header `a key`: that is no header's name"
-    );
+    assert!(matches!(error, UnplayableRoute::KeyHeader { .. }));
+    assert_mentions(&error.to_string(), &["POST /payments", "`a key`"]);
     let error = PlayedRoute::new(keyed, &|_| None).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "`POST /payments`: `${setting.header}` has no value here"
-    );
+    assert!(matches!(error, UnplayableRoute::Placeholder { .. }));
+    assert_mentions(&error.to_string(), &["POST /payments", "${setting.header}"]);
 }
 
 #[tokio::test]
@@ -260,14 +258,11 @@ async fn what_fits_no_route_is_told_and_answered_404_with_the_routes() {
         .unwrap();
     assert_eq!(reply.status(), 404);
     let text = reply.text().await.unwrap();
-    assert!(
-        text.contains("no route for PUT /mails; its routes: GET /files/{message},"),
-        "{text}"
-    );
+    assert_mentions(&text, &["PUT /mails", "GET /files/{message}"]);
 
     let reply = reqwest::get(url("/files/M9")).await.unwrap();
     assert_eq!(reply.status(), 404);
-    assert_eq!(reply.text().await.unwrap(), "no message is known by `M9`\n");
+    assert_mentions(&reply.text().await.unwrap(), &["`M9`"]);
 
     let statuses: Vec<u16> = log.lock().unwrap().iter().map(|told| told.status).collect();
     assert_eq!(statuses, [404, 404]);

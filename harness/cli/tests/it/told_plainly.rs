@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use regex::Regex;
+use rehearsal_core::excerpt::LEGEND;
 use tempfile::TempDir;
+
+use crate::mentions::assert_mentions;
 
 const FEATURE: &str = "\
 Feature: F
@@ -93,7 +96,7 @@ fn a_dependency_that_does_not_answer_is_told_with_its_address_the_cause_and_a_wa
         let told = String::from_utf8_lossy(&done.stdout).into_owned()
             + &String::from_utf8_lossy(&done.stderr);
         assert_eq!(done.status.code(), Some(3), "{told}");
-        assert!(told.contains(&format!("`far` at {address}")), "{told}");
+        assert_mentions(&told, &["`far`", &address]);
         assert!(told.contains("Connection refused"), "{told}");
         assert!(told.contains("manifest"), "{told}");
         assert!(!told.contains("s3cret"), "{told}");
@@ -117,21 +120,16 @@ fn a_consumer_that_goes_round_its_queue_is_told_which_address_it_never_used() {
     let done = rehearse(root.path());
     let told = String::from_utf8_lossy(&done.stdout).into_owned();
     assert_eq!(done.status.code(), Some(3), "{told}");
+    assert_mentions(&told, &["`worker-1#1`", "1s", "`queue`", "ORDERS"]);
     assert!(
-        told.contains("`worker-1#1` was not ready within 1s"),
+        told.contains(LEGEND) && told.contains("/history.jsonl"),
         "{told}"
     );
-    assert!(
-        told.contains("never connected to `queue` (ORDERS)"),
-        "{told}"
-    );
-    assert_eq!(
-        told.matches("(the same as in a.feature:").count(),
-        1,
-        "{told}"
-    );
-    assert!(told.contains("what led there"), "{told}");
-    assert!(told.contains("history: "), "{told}");
+    // The second scenario refers to the first instead of repeating its error.
+    let referring = told
+        .lines()
+        .filter(|line| line.contains("`worker-1#1`") && line.contains("a.feature:"));
+    assert_eq!(referring.count(), 1, "{told}");
 }
 
 #[test]
@@ -149,7 +147,8 @@ fn what_takes_a_connection_and_says_nothing_is_told_within_a_limit() {
             let done = rehearse(root.path());
             let told = String::from_utf8_lossy(&done.stdout).into_owned();
             assert_eq!(done.status.code(), Some(3), "{told}");
-            assert!(told.contains(&format!("`far` at {address}")), "{told}");
+            assert_mentions(&told, &["`far`", &address]);
+            // Prose: errors outside a scenario have no IDs.
             assert!(told.contains("it takes the connection"), "{told}");
             assert!(!told.contains("s3cret"), "{told}");
         })
@@ -175,10 +174,7 @@ fn with_worker(worker: &str) -> TempDir {
 #[test]
 fn a_program_that_cannot_be_started_is_told_with_its_cause() {
     use std::os::unix::fs::PermissionsExt as _;
-    for (mode, cause) in [
-        (0o755, "names `/usr/bin/no-such-interpreter`"),
-        (0o644, "`chmod +x` lets it"),
-    ] {
+    for (mode, cause) in [(0o755, "/usr/bin/no-such-interpreter"), (0o644, "chmod +x")] {
         let root = with_worker("command: [./run.sh]");
         let script = root.path().join("run.sh");
         fs::write(&script, "#!/usr/bin/no-such-interpreter -u\n").unwrap();
@@ -186,8 +182,7 @@ fn a_program_that_cannot_be_started_is_told_with_its_cause() {
         let done = rehearse(root.path());
         let told = String::from_utf8_lossy(&done.stdout).into_owned();
         assert_eq!(done.status.code(), Some(3), "{told}");
-        assert!(told.contains("cannot start `worker-1#1`"), "{told}");
-        assert!(told.contains(cause), "{told}");
+        assert_mentions(&told, &["`worker-1#1`", cause]);
     }
 }
 
@@ -199,9 +194,7 @@ fn a_process_that_answers_wrongly_is_told_by_its_answer() {
     let done = rehearse(root.path());
     let told = String::from_utf8_lossy(&done.stdout).into_owned();
     assert_eq!(done.status.code(), Some(3), "{told}");
-    assert!(
-        told.contains("/alife to answer 2xx, saw status 404"),
-        "{told}"
-    );
-    assert!(!told.contains("never connected"), "{told}");
+    assert_mentions(&told, &["/alife", "2xx", "404"]);
+    // The process answered, so its unused queue address is not suggested as the cause.
+    assert!(!told.contains("ORDERS"), "{told}");
 }

@@ -6,6 +6,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
 use super::client::{call, exchange, read_answer, request, server};
+use crate::wording::assert_wording;
 
 #[tokio::test]
 async fn queue_urls_start_with_the_address_by_which_the_client_came() {
@@ -120,7 +121,8 @@ async fn a_browser_is_told_what_this_is() {
     let server = server().await;
     let (status, _, body) = exchange(server.address(), b"GET / HTTP/1.1\r\nHost: h\r\n\r\n").await;
     assert_eq!(status, 200);
-    assert!(body.contains("not a production queue"), "{body}");
+    let page = body.replace(env!("CARGO_PKG_VERSION"), "VERSION");
+    assert_wording("queue_server_home_page", &page);
     server.stop().await;
 }
 

@@ -6,6 +6,7 @@ use rehearsal_proxy::tap::{After, Before, Discard, Reply, Told};
 
 use crate::tap_http::witness::HeardOfHttp;
 use crate::tap_http::{GET, REPLY, Stand};
+use crate::wording::assert_wording;
 
 fn teapot() -> Reply {
     Reply::new(HttpReply {
@@ -275,7 +276,7 @@ async fn a_dependency_that_closes_in_place_of_a_reply_ends_the_call_as_broken() 
     let Reply::Broken { reason } = &**reply else {
         panic!("not broken")
     };
-    assert!(reason.contains("before a whole reply"), "{reason}");
+    assert_wording("http_incomplete_reply", reason);
 }
 
 #[tokio::test]
@@ -305,7 +306,7 @@ async fn an_unreachable_dependency_resets_the_client_and_forwards_nothing() {
     let Reply::Broken { reason } = &*witness.replies()[0] else {
         panic!("not broken")
     };
-    assert!(reason.contains("cannot connect to 127.0.0.1:"), "{reason}");
+    assert_wording("http_connection_refused", reason);
 }
 
 #[tokio::test]
@@ -355,10 +356,7 @@ async fn a_dependency_that_closes_an_idle_connection_closes_the_clients() {
     client.closed().await;
     drop(client);
     stand.witness.told("disconnected").await;
-    assert_eq!(
-        stand.witness.reasons(),
-        ["the dependency closed the connection"]
-    );
+    assert_wording("http_closed_by_server", &stand.witness.reasons().join("\n"));
 }
 
 #[tokio::test]

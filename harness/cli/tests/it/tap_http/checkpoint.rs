@@ -8,6 +8,7 @@ use rehearsal_proxy::checkpoint::Checkpoint;
 use rehearsal_proxy::tap::{Before, Director, Discard, Gate, Recorder};
 
 use crate::tap_http::witness::{HeardOfHttp, Peer, author, soon};
+use crate::wording::assert_wording;
 
 struct Stand {
     witness: Arc<Recorder>,
@@ -136,16 +137,16 @@ async fn nothing_is_announced_through_a_closed_gate() {
 
 #[tokio::test]
 async fn what_is_no_announcement_is_refused_and_its_reason_recorded() {
-    for (request, status, said) in [
-        (post("/guess/parsing", ""), 403, "wrong token"),
-        (post("/", ""), 403, "wrong token"),
-        (post("TOKEN/", ""), 404, "name the stage"),
-        (post("TOKENx/parsing", ""), 403, "wrong token"),
-        (post("TOKEN/parsing", "{"), 400, "not JSON"),
+    for (request, status, snapshot) in [
+        (post("/guess/parsing", ""), 403, "checkpoint_wrong_token"),
+        (post("/", ""), 403, "checkpoint_no_token"),
+        (post("TOKEN/", ""), 404, "checkpoint_no_stage"),
+        (post("TOKENx/parsing", ""), 403, "checkpoint_longer_token"),
+        (post("TOKEN/parsing", "{"), 400, "checkpoint_invalid_json"),
         (
             "GET TOKEN/parsing HTTP/1.1\r\nhost: h\r\n\r\n".to_owned(),
             405,
-            "use POST",
+            "checkpoint_wrong_method",
         ),
     ] {
         let stand = Stand::new().await;
@@ -163,7 +164,7 @@ async fn what_is_no_announcement_is_refused_and_its_reason_recorded() {
             ["connected", "misannounced", "disconnected"]
         );
         let reasons = stand.witness.reasons();
-        assert!(reasons[0].contains(said), "{reasons:?}");
+        assert_wording(snapshot, &reasons[0]);
         assert_eq!(stand.witness.misannouncements(), reasons);
         assert!(
             !reasons[0].contains(path.trim_start_matches('/')),

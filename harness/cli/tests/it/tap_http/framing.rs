@@ -2,6 +2,7 @@
 
 use crate::tap_http::witness::{HeardOfHttp, Peer};
 use crate::tap_http::{GET, REPLY, Stand};
+use crate::wording::assert_wording;
 
 #[tokio::test]
 async fn pipelined_requests_are_calls_in_their_order() {
@@ -227,11 +228,11 @@ async fn what_could_be_read_in_two_ways_is_refused() {
 
 #[tokio::test]
 async fn a_reply_that_is_none_becomes_a_502_that_says_so() {
-    for (reply, said) in [
-        ("SSH-2.0-OpenSSH\r\n\r\n", "not HTTP/1.1"),
+    for (reply, snapshot) in [
+        ("SSH-2.0-OpenSSH\r\n\r\n", "http_reply_is_not_http"),
         (
             "HTTP/1.1 101 Switching Protocols\r\nupgrade: x\r\n\r\n",
-            "upgrade",
+            "http_reply_is_an_upgrade",
         ),
     ] {
         let stand = Stand::new().await;
@@ -243,7 +244,7 @@ async fn a_reply_that_is_none_becomes_a_502_that_says_so() {
         let (head, body) = client.message().await;
         let body = String::from_utf8(body).unwrap();
         assert!(head.starts_with("HTTP/1.1 502 "), "{head}");
-        assert!(body.contains(said), "{body}");
+        assert_wording(snapshot, &body);
         stand.witness.told("broken").await;
     }
 }

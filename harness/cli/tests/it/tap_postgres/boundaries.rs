@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::raw::{self, Raw};
 use super::recorder::PgRecorder;
 use super::stage::{Stage, tap};
+use crate::wording::assert_wording;
 
 #[tokio::test]
 async fn the_director_hears_each_boundary_before_bytes_pass() {
@@ -73,7 +74,7 @@ async fn nothing_of_a_killed_client_passes_the_closed_gate() {
     assert!(silent.is_pending());
     drop(raw);
     stage.tap.drain().await;
-    assert_eq!(stage.recorder.disconnected().await, "the gate was closed");
+    assert_wording("postgres_gate_closed", &stage.recorder.disconnected().await);
     assert_eq!(stage.recorder.requests().len(), 1);
     assert!(stage.rows().await.is_empty());
 }

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use super::raw::{self, Raw};
 use super::recorder::PgRecorder;
 use super::stage::{Stage, tap};
+use crate::wording::assert_wording;
 
 #[tokio::test]
 async fn the_lock_of_a_client_that_left_is_free_once_its_end_is_told() {
@@ -78,9 +79,9 @@ async fn a_goodbye_ends_both_sides() {
         return;
     };
     stage.tapped().await.close().await.unwrap();
-    assert_eq!(
-        stage.recorder.disconnected().await,
-        "the client said goodbye"
+    assert_wording(
+        "postgres_client_terminated",
+        &stage.recorder.disconnected().await,
     );
 }
 
@@ -111,6 +112,7 @@ async fn a_server_that_ends_a_connection_is_passed_on_with_its_last_words() {
     assert_eq!(raw::sqlstate(&raw.next().await.unwrap()), "57P01");
     assert_eq!(raw.next().await, None);
     drop(raw);
+    // Prose: the reason has no ID, and its end depends on how the server closes the socket.
     assert!(
         stage
             .recorder
@@ -155,10 +157,8 @@ async fn a_dependency_that_is_not_there_loses_the_client_its_connection() {
     let mut raw = Raw::open(tap.address()).await;
     raw.send(&raw::startup(&["user", "raw"])).await;
     assert_eq!(raw.next().await, None);
-    assert!(
-        recorder
-            .disconnected()
-            .await
-            .contains("could not be reached")
+    assert_wording(
+        "postgres_connection_refused",
+        &recorder.disconnected().await,
     );
 }

@@ -13,6 +13,7 @@ use super::raw::{self, Raw};
 use super::recorder::PgRecorder;
 use super::server::USER;
 use super::stage::{Stage, options, tap};
+use crate::wording::assert_wording;
 
 #[tokio::test]
 async fn every_way_to_prove_a_password_passes() {
@@ -56,9 +57,9 @@ async fn a_cancellation_reaches_the_statement_it_is_meant_for() {
     let mut foreign = Raw::open(stage.tap.address()).await;
     foreign.send(&cancel(&[0; 8])).await;
     assert_eq!(foreign.next().await, None);
-    assert_eq!(
-        stage.recorder.disconnected().await,
-        "a cancellation for no connection of this tap"
+    assert_wording(
+        "postgres_unknown_cancel_key",
+        &stage.recorder.disconnected().await,
     );
     let mut canceller = Raw::open(stage.tap.address()).await;
     canceller.send(&cancel(&raw.key)).await;
@@ -131,12 +132,7 @@ async fn a_server_that_speaks_another_protocol_ends_the_connection() {
     server.write_all(b"SSH-2.0-OpenSSH_9.2\r\n").await.unwrap();
     assert_eq!(raw.next().await, None);
     drop(server);
-    assert!(
-        recorder
-            .disconnected()
-            .await
-            .contains("does not speak PostgreSQL")
-    );
+    assert_wording("postgres_other_protocol", &recorder.disconnected().await);
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::tap_http::witness::{Dependency, Peer, context, soon};
 use crate::tap_sqs::{Stand, requests};
+use crate::wording::assert_wording;
 
 #[tokio::test]
 async fn queue_urls_are_the_taps_for_clients_and_the_dependencys_for_itself() {
@@ -268,30 +269,32 @@ async fn what_is_not_the_json_protocol_gets_an_honest_answer() {
          content-length: {}\r\n\r\n{form}",
         form.len()
     );
-    for (request, said) in [
-        (query.into_bytes(), "JSON protocol"),
+    for (request, snapshot) in [
+        (query.into_bytes(), "sqs_query_protocol_post"),
         (
             b"GET /?Version=1&Action=ListQueues HTTP/1.1\r\nhost: h\r\n\r\n".to_vec(),
-            "JSON protocol",
+            "sqs_query_protocol_get",
         ),
-        (post("SendMessage", "{").into_bytes(), "is not JSON"),
+        (post("SendMessage", "{").into_bytes(), "sqs_invalid_json"),
         (
             b"POST / HTTP/1.1\r\nhost: h\r\nx-amz-target: DynamoDB.Get\r\n\r\n".to_vec(),
-            "not an SQS action",
+            "sqs_other_service",
         ),
     ] {
         let stand = Stand::new().await;
         let mut client = Peer::connect(stand.tap.address()).await;
         client.send(request).await;
         let reply = String::from_utf8(client.rest().await.unwrap()).unwrap();
-        assert!(
-            reply.starts_with("HTTP/1.1 400 ") && reply.contains(said),
-            "{reply}"
-        );
+        assert!(reply.starts_with("HTTP/1.1 400 "), "{reply}");
         drop(client);
         stand.witness.told("disconnected").await;
         assert_eq!(stand.witness.words(), ["connected", "disconnected"]);
-        assert!(stand.witness.reasons()[0].contains("not passed on"));
+        let (_, body) = reply.split_once("\r\n\r\n").unwrap();
+        let reasons = stand.witness.reasons();
+        assert_wording(
+            snapshot,
+            &format!("reply: {}\nreason: {}", body.trim_end(), reasons[0]),
+        );
     }
 }
 

@@ -1,0 +1,115 @@
+//! Reads the JSON reports of a run, so that tests can assert on IDs and data instead of wording.
+
+use std::fs;
+use std::path::Path;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::mentions::mentions;
+
+/// Reads a file of the latest run under `project/reports` that has a file of this name.
+pub(crate) fn latest_report(project: &Path, name: &str) -> String {
+    let runs = fs::read_dir(project.join("reports")).unwrap();
+    let files = runs.map(|run| run.unwrap().path().join(name));
+    // Runs are named by their start time, and the link `latest` sorts after them.
+    let latest = files.filter(|file| file.exists()).max();
+    fs::read_to_string(latest.unwrap_or_else(|| panic!("no run has `{name}`"))).unwrap()
+}
+
+/// Like [`latest_report`], for a JSON file.
+pub(crate) fn latest_json(project: &Path, name: &str) -> Value {
+    serde_json::from_str(&latest_report(project, name)).unwrap()
+}
+
+/// The number of scenarios per verdict in the latest run.
+pub(crate) fn counts(project: &Path) -> Value {
+    latest_json(project, "summary.json")["counts"].take()
+}
+
+/// The result of each crash point in the latest exploration.
+pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
+    let text = latest_report(project, "points.jsonl");
+    let lines = text.lines();
+    lines
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
+}
+
+/// The counterexamples of the latest exploration that failed again when they were rerun.
+pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
+    let all = latest_json(project, "counterexamples.json");
+    let all = all.as_object().unwrap().values();
+    all.filter(|one| one["proof"] == "confirmed")
+        .cloned()
+        .collect()
+}
+
+/// Whether the output of an exploration reports that all crash points are covered.
+pub(crate) fn has_full_coverage(output: &str) -> bool {
+    output.replace(' ', "").contains("100%")
+}
+
+/// Conditions that a single item of a scenario's `evidence` or `warnings` must all meet.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Pattern {
+    /// The ID of the violated rule.
+    rule: Option<String>,
+    /// The ID of the reason for `error` or `unproven`.
+    finding: Option<String>,
+    /// Whether the item is a timeout.
+    late: Option<bool>,
+    /// The position of the step, from 0.
+    step: Option<usize>,
+    /// The number of history entries that the item cites.
+    entries: Option<usize>,
+    /// The name of a total whose value is not the expected one.
+    differs: Option<String>,
+    /// Data in the item's message, such as message names, manifest keys or SQL.
+    mentions: Vec<String>,
+    /// Wording in the item's message. Use it only if no ID or data identifies the outcome.
+    prose: String,
+}
+
+impl Pattern {
+    fn matches(&self, item: &Value) -> bool {
+        let list = |name: &str| item[name].as_array().cloned().unwrap_or_default();
+        let differs = |name: &String| {
+            let rows = list("rows");
+            rows.iter()
+                .any(|row| row["name"] == *name && row["expected"] != row["seen"])
+        };
+        let message = item["message"].as_str().unwrap();
+        let is_late = item["late"] == true;
+        self.rule.as_ref().is_none_or(|id| item["rule"] == *id)
+            && self
+                .finding
+                .as_ref()
+                .is_none_or(|id| item["finding"] == *id)
+            && self.late.is_none_or(|late| late == is_late)
+            && self.step.is_none_or(|step| item["step"] == step)
+            && self
+                .entries
+                .is_none_or(|count| list("entries").len() == count)
+            && self.differs.as_ref().is_none_or(differs)
+            && self.mentions.iter().all(|name| mentions(message, name))
+            && message.contains(&self.prose)
+    }
+}
+
+/// Whether an item of the scenario's `evidence` or `warnings` matches a [`Pattern`], given as JSON.
+pub(crate) fn has_evidence(scenario: &Value, pattern: &Value) -> bool {
+    let pattern = Pattern::deserialize(pattern).unwrap();
+    let lists = [&scenario["evidence"], &scenario["warnings"]];
+    let mut items = lists.into_iter().filter_map(Value::as_array).flatten();
+    items.any(|item| pattern.matches(item))
+}
+
+#[track_caller]
+pub(crate) fn assert_evidence(scenario: &Value, pattern: &Value) {
+    assert!(
+        has_evidence(scenario, pattern),
+        "no {pattern} in\n{scenario}"
+    );
+}
