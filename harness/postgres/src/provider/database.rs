@@ -26,8 +26,8 @@ use super::error::why_of_database;
 use super::queries::as_json;
 use super::template_database::{TemplateDatabase, own_session, quoted};
 use super::visitors::Visitor;
-use crate::proxy::{PreparedTransactions, Shared, open_before};
 use crate::proxy::table::Watch;
+use crate::proxy::{PreparedTransactions, Shared, open_before};
 
 /// How long an engine may take to hand on what a server wrote.
 const LAG: Duration = Duration::from_secs(10);

@@ -57,6 +57,7 @@ pub(super) fn pairs(items: impl Iterator<Item = Bytes>) -> Vec<(Bytes, Bytes)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proxy::value::RespValue;
 
     fn command(line: &str) -> Command {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
