@@ -132,6 +132,8 @@ pub struct Deliveries {
     records: Vec<DeliveryRecord>,
     /// Positions in `records`, by the queue's message ID.
     records_by_copy: FxHashMap<Text, Vec<usize>>,
+    /// Positions in `records`, by the process that received the message.
+    records_by_process: FxHashMap<Incarnation, Vec<usize>>,
     receipts: FxHashMap<Text, ReceiptLog>,
     /// The unsettled deliveries, by receipt.
     open: BTreeMap<Text, Delivery>,
@@ -241,6 +243,10 @@ impl Deliveries {
         });
         let of_copy = self.records_by_copy.entry(message_id.clone()).or_default();
         of_copy.push(position);
+        if let Some(process) = author.incarnation() {
+            let of_process = self.records_by_process.entry(process.clone()).or_default();
+            of_process.push(position);
+        }
         let log = self.receipts.entry(receipt.clone()).or_default();
         log.records.push(position);
     }
@@ -259,7 +265,10 @@ impl Deliveries {
             EndCause::Redelivered => {}
         }
         let ends = &mut self.receipts.entry(receipt.clone()).or_default().ends;
-        ends.reserve_exact(1);
+        // Most receipts end once.
+        if ends.is_empty() {
+            ends.reserve_exact(1);
+        }
         ends.push(End { at, cause });
     }
 
@@ -275,8 +284,8 @@ impl Deliveries {
 
     /// Adds an unsettled delivery and settles the previous one of the same queue message.
     fn open(&mut self, receipt: &Text, delivery: Delivery) {
-        if let Some(earlier) = self.latest_to_process(&delivery.message_id) {
-            self.settle(&earlier.receipt.clone());
+        if let Some(earlier) = self.unsettled(&delivery.message_id) {
+            self.settle(&Text::from(earlier.receipt.as_str()));
         }
         self.settle(receipt);
         self.of_owner
@@ -295,7 +304,7 @@ impl Deliveries {
 
     /// The delivery of this queue message that is in flight, if any.
     pub fn in_flight(&self, message_id: &str) -> Option<&Delivery> {
-        let delivery = self.get(&self.latest_to_process(message_id)?.receipt)?;
+        let delivery = self.unsettled(message_id)?;
         let is_over = self.exits.contains_key(&delivery.owner)
             || self
                 .expired
@@ -436,7 +445,15 @@ impl Deliveries {
 
     /// The last delivery of a queue message before the entry `seq`.
     pub(crate) fn latest_before(&self, message_id: &str, seq: u64) -> Option<&DeliveryRecord> {
-        self.of_copy(message_id).rfind(|it| it.at < seq)
+        let positions = self.records_by_copy.get(message_id)?;
+        let before = positions.partition_point(|position| self.records[*position].at < seq);
+        Some(&self.records[positions[before.checked_sub(1)?]])
+    }
+
+    /// The unsettled delivery of a queue message. A queue may reuse a receipt for another message.
+    fn unsettled(&self, message_id: &str) -> Option<&Delivery> {
+        self.get(&self.latest_to_process(message_id)?.receipt)
+            .filter(|it| it.message_id == message_id)
     }
 
     fn latest_to_process(&self, message_id: &str) -> Option<&DeliveryRecord> {
@@ -480,14 +497,15 @@ impl Deliveries {
         owner: &Incarnation,
         seq: u64,
     ) -> impl Iterator<Item = &DeliveryRecord> {
-        let before = self.records.iter().take_while(move |it| it.at < seq);
+        let positions = self.records_by_process.get(owner).into_iter().flatten();
+        let received = positions.map(|position| &self.records[*position]);
+        let before = received.take_while(move |it| it.at < seq);
         before.filter(move |record| {
             let is_own_delete = |end: &End| {
                 (record.at..seq).contains(&end.at)
                     && matches!(&end.cause, EndCause::Deleted { by, .. } if *by == record.receiver)
             };
-            record.receiver.incarnation() == Some(owner)
-                && !self.ends(&record.receipt).any(is_own_delete)
+            !self.ends(&record.receipt).any(is_own_delete)
         })
     }
 
