@@ -8,9 +8,9 @@
 //! Calls about a message stay while it is in hand, and for good if it is delivered again.
 //! A connection goes once it has ended, unless it was the first of its author to its dependency.
 
+use rehearsal_core::boundary::CHECKPOINT;
 use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
 use rehearsal_core::shape::Shape;
-use rehearsal_proxy::checkpoint;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::contest::{Contest, Contests};
@@ -192,7 +192,7 @@ impl Thinning {
             at: entry.seq,
             answered: None,
             passed: None,
-            is_announcement: dependency.as_str() == checkpoint::DEPENDENCY,
+            is_announcement: dependency.as_str() == CHECKPOINT,
             wrote: false,
             messages: of_process.unwrap_or_default(),
             attribution: *attribution,
@@ -397,8 +397,8 @@ mod tests {
     fn an_announcement_is_over_once_its_stage_is_passed() {
         let by = Author::Process(packer(1));
         let asks = |to| about(&called(called(Story::new())), &by, to);
-        assert_eq!(kept(&asks(checkpoint::DEPENDENCY)), [1, 2, 3]);
-        assert_eq!(kept(&passes(asks(checkpoint::DEPENDENCY))), [1, 2, 4]);
+        assert_eq!(kept(&asks(CHECKPOINT)), [1, 2, 3]);
+        assert_eq!(kept(&passes(asks(CHECKPOINT))), [1, 2, 4]);
         assert_eq!(kept(&passes(asks("database"))), [1, 2, 3, 4]);
     }
 

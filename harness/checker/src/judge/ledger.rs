@@ -6,9 +6,9 @@ mod subscribers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
+use rehearsal_core::boundary::CHECKPOINT;
 use rehearsal_core::ids::{CallId, DependencyName, MessageName, StageName};
 use rehearsal_manifest::{Manifest, Recognise};
-use rehearsal_proxy::checkpoint;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use self::subscribers::Subscribers;
@@ -488,7 +488,7 @@ impl Wire {
     fn of(manifest: &Manifest, dependency: &DependencyName) -> Self {
         let has_queues = match manifest.dependencies.get(dependency) {
             Some(known) => !known.config.queues().is_empty(),
-            None => dependency.as_str() != checkpoint::DEPENDENCY,
+            None => dependency.as_str() != CHECKPOINT,
         };
         match manifest.messages.recognise.get(dependency) {
             _ if !has_queues => Self::NoQueues,

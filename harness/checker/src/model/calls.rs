@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use rehearsal_core::boundary::CHECKPOINT;
 use rehearsal_core::boundary::Side;
 use rehearsal_core::ids::{Author, CallId, ConnectionId};
-use rehearsal_proxy::checkpoint;
 
 use crate::history::{Event, Handling, Transaction};
 
@@ -26,7 +26,7 @@ impl OpenCalls {
                 author,
                 dependency,
                 ..
-            } if dependency.as_str() != checkpoint::DEPENDENCY => {
+            } if dependency.as_str() != CHECKPOINT => {
                 self.calls.insert(*call, (*connection, author.clone()));
             }
             Event::Replied {

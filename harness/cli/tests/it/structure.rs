@@ -171,3 +171,29 @@ fn engine_names_protocol_crates_only_in_its_registry() {
         );
     }
 }
+
+#[test]
+fn checker_and_protocols_depend_only_on_lower_layers() {
+    let protocol_layer = ["core", "manifest", "process", "proxy", "sqs-server"];
+    let mut allowed = vec![("checker", &protocol_layer[..2])];
+    allowed.extend(["postgres", "redis", "amqp", "sqs"].map(|name| (name, &protocol_layer[..])));
+    let dependency = Regex::new(r"(?m)^rehearsal-([a-z-]+)").unwrap();
+    let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    for (name, allowed) in allowed {
+        let manifest = fs::read_to_string(harness.join(name).join("Cargo.toml")).unwrap();
+        for found in dependency.captures_iter(&manifest) {
+            let used = &found[1];
+            assert!(allowed.contains(&used), "`{name}` depends on `{used}`");
+        }
+    }
+}
+
+#[test]
+fn architecture_page_names_existing_files() {
+    let page = include_str!("../../../../docs/architecture.md");
+    let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let path = Regex::new(r"`([a-z-]+/(?:src|tests)/[\w/.]+)`").unwrap();
+    for found in path.captures_iter(page) {
+        assert!(harness.join(&found[1]).exists(), "{} is gone", &found[1]);
+    }
+}

@@ -6,8 +6,8 @@
 
 use rehearsal_core::boundary::Side;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
+use rehearsal_manifest::protocol::http;
 use rehearsal_manifest::{Binding, Manifest, Pattern, RowChange, Witness};
-use rehearsal_proxy::http;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::Event;
