@@ -75,7 +75,7 @@ keys! {
     BackgroundKeys: "background", "A timer of the system";
 
     /// Who has it.
-    PROCESS("process") { shape: Text, default: Required, example: "publisher" }
+    PROCESS("process") { shape: Text, default: Described("required without `settle`"), example: "publisher" }
     /// See `call`: the call that shows a tick.
     DEPENDENCY(CallKeys::DEPENDENCY) {
         shape: Text,
