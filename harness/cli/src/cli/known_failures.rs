@@ -1,6 +1,6 @@
 //! Compares the scenarios of a run with its accepted results.
 
-use rehearsal_gherkin::{Exit, RunResult};
+use rehearsal_gherkin::{Exit, RunResult, ScenarioInfo};
 use serde::{Deserialize, Serialize};
 
 use super::options::{Gate, report_regressions};
@@ -43,7 +43,7 @@ pub(super) fn apply(
     let mut found = Accepted::default();
     let mut regressions = Vec::new();
     for (info, outcome) in &result.scenarios {
-        let name = format!("{}: {}", info.path, info.name);
+        let name = key(info);
         let entry = Entry::new(RunSubject::Scenario, outcome.verdict);
         if let Some(accepted) = &gate.accepted {
             let single = Accepted::from_iter([(name.clone(), entry.clone())]);
@@ -55,11 +55,29 @@ pub(super) fn apply(
     }
     if gate.accepted.is_some() {
         let outside_scenarios = result.evidence.iter().map(|evidence| evidence.verdict);
-        exit = outside_scenarios.fold(report_regressions(&regressions, surroundings), Exit::max);
+        // A failure outranks a harness error in a scenario's verdict, but must not hide it here.
+        let outcomes = result.scenarios.iter().map(|(_, outcome)| outcome);
+        let harness_errors = outcomes
+            .flat_map(|outcome| &outcome.evidence)
+            .map(|evidence| evidence.verdict)
+            .filter(|verdict| *verdict == Exit::Broken);
+        let worst_regression = report_regressions(&regressions, surroundings);
+        exit = outside_scenarios
+            .chain(harness_errors)
+            .fold(worst_regression, Exit::max);
     }
     if let Some(file) = &gate.output {
         found.write(file).map_err(Halt::broken)?;
         surroundings.say(&format!("accepted: {}\n", file.display()));
     }
     Ok(exit)
+}
+
+/// Identifies a scenario. Names are unique within a file, and all repetitions share one key.
+fn key(info: &ScenarioInfo) -> String {
+    let name = match (info.repetition, info.name.rsplit_once(" (")) {
+        (Some(_), Some((name, _repetition))) => name,
+        _ => &info.name,
+    };
+    format!("{}: {name}", info.path)
 }

@@ -74,7 +74,7 @@ pub(super) struct GateArguments {
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) check: Option<PathBuf>,
     /// Write the results to this accepted-results file [default: as for --check]
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "list")]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "accepted-results")]
     pub(super) accept: Option<PathBuf>,
 }
 

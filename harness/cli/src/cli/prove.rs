@@ -92,11 +92,11 @@ pub(super) struct ProveArguments {
     /// Try nothing: fail where the list of accepted variants lacks one, has one that is gone, or
     /// rests on a scenario or a manifest that changed since [default: as for --check]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE,
-        group = "list", conflicts_with_all = ["check", "shard", "places", "only", "variant", "tags"])]
+        group = "accepted-results", conflicts_with_all = ["check", "shard", "places", "only", "variant", "tags"])]
     current: Option<PathBuf>,
     /// The page of Markdown with the figures of the list, between `<!-- figures of SYSTEM -->`
     /// and `<!-- end of figures -->`: --accept writes them, --current compares them
-    #[arg(long, value_name = "FILE", requires = "list")]
+    #[arg(long, value_name = "FILE", requires = "accepted-results")]
     figures: Option<PathBuf>,
     /// Every random choice comes from it
     #[arg(long, value_name = "N",

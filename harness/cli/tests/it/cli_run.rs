@@ -292,6 +292,8 @@ fn check_passes_only_accepted_failures() {
 
     assert_eq!(run(&["--accept", file]), Exit::Failed);
     assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Passed);
+    let repeated = ["--tags", "not @ill", "--repeat", "2", "--check", file];
+    assert_eq!(run(&repeated), Exit::Passed);
     // The file also lists a harness error, which cannot be accepted.
     assert_eq!(run(&["--check", file]), Exit::Broken);
     assert_eq!(run(&["--check", "DIR/missing.json"]), Exit::Invalid);
