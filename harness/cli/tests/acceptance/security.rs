@@ -273,8 +273,8 @@ fn no_canary_of_any_protocol_leaks_from_a_container() {
     let mut build = Command::new("python3");
     build.arg(FIXTURES.source().join("image.py")).arg(&image.0);
     build.arg(project.path("worker.py")).env("PATH", &path);
-    let built = build.output().unwrap();
-    assert!(built.status.success(), "{}", said(&built));
+    let output = build.output().unwrap();
+    assert!(output.status.success(), "{}", said(&output));
     let manifest = fs::read_to_string(project.path("rehearsal.yaml")).unwrap();
     let manifest = manifest.replace("rehearsal/test-canary", &format!("\"{}\"", image.0));
     fs::write(project.path("rehearsal.yaml"), manifest).unwrap();
