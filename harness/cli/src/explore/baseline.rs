@@ -344,6 +344,6 @@ mod tests {
         let (once, twice) = (durable(&[row], 0), durable(&[row, row], 0));
         let baseline = Baseline::of(&Explore::default(), once, &twice, BTreeSet::new());
         assert!(baseline.differences(&durable(&[], 0), &[]).is_empty());
-        assert!(baseline.left_out()[0].starts_with("table log is not compared"));
+        insta::assert_snapshot!(baseline.left_out()[0]);
     }
 }

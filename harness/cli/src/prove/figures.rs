@@ -75,10 +75,6 @@ mod tests {
         );
         assert!(!filled.contains("stale"), "{filled}");
         assert_eq!(figures_in(&list, &filled, "shop").unwrap(), filled);
-        assert!(
-            figures_in(&list, &page, "mill")
-                .unwrap_err()
-                .contains("figures of mill")
-        );
+        insta::assert_snapshot!(figures_in(&list, &page, "mill").unwrap_err());
     }
 }

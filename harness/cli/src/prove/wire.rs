@@ -262,11 +262,8 @@ mod tests {
             .called(&packer(1), "GetQueueUrl orders");
         let variants = wire(&MANIFEST, &story.entries(), &[plain(), plain()]);
         let names: Vec<&str> = variants.iter().map(|one| one.name.as_str()).collect();
-        assert_eq!(
-            names,
-            ["the packer goes on as if done, and never makes, DeleteMessage orders"]
-        );
+        insta::assert_debug_snapshot!(names);
         assert_eq!(variants[0].meant, [2]);
-        assert!(variants[0].given[0].ends_with("of any message every time, if it gets there"));
+        insta::assert_snapshot!(variants[0].given[0]);
     }
 }

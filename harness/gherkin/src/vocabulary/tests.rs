@@ -138,11 +138,7 @@ fn a_function_that_does_not_fit_its_phrase_is_refused() {
     let other_type = told(step::<String>("the {process} ends", "When the api ends"));
     assert!(other_type.unwrap().contains("String` for `{process}`"));
     let too_few = told(step::<()>("it is {int}", "When it is 3"));
-    assert!(
-        too_few
-            .unwrap()
-            .contains("1 parameters, and its function takes 0")
-    );
+    insta::assert_snapshot!(too_few.unwrap());
     let mut alias = step::<i64>("it is {int}", "When it is 3");
     alias.phrase = alias.phrase.alias("it takes {duration}");
     assert!(told(alias).unwrap().contains("`i64` for `{duration}`"));

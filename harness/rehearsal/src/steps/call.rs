@@ -235,12 +235,12 @@ mod tests {
     fn an_effect_that_cannot_happen_to_such_a_call_is_refused() {
         assert_eq!(objection("insert into orders", &Effect::LoseReply), None);
         let told = objection("insert into orders", &Effect::Duplicate);
-        assert_eq!(told.unwrap(), "a database connection repeats no call");
+        insta::assert_snapshot!(told.unwrap());
         let told = objection("DeleteMessage", &Effect::Answer("40001".to_owned()));
-        assert!(told.unwrap().contains("no error of SQS"));
+        insta::assert_snapshot!(told.unwrap());
         let told = objection("RecieveMessage", &Effect::LoseReply);
-        assert!(told.unwrap().contains("no action of SQS"));
+        insta::assert_snapshot!(told.unwrap());
         let told = objection("SendMessage elsewhere", &Effect::LoseReply);
-        assert!(told.unwrap().contains("no queue `elsewhere`"));
+        insta::assert_snapshot!(told.unwrap());
     }
 }

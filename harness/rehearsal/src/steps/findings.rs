@@ -176,7 +176,7 @@ mod tests {
         all.push(broken(Rule::EarlyDelete, 7));
         let told = counted(&all);
         assert_eq!(told.len(), 21);
-        assert!(told[19].0.text.starts_with("M20; and 480 more like it"));
+        insta::assert_snapshot!(told[19].0.text);
         assert_eq!(told[20].0, broken(Rule::EarlyDelete, 7));
     }
 

@@ -379,19 +379,12 @@ mod tests {
         ]);
         let rows: Vec<Option<usize>> = told.iter().map(|(row, ..)| *row).collect();
         assert_eq!(rows, [Some(1), Some(2), Some(3), Some(4)]);
-        assert_eq!(told[0].1, "there is no total `shipmens`");
-        assert!(
-            told[0]
-                .2
-                .as_ref()
-                .unwrap()
-                .starts_with("did you mean `shipments`?")
-        );
-        assert_eq!(
-            told[1].1,
-            "`shipments` is not split, so nothing of it is `late`"
-        );
-        assert!(told[3].1.contains("neither a whole number nor a range"));
+        let lines: Vec<&str> = told
+            .iter()
+            .flat_map(|(_, message, help)| [Some(message.as_str()), help.as_deref()])
+            .flatten()
+            .collect();
+        insta::assert_snapshot!(lines.join("\n"));
         assert!(expected_totals(&MANIFEST, None).is_err());
     }
 

@@ -223,11 +223,7 @@ mod tests {
         let (first, second) = (met_by(1), met_by(9));
         assert_eq!(told_once(&info(1), &first, &mut told), first);
         let again = told_once(&info(9), &second, &mut told);
-        assert!(
-            again.evidence[0]
-                .message
-                .ends_with("(the same as in a.feature:1)")
-        );
+        insta::assert_snapshot!(again.evidence[0].message);
         // What the system did is told of each scenario.
         assert_eq!(again.evidence[1], second.evidence[1]);
     }

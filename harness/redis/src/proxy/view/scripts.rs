@@ -176,6 +176,6 @@ mod tests {
     #[test]
     fn an_element_that_is_kept_altered_is_not_guessed() {
         let seen = effects(&["list jobs a", "set kept b"]);
-        assert!(seen[1].starts_with("EVAL of jobs is not seen"), "{seen:?}");
+        insta::assert_snapshot!(seen[1]);
     }
 }
