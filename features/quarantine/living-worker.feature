@@ -163,7 +163,7 @@ Feature: A living worker is taken for dead
     And charging was passed 0 times
 
   Scenario: a worker that was superseded does not announce a write any more
-    Given the message M1
+    Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 600ms
     And the visibility timeout is 2
@@ -173,13 +173,16 @@ Feature: A living worker is taken for dead
     And M1 has passed processing 2 times
     And the worker goes on
     And the charges of M1 becomes "0"
+    # The other worker is held, so M2 shows that the superseded worker is finished with M1.
+    And M2 is submitted
+    And M2 has passed deleted
     And M1 has not passed outside-intended yet
     And the held worker goes on
     Then the totals are
-      | attempts started | 2 |
+      | attempts started | 3 |
       | attempts counted | 0 |
-      | completed        | 1 |
+      | completed        | 2 |
       | quarantined      | 0 |
-      | outside requests | 1 |
+      | outside requests | 2 |
     And M1 passed outside-intended 1 time
     And M1 passed deleted 1 time
