@@ -1,16 +1,19 @@
 //! Compares the scenarios of a run with its accepted results.
 
-use rehearsal_gherkin::{Exit, RunResult, ScenarioInfo};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use rehearsal_gherkin::{Evidence, Exit, RunResult, ScenarioInfo};
 use serde::{Deserialize, Serialize};
 
-use super::options::{Gate, report_regressions};
-use super::{Halt, Surroundings};
+use super::options::{GateArguments, report_regressions};
+use super::{Halt, ManifestArgument, Surroundings};
 use crate::accepted::{Accepted, Entry, Subject};
 
 /// The only kind of entry in the accepted-results file of `run`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum RunSubject {
+enum RunSubject {
     Scenario,
 }
 
@@ -26,51 +29,109 @@ impl Subject for RunSubject {
     }
 }
 
-/// Applies `--check` and `--accept` to a finished run, and returns its exit.
-pub(super) fn apply(
-    gate: &Gate<RunSubject>,
-    result: &RunResult,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    // Scenarios that never ran, for example after `--fail-fast`, could hide a new failure.
-    if result.exit == Exit::Interrupted || result.left_out() > 0 {
-        if gate.accepted.is_some() || gate.output.is_some() {
+/// The files that `--check` and `--accept` name. They have one entry for each cause of a failure,
+/// so a scenario that starts to fail in another way is a new failure.
+pub(super) struct KnownFailures {
+    accepted: Option<Accepted<RunSubject>>,
+    /// The file to update, and its current entries.
+    output: Option<(PathBuf, Accepted<RunSubject>)>,
+}
+
+impl KnownFailures {
+    /// Reads both files, so that `--accept` cannot overwrite a file of another kind.
+    pub(super) fn open(gate: &GateArguments, manifest: &ManifestArgument) -> Result<Self, Halt> {
+        let gate = gate.open(manifest)?;
+        let output = match gate.output {
+            Some(path) if path.exists() => {
+                let current = Accepted::read(&path).map_err(Halt::invalid)?;
+                Some((path, current))
+            }
+            path => path.map(|path| (path, Accepted::default())),
+        };
+        Ok(Self {
+            accepted: gate.accepted,
+            output,
+        })
+    }
+
+    /// Applies both options to a finished run, and returns its exit.
+    pub(super) fn apply(
+        self,
+        result: &RunResult,
+        surroundings: &mut Surroundings,
+    ) -> Result<Exit, Halt> {
+        if self.accepted.is_none() && self.output.is_none() {
+            return Ok(result.exit);
+        }
+        // Scenarios that never ran, for example after `--fail-fast`, could hide a new failure.
+        if result.exit == Exit::Interrupted || result.left_out() > 0 {
             surroundings.say("accepted results were not used: some scenarios did not run\n");
+            return Ok(result.exit);
         }
-        return Ok(result.exit);
+        let mut found = causes(result);
+        let mut exit = result.exit;
+        if let Some(accepted) = &self.accepted {
+            let regressions = accepted.regressions(&found, |_, _| false);
+            let outside_scenarios = result.evidence.iter().map(|evidence| evidence.verdict);
+            exit =
+                outside_scenarios.fold(report_regressions(&regressions, surroundings), Exit::max);
+            if exit != result.exit {
+                surroundings.say(&format!(
+                    "exit {} without the accepted failures\n",
+                    exit.code()
+                ));
+            }
+            if exit != Exit::Passed {
+                return Ok(exit);
+            }
+        }
+        if let Some((path, mut current)) = self.output {
+            let ran: BTreeSet<String> = result.scenarios.iter().map(|it| key(&it.0)).collect();
+            current.results.retain(|name, _| {
+                name.rsplit_once(SEPARATOR)
+                    .is_none_or(|(scenario, _)| !ran.contains(scenario))
+            });
+            found.results.retain(|_, entry| entry.mark == Exit::Failed);
+            current.results.append(&mut found.results);
+            current.write(&path).map_err(Halt::broken)?;
+            surroundings.say(&format!("accepted: {}\n", path.display()));
+        }
+        Ok(exit)
     }
-    let mut exit = result.exit;
-    let mut found = Accepted::default();
-    let mut regressions = Vec::new();
+}
+
+/// Separates the scenario from the cause in the name of an entry.
+const SEPARATOR: &str = " -> ";
+
+/// Lists why each scenario did not pass.
+fn causes(result: &RunResult) -> Accepted<RunSubject> {
+    let mut causes = BTreeMap::new();
     for (info, outcome) in &result.scenarios {
-        let name = key(info);
-        let entry = Entry::new(RunSubject::Scenario, outcome.verdict);
-        if let Some(accepted) = &gate.accepted {
-            let single = Accepted::from_iter([(name.clone(), entry.clone())]);
-            regressions.extend(accepted.regressions(&single, |_, _| false));
-        }
-        // A repeated scenario is recorded with its worst verdict.
-        let worst = found.results.entry(name).or_insert(entry);
-        worst.mark = worst.mark.max(outcome.verdict);
-    }
-    if gate.accepted.is_some() {
-        let outside_scenarios = result.evidence.iter().map(|evidence| evidence.verdict);
+        let mut add = |cause: String, verdict: Exit| {
+            let name = format!("{}{SEPARATOR}{cause}", key(info));
+            causes.insert(name, Entry::new(RunSubject::Scenario, verdict));
+        };
         // A failure outranks a harness error in a scenario's verdict, but must not hide it here.
-        let outcomes = result.scenarios.iter().map(|(_, outcome)| outcome);
-        let harness_errors = outcomes
-            .flat_map(|outcome| &outcome.evidence)
-            .map(|evidence| evidence.verdict)
-            .filter(|verdict| *verdict == Exit::Broken);
-        let worst_regression = report_regressions(&regressions, surroundings);
-        exit = outside_scenarios
-            .chain(harness_errors)
-            .fold(worst_regression, Exit::max);
+        for evidence in &outcome.evidence {
+            match evidence.verdict {
+                Exit::Failed => add(failure_cause(evidence), Exit::Failed),
+                Exit::Broken => add(Exit::Broken.to_string(), Exit::Broken),
+                _ => {}
+            }
+        }
+        let is_explained = outcome.evidence.iter().any(|it| it.verdict == Exit::Failed);
+        if outcome.verdict != Exit::Passed && !(outcome.verdict == Exit::Failed && is_explained) {
+            add(outcome.verdict.to_string(), outcome.verdict);
+        }
     }
-    if let Some(file) = &gate.output {
-        found.write(file).map_err(Halt::broken)?;
-        surroundings.say(&format!("accepted: {}\n", file.display()));
-    }
-    Ok(exit)
+    causes.into_iter().collect()
+}
+
+/// The ID of the violated rule or the finding, or else the number of the failed step.
+fn failure_cause(evidence: &Evidence) -> String {
+    let id = evidence.rule.clone().or_else(|| evidence.finding.clone());
+    let step = || evidence.step.map(|index| format!("step {}", index + 1));
+    id.or_else(step).unwrap_or_else(|| Exit::Failed.to_string())
 }
 
 /// Identifies a scenario. Names are unique within a file, and all repetitions share one key.

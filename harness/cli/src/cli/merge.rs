@@ -10,8 +10,9 @@ use rehearsal_gherkin::report;
 use rehearsal_gherkin::report::{Recorded, Repeat};
 use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
 
+use super::known_failures::KnownFailures;
 use super::options::{GateArguments, SystemArguments};
-use super::{Halt, Surroundings, explore, known_failures, prove};
+use super::{Halt, Surroundings, explore, prove};
 use crate::accepted::FileError;
 use crate::shards::{Command, Shards};
 
@@ -61,7 +62,7 @@ fn merge_runs(
     gate: &GateArguments,
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
-    let gate = gate.open(&system.manifest)?;
+    let known_failures = KnownFailures::open(gate, &system.manifest)?;
     let shards: Result<Vec<_>, _> = runs.iter().map(|run| Recorded::read(run)).collect();
     let shards = shards.map_err(Halt::invalid)?;
     let run = system.new_run(&shards[0].run.system, shards[0].run.seed);
@@ -113,7 +114,7 @@ fn merge_runs(
     let mut reports = report::files(&merged.run.directory, &repeat, true);
     merged.tell(&mut reports);
     surroundings.say(&text);
-    let mut exit = known_failures::apply(&gate, &merged.result, surroundings)?;
+    let mut exit = known_failures.apply(&merged.result, surroundings)?;
     for error in reports.errors() {
         surroundings.report(&miette::miette!("{error}"));
         exit = exit.max(Exit::Broken);

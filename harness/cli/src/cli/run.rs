@@ -11,9 +11,10 @@ use rehearsal_gherkin::report::{
 };
 use rehearsal_gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, rehearse};
 
+use super::known_failures::KnownFailures;
 use super::options::{GateArguments, SystemArguments};
 use super::selection::{Picked, SelectionArguments, nothing_again};
-use super::{Application, Halt, REPORTS, Surroundings, known_failures, list};
+use super::{Application, Halt, REPORTS, Surroundings, list};
 
 const SEED: u64 = 1;
 
@@ -143,7 +144,7 @@ pub(super) fn run<A: Application>(
     let requests = requests(&arguments.report)?;
     let reports_directory = arguments.system.reports();
     check_places(&requests, &reports_directory)?;
-    let gate = arguments.gate.open(&arguments.system.manifest)?;
+    let known_failures = KnownFailures::open(&arguments.gate, &arguments.system.manifest)?;
     let (scenarios, whole) = match arguments.selection.pick(&arguments.system.manifest)? {
         Picked::Scenarios(scenarios, whole) => (scenarios, whole),
         Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
@@ -190,7 +191,7 @@ pub(super) fn run<A: Application>(
         &interrupt,
         &mut reports,
     );
-    let mut exit = known_failures::apply(&gate, &result, surroundings)?;
+    let mut exit = known_failures.apply(&result, surroundings)?;
     if !reports.errors().is_empty() {
         exit = exit.max(Exit::Broken);
     }

@@ -294,7 +294,24 @@ fn check_passes_only_accepted_failures() {
     assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Passed);
     let repeated = ["--tags", "not @ill", "--repeat", "2", "--check", file];
     assert_eq!(run(&repeated), Exit::Passed);
-    // The file also lists a harness error, which cannot be accepted.
+    // A harness error cannot be accepted.
     assert_eq!(run(&["--check", file]), Exit::Broken);
     assert_eq!(run(&["--check", "DIR/missing.json"]), Exit::Invalid);
+
+    // Accepting a part of the suite keeps the other entries.
+    assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
+    assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Passed);
+
+    // The same scenario fails for another cause than the accepted one.
+    let path = workshop.path("accepted.json");
+    let other_cause = std::fs::read_to_string(&path)
+        .unwrap()
+        .replace(" -> ", " -> other ");
+    std::fs::write(&path, &other_cause).unwrap();
+    let both = ["--tags", "not @ill", "--check", file, "--accept", file];
+    assert_eq!(run(&both), Exit::Failed);
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), other_cause);
+
+    let feature = "DIR/features/delivery.feature";
+    assert_eq!(run(&["--accept", feature]), Exit::Invalid);
 }
