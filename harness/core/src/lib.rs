@@ -10,6 +10,7 @@ pub mod ids;
 pub mod index;
 pub mod private_dir;
 pub mod redact;
+pub mod renamed;
 pub mod shape;
 pub mod sql;
 pub mod text;
