@@ -1,5 +1,5 @@
-//! Records the history of a rehearsal and checks it. The rules are pure functions from a history
-//! to violations. This crate depends on no proxy, protocol or process code.
+//! Records the history of a rehearsal and checks it. Each rule is a pure function from a history to
+//! a list of violations. This crate does not depend on any proxy, protocol or process code.
 
 pub mod history;
 pub mod judge;

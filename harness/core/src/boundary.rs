@@ -1,48 +1,47 @@
-//! Terms that the proxies and the checker share to describe a call.
+//! Types that the proxies and the checker share to describe a call.
 
-/// The name under which announcements appear as calls.
+/// The dependency name under which checkpoints are recorded as calls.
 pub const CHECKPOINT: &str = "checkpoint";
 
-/// A value captured under this name is the job's id: known before any client learns it,
-/// and where no client ever does.
+/// The capture name for a job ID. It lets the harness learn the ID before a client receives it, or
+/// even if none does.
 pub const JOB: &str = "job";
 
-/// Which of a call's two boundaries.
+/// The side of a call on which a fault or a stage applies.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Side {
-    /// No byte of the call reached the dependency.
+    /// No byte of the call has reached the dependency.
     Before,
-    /// The effect took place and no byte of the reply reached the caller.
+    /// The call has taken effect, but no byte of the reply has reached the caller.
     After,
 }
 
-/// How much of a call the dependency got.
+/// The part of a call that reached the dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Extent {
-    /// Every byte.
     Whole,
-    /// Some bytes, perhaps all of them: the write was under way when the gate closed
-    /// or the connection broke.
+    /// Some bytes or possibly all. The write was in progress when the gate closed or the connection
+    /// broke.
     Partly,
-    /// Not one byte.
     Nothing,
 }
 
-/// What a call says.
+/// The payload of a call.
 #[derive(Debug, Default)]
 pub struct Said {
-    /// Its statements, one a line: they stand with its kind where they can.
+    /// The SQL statements, one per line. If possible, they are stored once with the call's kind.
     pub statements: Option<String>,
-    /// Its body; or what is bound to each of its statements, one a line.
+    /// The body, or the bind values of each statement on one line each.
     pub content: Vec<u8>,
 }
 
 impl Said {
-    /// All of it, where its statements stand nowhere else.
+    /// Returns the statements and their bind values together, for when the statements are not
+    /// stored with the kind.
     pub fn whole(self) -> Vec<u8> {
         let Some(statements) = self.statements else {
             return self.content;

@@ -1,8 +1,8 @@
-//! The one duration syntax of manifests, steps and command-line options.
+//! The duration syntax that manifests, steps and command-line options share.
 
 use std::time::Duration;
 
-/// A year is longer than any rehearsal and far from the point at which clocks overflow.
+/// One year. That is longer than any rehearsal, and far too short to overflow a clock.
 const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
 /// The reason why a string is not a valid duration.

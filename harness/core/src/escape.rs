@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// CI runners act on these wherever they appear in a line.
+/// Markers that CI runners interpret anywhere in a line.
 const CI_MARKERS: [&str; 3] = ["##[", "##vso[", "##teamcity["];
 
-/// Makes text inert for terminals and CI runners. Escaping the result again does not change it.
+/// Makes text safe to print to a terminal or a CI log. Escaping the result again does not change
+/// it.
 ///
-/// Control characters and bidirectional overrides become `\u{1b}`. Newlines and tabs stay.
-/// Workflow commands get a backslash: `:\:error::`, `#\#[error]`.
+/// Control characters and bidirectional overrides become escapes such as `\u{1b}`. Newlines and
+/// tabs are kept. Workflow commands get a backslash: `:\:error::`, `#\#[error]`.
 pub fn terminal(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unsafe) && !text.contains("::") && !text.contains("##") {
         return Cow::Borrowed(text);
@@ -71,7 +72,7 @@ pub fn markdown_line(text: &str) -> String {
     escaped
 }
 
-/// Puts text in a Markdown code block that it cannot close.
+/// Wraps text in a Markdown code block whose fence the text cannot close.
 pub fn markdown_block(text: &str) -> String {
     let longest = text.split(|c| c != '`').map(str::len).max();
     let fence = "`".repeat(3.max(longest.unwrap_or_default() + 1));

@@ -1,7 +1,7 @@
-//! Names that the timeline and the reports share.
+//! Constants that the timeline and the reports share.
 
-/// The name of a record's file beside its history.
+/// The file name of a timeline. It is in the same directory as the history.
 pub const RECORD: &str = "timeline.json.gz";
 
-/// What stands above a printed excerpt.
-pub const LEGEND: &str = "what led there (`▶` shows it, `!` disturbed):";
+/// The heading of a timeline excerpt.
+pub const LEGEND: &str = "timeline (`▶` evidence, `!` fault or crash):";

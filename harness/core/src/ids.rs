@@ -1,5 +1,5 @@
-//! Names and numbers that tell things of one run apart. Each is its own type,
-//! so that a stage can never be passed where a message is meant.
+//! Names and IDs. Each has its own type, so that a stage cannot be passed where a message is
+//! expected.
 
 use std::fmt;
 
@@ -13,12 +13,11 @@ macro_rules! name {
         pub struct $name(ArcStr);
 
         impl $name {
-            /// Wraps a name as it stands in a manifest or a feature.
+            /// Wraps a name from a manifest or a feature file.
             pub fn new(name: impl Into<String>) -> Self {
                 Self::from(name.into().as_str())
             }
 
-            /// The name as written.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -57,24 +56,25 @@ macro_rules! name {
 }
 
 name! {
-    /// One invocation of `rehearse`. Everything a run creates carries it.
+    /// The ID of one invocation of `rehearse`. Every resource that the run creates is tagged with
+    /// it.
     RunId
 }
 name! {
-    /// A process as the manifest names it: `api`, `worker`. Several instances
-    /// of one role may run.
+    /// The name of a process in the manifest, such as `api` or `worker`. A role can have several
+    /// instances.
     RoleName
 }
 name! {
-    /// A dependency as the manifest names it: `database`, `queue`.
+    /// The name of a dependency in the manifest, such as `database` or `queue`.
     DependencyName
 }
 name! {
-    /// A named point in a process's handling of a message.
+    /// The name of a stage, which is a point in a process's handling of a message.
     StageName
 }
 name! {
-    /// A submitted job as a feature names it: `M3`.
+    /// The name of a message in a feature file, such as `M3`.
     MessageName
 }
 
@@ -94,33 +94,32 @@ macro_rules! number {
 }
 
 number! {
-    /// One call on one wire, unique in a rehearsal.
+    /// The ID of a call, unique within a rehearsal.
     CallId, "call-"
 }
 number! {
-    /// One client connection that a tap accepted, unique in a rehearsal.
+    /// The ID of a connection that a proxy accepted, unique within a rehearsal.
     ConnectionId, "connection-"
 }
 number! {
-    /// One armed fault, unique in a rehearsal.
+    /// The ID of an armed fault, unique within a rehearsal.
     FaultId, "fault-"
 }
 
-/// One start of one instance of a role: `worker-1#2` is the second start of
-/// the first worker.
+/// One start of one instance of a role. For example, `worker-1#2` is the second start of the first
+/// worker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Incarnation {
-    /// The role it plays.
     pub role: RoleName,
-    /// Which of the role's instances, from 1.
+    /// The instance number, starting at 1.
     pub instance: u32,
-    /// Which start of that instance, from 1.
+    /// The number of times that this instance has been started, including this time.
     pub start: u32,
 }
 
 impl Incarnation {
-    /// The instance without the start: `worker-1`.
+    /// Returns the name of the instance without the start number, such as `worker-1`.
     pub fn process(&self) -> String {
         format!("{}-{}", self.role, self.instance)
     }
@@ -138,9 +137,9 @@ impl Serialize for Incarnation {
     }
 }
 
-/// A text that should name an incarnation does not.
+/// A string is not a valid incarnation.
 #[derive(Debug, thiserror::Error)]
-#[error("`{0}` is not an incarnation; write it as `worker-1#2`")]
+#[error("invalid incarnation `{0}`: expected a name such as `worker-1#2`")]
 pub struct NotAnIncarnation(String);
 
 impl TryFrom<String> for Incarnation {
@@ -159,18 +158,18 @@ impl TryFrom<String> for Incarnation {
     }
 }
 
-/// Who made a call: a process of the system, or the harness playing its client.
+/// The origin of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Author {
-    /// One incarnation of a process of the system.
+    /// A process of the system under test.
     Process(Incarnation),
-    /// The harness in the part of the system's client.
+    /// The harness, acting as the system's client.
     Client,
 }
 
 impl Author {
-    /// The incarnation, unless the harness's client made the call.
+    /// Returns the incarnation, or `None` for the client.
     pub fn incarnation(&self) -> Option<&Incarnation> {
         match self {
             Self::Process(incarnation) => Some(incarnation),

@@ -1,4 +1,4 @@
-//! Values in their order, found by what they are filed under.
+//! A multimap with sorted values.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::hash::Hash;
 
 use rustc_hash::FxHashMap;
 
-/// It keeps no key under which nothing is filed.
+/// A map from keys to sorted sets. A key is removed together with its last value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Index<K: Eq + Hash, V>(FxHashMap<K, BTreeSet<V>>);
 

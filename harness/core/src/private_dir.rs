@@ -1,8 +1,8 @@
 //! Directories that other local users cannot change.
 //!
-//! The harness acts on what it finds in its state, template and download directories: it kills
-//! processes, removes directories and runs programs. [`PrivateDir`] checks such a directory
-//! before its contents are read.
+//! The harness trusts its state, template and download directories: based on their contents, it
+//! kills processes, removes directories and runs programs. [`PrivateDir`] verifies such a directory
+//! before anything in it is read.
 
 use std::fs::{self, DirBuilder, Metadata, Permissions};
 use std::io;
@@ -97,7 +97,7 @@ impl PrivateDir {
 
     fn create_with(path: &Path, mode: u32) -> Result<Self, PrivateDirError> {
         let created = DirBuilder::new().recursive(true).mode(mode).create(path);
-        // The check explains an existing file or link better than the error of `mkdir` does.
+        // If a file or link is in the way, `open` gives a better error than `mkdir`.
         let Some(directory) = Self::open(path)? else {
             let error = created.err();
             return Err(io_error(path)(
@@ -109,8 +109,8 @@ impl PrivateDir {
     }
 }
 
-/// Creates a directory for output, and its missing parents, with mode 0700. The user chooses
-/// its location, so an existing directory is used as it is.
+/// Creates an output directory and its missing parents with mode 0700. The user chooses the
+/// location, so an existing directory is not checked.
 pub fn create_output_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(PRIVATE).create(path)
 }
@@ -120,7 +120,7 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> PrivateDirError {
     move |source| PrivateDirError::Io { path, source }
 }
 
-/// Finds a directory or link on the way to `path` that another user controls.
+/// Finds a directory or link in `path` that another user controls.
 fn unsafe_ancestor(path: &Path, links_left: usize) -> io::Result<Option<PathBuf>> {
     for ancestor in path.ancestors() {
         let metadata = fs::symlink_metadata(ancestor)?;
@@ -148,7 +148,8 @@ fn is_writable_by_others(metadata: &Metadata) -> bool {
         || (metadata.mode() & GROUP_WRITE != 0 && !is_personal_group(metadata.gid()))
 }
 
-/// Many distributions give each user a group of the same name, and a umask of 002.
+/// Returns whether the group contains only the current user. Many distributions create such a group
+/// and set a umask of 002.
 fn is_personal_group(gid: u32) -> bool {
     let user = User::from_uid(Uid::effective()).ok().flatten();
     let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();

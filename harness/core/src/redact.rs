@@ -7,8 +7,8 @@
 //! - Values that were seen in a registered member, column or header become digests wherever they
 //!   appear later.
 //!
-//! A digest is keyed with a random key that is never stored. Equal values have equal digests
-//! within one process, and a short value cannot be found by trying all candidates.
+//! A digest is keyed with a random key that is never stored. Equal values have equal digests within
+//! one process, but a short value cannot be recovered by brute force.
 //!
 //! Only output is redacted. Traffic, correlation and the checker use the real values.
 
@@ -22,21 +22,22 @@ use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ring::hmac;
 
-/// The wildcard for any value but null in an expected row. It is never replaced with a digest.
+/// The wildcard that matches any non-null value in an expected row. It is never replaced with a
+/// digest.
 pub const ANY: &str = "<any>";
 const MASK: &str = "***";
 const DIGEST_PREFIX: &str = "digest:";
-/// Marks the place where text was shortened.
+/// The marker for truncated text.
 const ELLIPSIS: &[u8] = "…".as_bytes();
-/// PostgreSQL ends a value with this when it shortens the value in an error.
+/// The marker that PostgreSQL appends when it truncates a value in an error message.
 const DOTS: &[u8] = b"...";
-/// The filter hashes this many bytes, so no pattern is shorter.
+/// The number of bytes that the filter hashes. No pattern may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
-/// The shortest value, or truncated part of one, that is masked without any context.
+/// The minimum length at which a value, or a truncated part of one, is masked without any context.
 const MIN_BARE_LEN: usize = 6;
-/// A lowercase word or a number of this length is not expected to occur by chance.
+/// The same minimum for lowercase words and numbers, which are more likely to occur by chance.
 const MIN_BARE_WORD_LEN: usize = 12;
-/// A stream holds back at most this many bytes while it waits for the rest of a match.
+/// The maximum number of bytes that a stream buffers while it waits for the rest of a match.
 const MAX_PENDING: usize = 64 * 1024;
 const FILTER_BITS: usize = 1 << 16;
 const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -45,8 +46,7 @@ const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// The redactor of this process. Secrets are process-wide, like the terminal that they must not
-/// reach.
+/// Returns the global redactor. Secrets are process-wide, because the terminal is too.
 pub fn redactor() -> &'static Redactor {
     static GLOBAL: LazyLock<Redactor> = LazyLock::new(Redactor::default);
     &GLOBAL
@@ -57,7 +57,7 @@ pub fn printable(text: &str) -> String {
     crate::escape::terminal(&redactor().text(text)).into_owned()
 }
 
-/// Where a sensitive value is found.
+/// The kind of name that marks a value as sensitive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// An environment variable. Its value is masked.
@@ -79,7 +79,7 @@ pub struct Redactor {
 
 struct State {
     patterns: BTreeMap<Vec<u8>, Rule>,
-    /// A bit for the hash of the first bytes of each pattern. Most positions fail this test.
+    /// A bitset of the hashes of each pattern's first bytes. It rules out most positions quickly.
     filter: Vec<u64>,
     names: BTreeMap<Source, BTreeSet<String>>,
 }
@@ -93,7 +93,7 @@ enum Rule {
     Member,
 }
 
-/// What follows the scanned bytes.
+/// The way in which the scanned input ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     Complete,
@@ -114,14 +114,14 @@ enum Match<'s> {
 }
 
 impl Redactor {
-    /// Masks a password from now on.
+    /// Registers a password to mask.
     pub fn add_password(&self, value: &str) {
         for name in ["password", "Password", "PASSWORD"] {
             self.add_secret(name, value);
         }
     }
 
-    /// Masks the passwords of the URLs in `text` from now on, also outside of a URL.
+    /// Registers the password of each URL in `text`, so that it is also masked outside of a URL.
     pub fn add_url_passwords(&self, text: &str) {
         for (at, _) in text.match_indices("://") {
             let url = &text[at..];
@@ -156,12 +156,12 @@ impl Redactor {
         names.insert(name.to_owned());
     }
 
-    /// The names that were declared for `source`.
+    /// Returns the names that were declared for `source`.
     pub fn names(&self, source: Source) -> BTreeSet<String> {
         self.read().names.get(&source).cloned().unwrap_or_default()
     }
 
-    /// Whether any column, header or member is stored as a digest.
+    /// Returns whether any column, header or member is stored as a digest.
     pub fn has_digests(&self) -> bool {
         let state = self.read();
         state.names.keys().any(|source| *source != Source::Variable)
@@ -184,7 +184,8 @@ impl Redactor {
         let declared = self.names(Source::Header);
         if declared.iter().any(|it| it.eq_ignore_ascii_case(name)) {
             self.add_digested(value);
-            // The credential of `Bearer abc` and the values of `a=b; c=d` also appear alone.
+            // The credential in `Bearer abc` and the values in `a=b; c=d` can also appear on their
+            // own.
             let parts = value.split([' ', ';', '=']).skip(1);
             for part in parts.filter(|part| is_distinctive(part)) {
                 self.add_digested(part);
@@ -214,16 +215,15 @@ impl Redactor {
         }
     }
 
-    /// The keyed hash of `content`, in hex.
+    /// Returns the keyed hash of `content` in hex.
     pub fn keyed_hash(&self, content: &[u8]) -> String {
         let key = self.key.get_or_init(|| {
             let random = ring::rand::SystemRandom::new();
-            hmac::Key::generate(hmac::HMAC_SHA256, &random).expect("the system has randomness")
+            hmac::Key::generate(hmac::HMAC_SHA256, &random).expect("the system's random number generator is available")
         });
         hex(hmac::sign(key, content).as_ref())
     }
 
-    /// Redacts text.
     pub fn text<'t>(&self, text: &'t str) -> Cow<'t, str> {
         self.string(text, true)
     }
@@ -327,7 +327,7 @@ impl Redactor {
         for value in values.iter().filter(|value| is_distinctive(value)) {
             self.add_digested(value);
         }
-        // The same input may hold the new values outside of their members.
+        // Scan again, because the new values may also appear elsewhere in this input.
         self.scan_once(input, end, digests, &mut values)
     }
 
@@ -485,7 +485,7 @@ fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
 
-/// Whether `value` is unlikely to occur in text that has nothing to do with it.
+/// Returns whether `value` is unlikely to occur by chance in unrelated text.
 fn is_distinctive(value: &str) -> bool {
     let is_word = value
         .bytes()
@@ -499,7 +499,7 @@ fn is_distinctive(value: &str) -> bool {
     value.len() >= shortest
 }
 
-/// The ways in which programs and the harness write a value.
+/// Returns the encodings in which a value may appear in output.
 fn encodings(value: &str) -> BTreeSet<String> {
     let unquoted = |quoted: String| quoted[1..quoted.len() - 1].to_owned();
     let json = |text: &str| unquoted(serde_json::Value::from(text).to_string());
@@ -549,7 +549,7 @@ fn url_password(rest: &[u8], end: End) -> Match<'static> {
     let after = &authority[start..];
     let password = match after.iter().rposition(|byte| *byte == b'@') {
         Some(at) => &after[..at],
-        // The URL was shortened before its `@`. Digits are a port.
+        // The URL was truncated before its `@`. If only digits follow the colon, they are a port.
         None => after
             .strip_suffix(ELLIPSIS)
             .filter(|cut| !cut.iter().all(u8::is_ascii_digit))
@@ -594,7 +594,8 @@ fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
     }
 }
 
-/// The quote at the start of `bytes`, with the backslashes that escape it in nested JSON.
+/// Returns the quote at the start of `bytes`, including the backslashes that escape it in nested
+/// JSON.
 fn opening_quote(bytes: &[u8]) -> &[u8] {
     let backslashes = bytes.iter().take_while(|byte| **byte == b'\\').count();
     match bytes.get(backslashes) {
@@ -603,7 +604,7 @@ fn opening_quote(bytes: &[u8]) -> &[u8] {
     }
 }
 
-/// The length of a string's content, up to the `quote` that closes it.
+/// Returns the length of a string's content, up to the closing `quote`.
 fn closing_quote(bytes: &[u8], quote: &[u8]) -> Option<usize> {
     let (mark, escapes) = quote.split_last()?;
     let mut backslashes = 0;
@@ -617,7 +618,7 @@ fn closing_quote(bytes: &[u8], quote: &[u8]) -> Option<usize> {
     None
 }
 
-/// The length of a number, literal, array or object.
+/// Returns the length of the number, literal, array or object at the start of `bytes`.
 fn unquoted_length(bytes: &[u8]) -> Option<usize> {
     let (mut at, mut depth) = (0, 0_usize);
     loop {

@@ -1,25 +1,32 @@
 //! Helpers for reading and formatting text.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
-/// The text of a file.
+/// Reads a UTF-8 text file.
 ///
 /// # Errors
-/// If it cannot be read, or is no UTF-8: then the line is told.
+/// Fails if the file cannot be read or is not valid UTF-8. An encoding error names the line.
 pub fn read(path: &Path) -> io::Result<String> {
     let bytes = std::fs::read(path)?;
     String::from_utf8(bytes).map_err(|error| {
         let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let wide = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
         let what = if wide.iter().any(|mark| error.as_bytes().starts_with(mark)) {
-            "it is UTF-16".to_owned()
+            "the file is UTF-16; convert it to UTF-8".to_owned()
         } else {
             let line = good.split(|byte| *byte == b'\n').count();
-            format!("line {line} holds bytes that are no UTF-8")
+            format!("line {line} is not valid UTF-8")
         };
         io::Error::new(io::ErrorKind::InvalidData, what)
     })
+}
+
+/// Formats a count with a regular noun, such as `1 message` or `2 messages`.
+pub fn plural<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
+    let suffix = if count == N::from(1) { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
 }
 
 pub fn hex(bytes: &[u8]) -> String {
@@ -45,7 +52,10 @@ mod tests {
         };
         assert_eq!(told("a\nü\n".as_bytes()), Ok("a\nü\n".to_owned()));
         let second = told(b"a\n\xfcber\n").unwrap_err();
-        assert_eq!(second, "line 2 holds bytes that are no UTF-8");
-        assert_eq!(told(b"\xff\xfea\0").unwrap_err(), "it is UTF-16");
+        assert_eq!(second, "line 2 is not valid UTF-8");
+        assert_eq!(
+            told(b"\xff\xfea\0").unwrap_err(),
+            "the file is UTF-16; convert it to UTF-8"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! What is written without when it was: doing a thing again at another time is doing the same.
+//! Masks timestamps, so that the same write at two different times compares as equal.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -6,21 +6,21 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use regex::{Captures, Regex};
 
-/// ISO 8601, as databases and programs write it.
+/// An ISO 8601 timestamp, including the variants that databases print.
 static DATED: LazyLock<Regex> = LazyLock::new(|| {
     let time =
         r"(?-u)\d{4}-\d{2}-\d{2}[ T]\d{2}:\d{2}(:\d{2}([.,]\d+)?)?( ?(Z|[+-]\d{2}(:?\d{2})?))?";
-    Regex::new(time).expect("is a pattern")
+    Regex::new(time).expect("the regex is valid")
 });
 
-/// Seconds since 1970, or thousandths of them and so on.
+/// A number that could be a Unix timestamp in seconds, milliseconds, microseconds or nanoseconds.
 static COUNTED: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"(?-u)\b\d{10,19}(\.\d+)?\b").expect("is a pattern"));
+    LazyLock::new(|| Regex::new(r"(?-u)\b\d{10,19}(\.\d+)?\b").expect("the regex is valid"));
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// The text with every time in it replaced by the same word. A number is a time if it is one of
-/// the last or the next day.
+/// Replaces every timestamp with `(time)`. A number counts as a timestamp if it is within one day
+/// of now.
 pub fn timeless(text: &str) -> Cow<'_, str> {
     let dated = DATED.replace_all(text, "(time)");
     if !COUNTED.is_match(&dated) {

@@ -1,13 +1,13 @@
-//! Parts of URLs: paths held against patterns, and percent-encoding.
+//! URL path matching and percent-encoding.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// The segments of a path that a pattern named, decoded, in the order of the pattern.
+/// The decoded path segments that a pattern captured, in pattern order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Captures(Vec<(String, String)>);
 
 impl Captures {
-    /// The segment that the pattern named `{name}`.
+    /// Returns the segment that `{name}` captured.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0
             .iter()
@@ -15,17 +15,15 @@ impl Captures {
             .map(|(_, segment)| segment.as_str())
     }
 
-    /// Whether the pattern named no segment.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// Holds a path (without its query) against a pattern.
+/// Matches a path without its query string against a pattern.
 ///
-/// A segment `{job}` or `{message}` of the pattern takes one segment of the path that
-/// is not empty, `*` takes any one segment, any other stands for itself. The pattern
-/// `*` alone takes every path.
+/// In the pattern, `{job}` or `{message}` captures one non-empty segment, and `*` matches any one
+/// segment. Other segments match literally. The pattern `*` on its own matches every path.
 pub fn match_path(pattern: &str, path: &str) -> Option<Captures> {
     if pattern == "*" {
         return Some(Captures::default());
@@ -58,7 +56,7 @@ pub fn encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// Undoes percent-encoding. What is no encoding stays as it stands.
+/// Decodes percent-encoding. Invalid sequences are left unchanged.
 pub fn decode(segment: &str) -> String {
     percent_decode_str(segment).decode_utf8_lossy().into_owned()
 }

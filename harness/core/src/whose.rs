@@ -1,25 +1,26 @@
-//! The messages that a fault waits for.
+//! Selects the messages that a fault applies to.
 
 use std::fmt;
 
 use crate::ids::MessageName;
 
-/// More messages in a row are told as a range: the text stands in every line of a fault.
+/// Longer runs of consecutive messages are shown as a range, because the text appears in every line
+/// about the fault.
 const LISTED: usize = 20;
 
-/// The messages that a fault waits for.
+/// The messages that a fault applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Whose {
-    /// Any, known or not; their passages are counted together.
+    /// Any message, including unknown ones. Their stage hits are counted together.
     Any,
-    /// Each one, counted for itself.
+    /// Every message, each with its own count.
     Each,
-    /// These, each counted for itself.
+    /// The listed messages, each with its own count.
     These(Vec<MessageName>),
 }
 
 impl Whose {
-    /// The messages that are named.
+    /// Returns the explicitly listed messages.
     pub fn named(&self) -> &[MessageName] {
         match self {
             Self::These(messages) => messages,

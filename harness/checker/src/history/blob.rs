@@ -1,32 +1,31 @@
-//! Contents of calls, kept once by their hash and shown in full only where short.
+//! Call payloads. Short ones are stored inline, and long ones in a file named after their hash.
 
 use base64::Engine as _;
 use rehearsal_core::text::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Longer contents stand in a file of their own.
+/// Longer payloads are stored in a separate file.
 const INLINE: usize = 512;
 
-/// Content that a history refers to.
+/// A payload that a history entry refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blob {
-    /// SHA-256 in hex: the name of the file under `blobs/` when it is not inline. Empty
-    /// where nobody compares what is inline.
+    /// The SHA-256 in hex. For a payload that is not inline, this is also its file name under
+    /// `blobs/`. It is empty for inline payloads that are never compared.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub sha256: String,
     /// Length in bytes.
     pub len: u64,
-    /// The content itself, when it is short text.
+    /// The payload, if it is short and valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// The content itself in base64, when it is short and no text.
+    /// The payload in base64, if it is short and not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
 }
 
 impl Blob {
-    /// Describes `content`.
     pub fn of(content: &[u8]) -> Self {
         Self {
             sha256: hex(&Sha256::digest(content)),
@@ -49,8 +48,8 @@ impl Blob {
         }
     }
 
-    /// Describes content of a call, of which only what is not inline needs a name; nothing
-    /// if it is empty.
+    /// Creates the blob for a call's payload, or returns `None` if the payload is empty. Inline
+    /// payloads are not hashed.
     pub(crate) fn of_call(content: &[u8]) -> Option<Box<Self>> {
         if content.is_empty() {
             return None;
@@ -62,7 +61,6 @@ impl Blob {
         Some(Box::new(blob))
     }
 
-    /// Whether the entry itself holds the content.
     pub(crate) fn is_inline(&self) -> bool {
         self.text.is_some() || self.base64.is_some()
     }

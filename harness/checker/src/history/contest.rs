@@ -1,5 +1,7 @@
-//! Whose ordinary calls a judge may still read. Of a message that one queue hands over twice it
-//! asks who went on working on it, and when its first owner touched it last.
+//! Decides whether compaction must keep the calls that belong to a message.
+//!
+//! If a queue delivers a message twice, the checker needs these calls to see who kept working on
+//! it.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -7,36 +9,38 @@ use rustc_hash::FxHashMap;
 use super::naming::place;
 use super::{Entry, Event, Text};
 
-/// So many deliveries of a message are compared; one that has so many counts as contested.
+/// The number of deliveries to compare per message. A message that reaches it counts as
+/// redelivered.
 const MOST: usize = 16;
 
-/// Whether two receivers contend for a message.
+/// The reason to keep a message's calls, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Contest {
-    /// Nobody has it, and no queue handed it over twice.
+    /// The message is not in flight and was never redelivered.
     None,
-    /// It was received and not deleted: it may come again.
+    /// The message was received but not deleted, so it may still be redelivered.
     Open,
     Contested,
 }
 
-/// The deliveries of each message, fed entry by entry.
+/// The deliveries of each message, updated one entry at a time.
 #[derive(Default)]
 pub(super) struct Contests {
     deliveries: FxHashMap<MessageName, Vec<Delivery>>,
-    /// A delivery names one message, also where its copy carries several.
+    /// Whether any queue message carries several jobs. A delivery names only one of them, so every
+    /// message then counts as redelivered.
     has_copies_of_several: bool,
 }
 
 struct Delivery {
     seq: u64,
     queue: Text,
-    /// None once it is deleted.
+    /// The queue's message ID, or `None` after the message is deleted.
     copy: Option<Text>,
 }
 
 impl Contests {
-    /// `entry` is one of `entries`.
+    /// Processes `entry`, which must be an element of `entries`.
     pub(super) fn feed(&mut self, entry: &Entry, entries: &[Entry]) {
         match &entry.event {
             Event::Sent { ids, .. } => self.has_copies_of_several |= ids.len() > 1,
@@ -49,7 +53,7 @@ impl Contests {
         }
     }
 
-    /// Noting an entry again changes nothing.
+    /// Records a delivery or a deletion. Recording the same entry twice has no effect.
     fn note(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Delivered {
@@ -80,7 +84,7 @@ impl Contests {
         }
     }
 
-    /// The keenest among these messages.
+    /// Returns the strongest reason that applies to any of `messages`.
     pub(super) fn among(&self, messages: &[MessageName]) -> Contest {
         let each = messages.iter().map(|message| self.of(message));
         each.max().unwrap_or(Contest::None)

@@ -1,4 +1,5 @@
-//! What can stand in a history. One entry a line; everything a judge needs is here.
+//! The entries of a history. Each is one line of JSON, and together they are all that the checker
+//! needs.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -13,36 +14,40 @@ use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 
 use super::values::{
-    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other, is_so,
-    yes,
+    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other, is_true,
+    default_true,
 };
 use super::{Blob, List, Shared, Text, Transaction, Words};
 
-/// The version of the history's format. A change that an older reader would
-/// misunderstand raises it.
+/// The version of the history format. Increase it for any change that an older reader would
+/// misinterpret.
 pub const SCHEMA: u32 = 2;
 
 /// One line of a history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// Position in the one order of the rehearsal, from 1. Judges order by this.
+    /// The sequence number, starting at 1. The checker orders entries by it.
     pub seq: u64,
-    /// Microseconds since the rehearsal began (monotonic). For people.
+    /// Microseconds since the rehearsal started, on a monotonic clock.
     pub at_us: u64,
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// What the harness saw or did.
+/// Something that the harness observed or did.
 ///
-/// In all of them a `queue` is named as at its dependency, a `message_id` is a copy in a queue and
-/// a `receipt` one delivery of a copy. A `message` is none where nobody knows it yet.
+/// These fields mean the same in all variants:
+///
+/// - `queue` is the name of the queue on the server.
+/// - `message_id` is the queue's own ID for a queue message.
+/// - `receipt` identifies one delivery of a queue message.
+/// - `message` is the scenario's message, such as M1, or `None` if it is not known yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Event {
-    /// The first line.
+    /// The first entry of a history.
     Began {
-        /// [`SCHEMA`].
+        /// The [`SCHEMA`] of the writer.
         schema: u32,
         system: String,
         run: Text,
@@ -51,22 +56,22 @@ pub enum Event {
         seed: u64,
         versions: BTreeMap<String, String>,
     },
-    /// A step of the scenario begins.
+    /// A scenario step started.
     Step { text: String },
 
     /// A process was started.
     Started { incarnation: Incarnation, pid: i32 },
-    /// A process counts as ready.
+    /// A process became ready.
     Ready { incarnation: Incarnation },
     /// The harness is about to send a signal.
     Signalled {
         incarnation: Incarnation,
-        /// `SIGKILL`, …
+        /// The signal's name, such as `SIGKILL`.
         signal: String,
-        /// The fault that ordered it; none at the end of the rehearsal.
+        /// The fault that sent the signal, or `None` during shutdown.
         fault: Option<FaultId>,
     },
-    /// A process ended, and was reaped.
+    /// A process exited and was reaped.
     Exited {
         incarnation: Incarnation,
         code: Option<i32>,
@@ -74,29 +79,29 @@ pub enum Event {
         cause: DeathCause,
         in_hand: Vec<MessageName>,
     },
-    /// One child of a process was killed by a fault, and seen dead.
+    /// A fault killed a child of a process, and the child's exit was confirmed.
     ChildKilled { incarnation: Incarnation, pid: i32 },
-    /// What a process wrote last, whose end nobody had ordered or announced.
+    /// The last lines of output of a process that exited unexpectedly.
     LastWords {
         incarnation: Incarnation,
         lines: Vec<String>,
         log: String,
     },
-    /// All connections of an ended incarnation have ended on both sides.
+    /// All connections of an exited process are closed on both sides.
     Drained { incarnation: Incarnation },
 
-    /// A connection was accepted by a tap.
+    /// A proxy accepted a connection.
     Connected {
         connection: ConnectionId,
         author: Author,
         dependency: DependencyName,
     },
-    /// A connection ended on both sides.
+    /// A connection was closed on both sides.
     Disconnected {
         connection: ConnectionId,
         reason: String,
     },
-    /// What all calls of one kind have in common. It stands before the first of them.
+    /// The fields that all calls of one kind share. It precedes the first of these calls.
     Kind {
         kind: NonZeroU32,
         summary: Text,
@@ -106,20 +111,22 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         statements: Option<Text>,
     },
-    /// A call was read, whole or so much of it as is held; no byte of it was forwarded yet.
+    /// A proxy read a call, or the part of it that is buffered, and has not forwarded any of it
+    /// yet.
     Called {
         call: CallId,
         connection: ConnectionId,
         author: Author,
         dependency: DependencyName,
-        /// The [`Event::Kind`] whose members are not repeated here. None if the call has no shape.
+        /// The [`Event::Kind`] that holds the shared fields, or `None` if the call has no
+        /// normalized form.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kind: Option<NonZeroU32>,
-        /// What it asks for, in a line for people: `ReceiveMessage jobs`.
+        /// A one-line description, such as `ReceiveMessage jobs`.
         #[serde(default, skip_serializing_if = "Text::is_empty")]
         summary: Text,
-        /// The action of a queue, the method of a request, the first three words of
-        /// each statement in lower case (once only the first).
+        /// The queue action, the HTTP method, or the first three words of each statement in lower
+        /// case. Older histories have only the first word.
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: Words,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -130,54 +137,54 @@ pub enum Event {
         attribution: Attribution,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
         receipts: Words,
-        /// Body or parameters; the statements too, where they are not those of its kind.
+        /// The body or the parameters. Includes the statements if they differ from those of the
+        /// call's kind.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
     /// A call reached its dependency only partly, or not at all.
     NotForwarded { call: CallId, extent: Extent },
-    /// A reply was read whole; no byte of it was delivered yet.
+    /// A proxy read a complete reply and has not delivered any of it yet.
     Replied {
         call: CallId,
-        /// The outcome in a line for people: `200`, `COMMIT`, `error 40001 …`.
+        /// A one-line description, such as `200`, `COMMIT` or `error 40001 …`.
         summary: Text,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         status: Option<u16>,
-        /// Whether it made a change of the dependency durable.
+        /// Whether the call made a durable change.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wrote: bool,
-        /// Whether a caller was there to get it.
-        #[serde(default = "yes", skip_serializing_if = "is_so")]
+        /// Whether the caller was still there to receive the reply.
+        #[serde(default = "default_true", skip_serializing_if = "is_true")]
         deliverable: bool,
-        #[serde(default = "yes", skip_serializing_if = "is_so")]
+        #[serde(default = "default_true", skip_serializing_if = "is_true")]
         ok: bool,
-        /// What the transaction of its connection has become, if this reply changed that.
+        /// The new state of the connection's transaction, if this reply changed it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transaction: Option<Transaction>,
-        /// What it holds, unless other entries tell.
+        /// The payload, unless other entries already describe it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
-    /// A database sent the message of a NOTIFY to a session that listens.
+    /// A database delivered a `NOTIFY` payload to a listening session.
     Notified {
         author: Author,
         dependency: DependencyName,
         channel: String,
         payload: String,
-        /// The messages whose ids, as far as known by then, stand in it.
+        /// The messages whose known IDs appear in the payload.
         messages: List<MessageName>,
     },
-    /// A body that was passed on as it came is over.
+    /// A streamed body ended.
     Streamed {
         call: CallId,
         side: Side,
         len: u64,
-        /// Their SHA-256 in hex.
+        /// The SHA-256 of the streamed bytes, in hex.
         sha256: String,
         whole: bool,
     },
-    /// The harness answered in the dependency's place, dropped the call, or dropped
-    /// or replaced the reply.
+    /// The harness answered a call itself, dropped the call, or dropped or replaced the reply.
     Injected {
         call: CallId,
         side: Side,
@@ -185,56 +192,56 @@ pub enum Event {
         handling: Handling,
         fault: Option<FaultId>,
     },
-    /// The caller went away before its reply.
+    /// The caller disconnected before it got the reply.
     Abandoned { call: CallId, side: Side },
 
-    /// A queue took a message.
+    /// A queue accepted a message.
     Sent {
         call: CallId,
         queue: Text,
         message_id: Text,
         message: Option<MessageName>,
-        /// The ids in its content, where the message was not known yet or there are several.
+        /// The IDs in the body. Set only if the message is not known yet or there are several IDs.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         ids: Vec<String>,
     },
-    /// A FIFO queue gave a message its place in a group.
+    /// A FIFO queue assigned a message its position in a group.
     Placed {
         call: CallId,
         queue: Text,
         message_id: String,
         group: String,
-        /// Its number: the larger is the later.
+        /// The queue's sequence number. Later messages have larger numbers.
         sequence: String,
     },
-    /// A queue handed a message over.
+    /// A queue delivered a message.
     Delivered {
         call: CallId,
-        /// Over which connection, from whom.
+        /// The connection and the dependency that the message came from.
         via: (ConnectionId, DependencyName),
         author: Author,
         queue: Text,
         message_id: Text,
         receipt: Text,
         message: Option<MessageName>,
-        /// Whether a caller was there to get it.
+        /// Whether the caller was still there to receive the message.
         deliverable: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         body: Content,
     },
-    /// A queue was asked by its receiver to delete a message, and answered with success.
+    /// A queue answered a delete request with success.
     Deleted {
         call: CallId,
         author: Author,
         receipt: Text,
         message_id: Option<Text>,
         message: Option<MessageName>,
-        /// Whether the queue kept the copy all the same, where it tells: SQS answers with
-        /// success either way.
+        /// Whether the queue kept the message anyway, if that is known. SQS reports success either
+        /// way.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<bool>,
     },
-    /// A receiver changed how long a message stays invisible.
+    /// A receiver changed the visibility timeout of a message.
     VisibilityChanged {
         call: CallId,
         receipt: Text,
@@ -242,32 +249,32 @@ pub enum Event {
         /// Seconds from now.
         seconds: i64,
     },
-    /// A fault let a call hide its messages for so many seconds, whatever it asked for.
+    /// A fault overrode the visibility timeout that a call requested.
     Lengthened { call: CallId, seconds: u64 },
-    /// Deliveries are nobody's though their process lives: its reply was lost, or its child killed.
+    /// A live process lost these deliveries, because the reply was dropped or its child was killed.
     Orphaned { receipts: Vec<String> },
-    /// The scenario ended the visibility of deliveries whose receivers may still be at work.
+    /// The scenario ended the visibility timeout of deliveries that may still be in flight.
     Revoked { receipts: Vec<String> },
-    /// The harness made an orphaned delivery visible at once.
+    /// The harness made an orphaned delivery visible immediately.
     Expired {
         receipt: Text,
         message_id: Text,
         message: Option<MessageName>,
         owner: Incarnation,
-        /// For how many seconds a message of its queue may stay hidden, if that is known.
+        /// The longest visibility timeout that the queue allows, in seconds, if known.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         allowed: Option<u64>,
     },
-    /// A service played by the harness got a request and did what there was to do.
+    /// A stub handled a request.
     Performed {
         dependency: DependencyName,
         request: Text,
-        /// The route that it took, as the manifest writes it: `POST /parcels`.
+        /// The matching route as written in the manifest, such as `POST /parcels`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         route: Option<Text>,
         write: bool,
-        /// Whether nothing was performed, because an earlier write had the same
-        /// idempotency key: it was answered as that one was.
+        /// Whether an earlier write had the same idempotency key. The stub then repeats its earlier
+        /// reply and does not write again.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeated: bool,
         message: Option<MessageName>,
@@ -276,14 +283,14 @@ pub enum Event {
         others: List<Other>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         group: Option<String>,
-        /// Whether the request carried nothing in which anybody could name anything: no body,
-        /// no query, no header beyond those of the protocol, and a path without a place for it.
+        /// Whether the request has no room for an ID: no body, no query, no custom header and no
+        /// variable path segment.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         bare: bool,
         status: u16,
     },
 
-    /// A process passed a stage.
+    /// A process reached a stage.
     Stage {
         stage: StageName,
         incarnation: Incarnation,
@@ -291,14 +298,14 @@ pub enum Event {
         message: Option<MessageName>,
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
-        /// Whether it only made again what the message's end had made already: it is no
-        /// further end.
+        /// Whether the call only repeated an idempotent terminal write. It then does not count as a
+        /// second terminal state.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeats: bool,
     },
 
-    /// A process passed a stage, perhaps with a message whose id nobody was told yet. It
-    /// is no passage until an [`Event::Named`] says of whom.
+    /// A process reached a stage, possibly for a message whose ID is not known yet. It counts as a
+    /// stage hit only after an [`Event::Attributed`] names the message.
     Unclear {
         stage: StageName,
         incarnation: Incarnation,
@@ -306,19 +313,18 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
     },
-    /// An earlier entry is found to tell of a message: its id was learnt only now. Whoever
-    /// reads a history reads that entry with its message.
+    /// An earlier entry turned out to belong to `message`. Readers must apply this to that entry.
     Named { entry: u64, message: MessageName },
 
-    /// A message of the scenario was declared.
+    /// The scenario declared a message.
     Declared {
         message: MessageName,
         kind: String,
-        /// The role that it is announced to kill.
+        /// The role that this message is expected to crash.
         kills: Option<String>,
         content: Shared<Blob>,
     },
-    /// The system made a message of its own: what was submitted is done in parts.
+    /// The system created a message itself, for example by splitting a job into parts.
     Made {
         message: MessageName,
         parent: Option<MessageName>,
@@ -326,139 +332,140 @@ pub enum Event {
         stage: StageName,
         call: CallId,
     },
-    /// The client begins to submit a message.
+    /// The client started to submit a message.
     Submitting {
         message: MessageName,
-        /// Whether it only asks what the system answers: no `accepted` or `refused` follows.
+        /// Whether the client only checks the response. No `accepted` or `rejected` entry follows a
+        /// probe.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         probe: bool,
     },
-    /// The client knows the job's id.
+    /// The client received the job ID.
     Accepted { message: MessageName, job: Text },
-    /// The client gave up, or was refused.
+    /// The submission was rejected, or the client gave up.
     Refused {
         message: MessageName,
         reason: String,
     },
-    /// An id was found to mean a message.
+    /// The harness learned another ID of a message.
     Alias { id: Text, message: MessageName },
 
     /// A fault was armed.
     Armed {
         fault: FaultId,
         text: String,
-        /// How many times it must land for the scenario to be proven.
+        /// How often the fault must be confirmed. If it is confirmed less often, the scenario is
+        /// inconclusive.
         expected: u32,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         outage: Option<DependencyName>,
     },
-    /// A fault's trigger was met.
+    /// A fault was triggered.
     Triggered {
         fault: FaultId,
         call: Option<CallId>,
         message: Option<MessageName>,
     },
-    /// A fault's effect was witnessed.
+    /// The harness observed the effect of a fault.
     Landed { fault: FaultId, evidence: String },
-    /// A fault was triggered and its effect could not be witnessed.
+    /// A fault was triggered, but its effect could not be observed.
     Missed { fault: FaultId, reason: String },
-    /// A fault is over.
+    /// A fault was disarmed.
     Disarmed { fault: FaultId },
 
-    /// An operator's command, or another question to the system, was run.
+    /// The harness ran an operator command or another query against the system.
     Operator {
         command: String,
         code: Option<i32>,
         output: Box<Blob>,
     },
-    /// The preflight found that the scenario cannot go as it is meant to.
+    /// The preflight check found that the scenario cannot run as intended.
     Warned { warning: String },
-    /// A consumer is about to ask a queue for messages.
+    /// A consumer is about to poll a queue.
     Receiving {
         call: CallId,
         incarnation: Incarnation,
         at_most: u32,
-        /// For how many seconds it hides them, if it says so itself.
+        /// The visibility timeout in seconds, if the call sets one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         hides: Option<u64>,
     },
-    /// What consumers may do once everything is quiet, as the system says.
+    /// The consumption mode that the system reported when it was idle.
     Consumption {
         mode: String,
-        /// How many messages a consumer has in hand in normal mode.
+        /// The number of in-flight messages that a consumer is configured for in normal mode.
         configured: Option<u32>,
     },
     /// The scenario expects consumption to stop.
     StopExpected,
-    /// The scenario expects a process to die by itself: such deaths are announced.
+    /// The scenario expects a process to exit on its own.
     DeathExpected {
         role: RoleName,
-        /// Which instance; none: any of the role.
+        /// The instance number, or `None` for any instance of the role.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         instance: Option<u32>,
     },
-    /// A process was stopped and is never to go on: nobody waits for it, and what it had in
-    /// hand is nobody's.
+    /// A process was suspended permanently. The harness no longer waits for it, and its in-flight
+    /// messages are orphaned.
     LeftStanding { incarnation: Incarnation },
-    /// A process was cut off from everything.
+    /// A process was partitioned from the network.
     CutOff { incarnation: Incarnation },
-    /// A process that was cut off is reached again.
+    /// The partition of a process healed.
     Reached { role: RoleName, instance: u32 },
-    /// The harness put a message of a dead-letter queue back on the queue that it came from.
+    /// The harness moved a message from a dead-letter queue back to its source queue.
     Redriven {
         from: String,
         to: String,
         message: Option<MessageName>,
     },
-    /// What the scenario's own steps came to.
+    /// The result of the scenario's steps.
     Concluded {
         verdict: Conclusion,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         reasons: Vec<String>,
     },
-    /// Everything is quiet.
+    /// The system is idle.
     Quiet,
-    /// Everything was counted, and the deployment is watched for a while longer.
+    /// All totals were counted, and the observation period started.
     Lingers,
-    /// The last line: the deployment is gone, and what was made for it is removed.
+    /// The last entry. The system was shut down and its resources were removed.
     Ended {
-        /// SHA-256 of all lines before, in hex, each with its end of line.
+        /// The SHA-256 of all earlier lines including their newlines, in hex.
         digest: String,
     },
-    /// One value of the snapshot that totals are judged from.
+    /// One value in a snapshot of the totals.
     Counted {
-        /// The total: `attempts started`.
+        /// The name of the total, such as `attempts started`.
         total: String,
         label: Option<String>,
         source: CountSource,
         value: i64,
     },
-    /// What is on record of a message whose attempts are used up, read once everything is
-    /// quiet.
+    /// The system's record of a message that exhausted its attempts, read when the system was idle.
     Exhausted {
         message: MessageName,
         limit: i64,
-        /// How many attempts counted; none: nothing says so.
+        /// The number of attempts on record, if any.
         counted: Option<i64>,
         content: Option<Box<Blob>>,
         last_stage: Option<String>,
     },
-    /// What the system says of a message that has its end, read once everything is quiet.
+    /// The state that the system reports for a finished message, read when the system was idle.
     Observed {
         message: MessageName,
         end: String,
         observation: String,
         value: Option<String>,
     },
-    /// Something that a call could not be attributed to although a trigger waits for it,
-    /// or that must not be guessed.
+    /// The harness observed something that it cannot interpret without guessing, such as a call
+    /// that it cannot attribute while a trigger is waiting.
     Doubt { reason: String },
-    /// The harness could not do something.
+    /// The harness failed to do something.
     Trouble { reason: String },
 }
 
 impl Event {
-    /// Takes out what memory does not keep.
+    /// Drops the payload, which is kept only in the history file.
     pub(super) fn forget_content(&mut self) {
         match self {
             Self::Called { content, .. }
@@ -468,8 +475,8 @@ impl Event {
         }
     }
 
-    /// Lets its ids and names be those that earlier entries hold. Memory never drops these
-    /// events, so `known` keeps no text alive.
+    /// Replaces IDs and names with the equal strings in `known`, to save memory. Compaction never
+    /// drops these events, so `known` does not keep unused strings alive.
     pub(super) fn share_texts(&mut self, known: &mut FxHashSet<Text>) {
         let texts = match self {
             Self::Sent {
@@ -509,7 +516,8 @@ impl Event {
 
 #[cfg(test)]
 mod tests {
-    /// Ten thousand messages keep 370,000 of them. Box what makes an event larger.
+    /// A run with 10,000 messages keeps 370,000 entries in memory. Box any field that would make an
+    /// event larger.
     #[test]
     fn an_entry_stays_small() {
         assert!(size_of::<super::Entry>() <= 112);

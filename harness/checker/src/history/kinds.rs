@@ -1,4 +1,5 @@
-//! Kinds of calls: what all calls of one shape have in common stands in a history once.
+//! Deduplicates calls. The fields that calls of one kind share are written to the history only
+//! once.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -8,7 +9,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Event, Shared, Text, Words};
 
-/// What the calls of one kind have in common.
+/// The fields that all calls of one kind share.
 #[derive(Debug)]
 struct CallKind {
     number: NonZeroU32,
@@ -18,26 +19,27 @@ struct CallKind {
     statements: Option<Text>,
 }
 
-/// The kinds of a history that is being written.
+/// The call kinds that a history writer has seen.
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
-    /// Actions may hold keys: one shape has thousands of kinds then.
+    /// Actions can contain keys, so one normalized call can have thousands of kinds.
     known: FxHashMap<Shared<Shape>, FxHashMap<Words, CallKind>>,
     count: u32,
 }
 
-/// What a call shares with its kind.
+/// The result of comparing a call with its kind.
 pub(super) struct Common {
-    /// The kind's own entry, if it is new: it goes before the call's.
+    /// The entry that defines the kind, if the kind is new. It must be written before the call.
     pub(super) new: Option<Event>,
-    /// Whether its statements are those that stand with the kind.
+    /// Whether the call has the same statements as its kind.
     pub(super) statements: bool,
-    /// Whether its summary is.
+    /// Whether the call has the same summary as its kind.
     pub(super) summary: bool,
 }
 
 impl Kinds {
-    /// Lets a call share what it has in common with its kind; nothing, if it has none.
+    /// Assigns the call its kind and makes it share the kind's allocations. Returns `None` if the
+    /// call has no normalized form.
     pub(super) fn share(&mut self, call: &mut Event, statements: Option<&str>) -> Option<Common> {
         let Event::Called {
             summary,
@@ -91,13 +93,13 @@ impl CallKind {
     }
 }
 
-/// The kinds of a history that is read back, by their number.
+/// The call kinds that a history reader has seen, by number.
 #[derive(Debug, Default)]
 pub(super) struct Told(HashMap<NonZeroU32, (Text, Words, Shared<Shape>)>);
 
 impl Told {
-    /// Learns a kind, or gives a call back what was written with its kind. False: nobody
-    /// told of its kind before.
+    /// Records a kind, or restores the shared fields of a call. Returns `false` if the call refers
+    /// to an unknown kind.
     pub(super) fn restore(&mut self, event: &mut Event) -> bool {
         match event {
             Event::Kind {

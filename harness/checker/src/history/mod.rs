@@ -1,5 +1,7 @@
-//! The append-only record of all that the harness saw and did. One global order; an
-//! entry stands in the file before the bytes it tells of are passed on.
+//! The append-only log of everything that the harness observed and did.
+//!
+//! Entries have one global order. Each is written to the file before the bytes that it describes
+//! are forwarded.
 
 mod blob;
 mod contest;

@@ -1,25 +1,27 @@
-//! Entries that are named late: a system can be quicker than its answer to the client, who
-//! alone is told what an id means.
+//! Attributes earlier entries to a message after the fact.
+//!
+//! The harness learns a job ID from the reply to the client, but the system may start working on
+//! the job before it replies.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
 
 use super::{DeathCause, Entry, Event};
 
-/// What an entry said of an earlier one.
+/// The effect of an entry on an earlier one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Heeded {
     Nothing,
-    /// Whom the entry at this place is about, which nobody knew.
+    /// The entry with this sequence number had no message and now has one.
     Named(u64),
-    /// The entry at this place is about another message than this one, as was thought.
+    /// The entry with this sequence number was moved from this message to another one.
     Renamed(u64, MessageName),
 }
 
-/// The role that each message is announced to kill.
+/// The role that each message is expected to crash.
 pub(super) type Kills = FxHashMap<MessageName, String>;
 
-/// Heeds what an entry says of those before it.
+/// If `entry` attributes an earlier entry to a message, updates that entry.
 pub(super) fn heed(entries: &mut [Entry], entry: &Entry, kills: &mut Kills) -> Heeded {
     if let Event::Declared {
         message,
@@ -43,7 +45,8 @@ pub(super) fn heed(entries: &mut [Entry], entry: &Entry, kills: &mut Kills) -> H
     name(earlier, message, kills.get(message).map(String::as_str))
 }
 
-/// Where an entry stands, if it does: those that are over are not in memory.
+/// Returns the index of the first entry at or after `seq`. Compaction may have dropped `seq`
+/// itself.
 pub(super) fn place(entries: &[Entry], seq: u64) -> usize {
     entries.partition_point(|entry| entry.seq < seq)
 }
@@ -84,7 +87,7 @@ fn name(earlier: &mut Entry, message: &MessageName, announced: Option<&str>) -> 
             if !in_hand.contains(message) {
                 in_hand.push(message.clone());
             }
-            // What nobody had ordered was announced after all.
+            // The exit was expected after all, because this message crashes the role.
             if *cause == DeathCause::Unexpected && announced == Some(incarnation.role.as_str()) {
                 *cause = DeathCause::Announced;
             }

@@ -1,4 +1,4 @@
-//! Reads a history back, as it was written and whole.
+//! Reads a history file and verifies that it is complete and unmodified.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader};
@@ -10,83 +10,79 @@ use sha2::{Digest as _, Sha256};
 use super::kinds::Told;
 use super::{Entry, Event, SCHEMA, naming};
 
-/// A file is no history that can be judged.
+/// The reason why a file is not a valid history.
 #[derive(Debug, thiserror::Error)]
 pub enum UnreadableHistory {
-    /// The file cannot be read.
     #[error(
-        "cannot read {path}: {source}; give the `history.jsonl` of a scenario, it stands in the run's reports"
+        "cannot read {path}: {source}; pass a scenario's `history.jsonl` from the reports directory"
     )]
     File {
         path: PathBuf,
         source: std::io::Error,
     },
-    /// A line is no entry.
+    /// A line is not a valid entry.
     #[error(
-        "{path}:{line} is no entry of a history: {source}; a file whose last line is cut off belongs to a run that was ended in the middle"
+        "{path}:{line}: invalid history entry: {source}; if this is the last line, the run was \
+         probably interrupted"
     )]
     Line {
-        /// Which file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// The line number, starting at 1.
         line: usize,
         source: serde_json::Error,
     },
-    /// The first entry does not say what the file is.
-    #[error("{path} does not begin as a history does; its first line must be a `began` entry")]
+    /// The file does not start with a `began` entry.
+    #[error("{path} is not a history: its first line must be a `began` entry")]
     Beginning {
-        /// Which file.
         path: PathBuf,
     },
-    /// It was written in a format that is not known here.
+    /// The file has an unsupported schema version.
     #[error(
-        "{path} has schema {found}, and this version of rehearse judges schema {SCHEMA}; use the version that wrote it"
+        "{path} has schema version {found}, but this version of rehearse supports only \
+         {SCHEMA}; use the version that wrote the file"
     )]
     Schema {
-        /// Which file.
         path: PathBuf,
-        /// Its schema.
         found: u32,
     },
-    /// A call is of a kind that nothing before it tells of.
+    /// A call refers to a kind that no earlier entry defines.
     #[error(
-        "{path}:{line} is a call of a kind that no entry before it tells of; entries were taken out, so nothing follows from it"
+        "{path}:{line}: the call refers to an undefined kind; the history was modified and \
+         cannot be checked"
     )]
     Kind {
-        /// Which file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// The last line's digest is not that of the lines before.
+    /// The digest in the last line does not match the earlier lines.
     #[error(
-        "{path}:{line} ends a history whose lines were other ones; entries were taken out or changed, so nothing follows from it"
+        "{path}:{line}: the digest does not match the earlier lines; the history was modified \
+         and cannot be checked"
     )]
     Digest {
-        /// Which file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// An entry is missing, or stands in the wrong place.
+    /// An entry is missing or out of order.
     #[error(
-        "{path}:{line} has the number {found} where {line} belongs; entries were taken out or put in, so nothing follows from it"
+        "{path}:{line}: expected sequence number {line}, found {found}; the history was \
+         modified and cannot be checked"
     )]
     Order {
-        /// Which file.
         path: PathBuf,
-        /// Which line, from 1, and so the number that it must have.
+        /// The line number, which is also the expected sequence number.
         line: usize,
-        /// Its number.
         found: u64,
     },
 }
 
-/// Reads a whole history. Nothing is left out and nothing is guessed: judges count what
-/// is *not* there too.
+/// Reads a complete history. It never skips a bad line, because some rules depend on the absence of
+/// an event.
 ///
 /// # Errors
-/// When the file is not a whole history in a known format.
+/// Fails if the file is not a complete history in a supported format.
 pub fn read(path: &Path) -> Result<Vec<Entry>, UnreadableHistory> {
     match read_as_far(path)? {
         (entries, None) => Ok(entries),
@@ -94,11 +90,11 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, UnreadableHistory> {
     }
 }
 
-/// Reads a history as far as it can be read, and says why not farther. For people: nothing
-/// follows from what is not there.
+/// Reads a history up to its first invalid line, and returns the entries along with the error for
+/// that line. Use it only for display, because the checker needs a complete history.
 ///
 /// # Errors
-/// When nothing of it can be read.
+/// Fails if no entry can be read.
 pub fn read_as_far(
     path: &Path,
 ) -> Result<(Vec<Entry>, Option<UnreadableHistory>), UnreadableHistory> {
@@ -114,7 +110,7 @@ pub fn read_as_far(
         .fuse();
     let mut entries: Vec<Entry> = Vec::new();
     let ended = append(path, &mut lines, &mut entries).err();
-    // A damaged archive may say so only at its end, and that explains a wrong line.
+    // A corrupt gzip file may fail only at its end, and that error explains an invalid line.
     lines.for_each(drop);
     if let Some(source) = trouble {
         return Err(unreadable(source));
@@ -125,7 +121,8 @@ pub fn read_as_far(
     }
 }
 
-/// The file of a history, which may have been compressed since its name was told.
+/// Opens a history. Falls back to `<path>.gz`, because the file may have been compressed after its
+/// path was printed.
 fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     let compressed = path.with_added_extension("gz");
     let path = if !path.exists() && compressed.is_file() {
@@ -210,7 +207,7 @@ fn begins(path: &Path, entry: &Entry) -> Result<(), UnreadableHistory> {
     }
 }
 
-/// A first line of another version may hold what this one cannot read.
+/// Extracts the schema version from a first line that this version may not be able to parse.
 fn schema_of(line: &str) -> Option<u32> {
     let value: serde_json::Value = serde_json::from_str(line).ok()?;
     u32::try_from(value.get("schema")?.as_u64()?).ok()
@@ -220,8 +217,8 @@ fn schema_of(line: &str) -> Option<u32> {
 mod tests {
     use super::*;
 
-    const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":2,"system":"s","run":"r","scenario":"s","place":"p","seed":1,"versions":{}}"#;
-    const QUIET: &str = r#"{"seq":2,"at_us":2,"event":"quiet"}"#;
+    const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":2,"system":"s","run":"r","scenario":"s","location":"p","seed":1,"versions":{}}"#;
+    const QUIET: &str = r#"{"seq":2,"at_us":2,"event":"idle"}"#;
 
     fn read_text(text: &str) -> Result<Vec<Entry>, UnreadableHistory> {
         let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Writes contents that are too long for a line, each to a file of its own, beside the path
-//! that calls take.
+//! Writes large payloads to separate files on a background thread, so that calls do not wait for
+//! the disk.
 
 use std::fs;
 use std::io;
@@ -8,10 +8,10 @@ use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// How many contents may wait to be written before whoever adds one waits too.
+/// The number of queued payloads at which `put` blocks.
 const WAITING: usize = 256;
 
-/// Where long contents go.
+/// A directory of large payloads.
 pub(super) struct Shelf {
     work: SyncSender<Work>,
     trouble: Arc<Mutex<Option<io::Error>>>,
@@ -22,28 +22,28 @@ enum Work {
         name: String,
         content: Vec<u8>,
     },
-    /// Tell once all that came before is written.
+    /// Signals the sender once all earlier payloads are written.
     Tell(SyncSender<()>),
 }
 
 impl Shelf {
-    /// A shelf in this directory, which is made when something is to stand there.
+    /// Starts the writer thread. The directory is created on the first write.
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let (work, waiting) = mpsc::sync_channel(WAITING);
         let trouble = Arc::new(Mutex::new(None));
         let (directory, told) = (directory.to_owned(), Arc::clone(&trouble));
         thread::Builder::new()
-            .name("contents".to_owned())
+            .name("blob-writer".to_owned())
             .spawn(move || serve(&directory, &waiting, &told))?;
         Ok(Self { work, trouble })
     }
 
     pub(super) fn put(&self, name: String, content: Vec<u8>) {
-        // The thread ends after this.
+        // This cannot fail, because the thread runs until the sender is dropped.
         let _ = self.work.send(Work::Write { name, content });
     }
 
-    /// Returns once everything is written, and says what could not be.
+    /// Waits until all payloads are written, and returns the first write error, if any.
     pub(super) fn trouble(&self) -> Option<String> {
         let (tell, told) = mpsc::sync_channel(1);
         if self.work.send(Work::Tell(tell)).is_ok() {

@@ -1,4 +1,4 @@
-//! A map for one or two entries. A `BTreeMap` takes room for eleven at its first.
+//! A map for one or two entries. A `BTreeMap` allocates room for eleven on the first insert.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Text;
 
-/// Values by texts, in the order of those. Inserting takes linear time.
+/// A sorted map with string keys. Inserting takes linear time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SmallMap<V>(Vec<(Text, V)>);
 

@@ -1,5 +1,4 @@
-//! What waits and questions ask of a history, counted as it grows: nobody reads it again
-//! from its beginning to learn that nothing has changed.
+//! Running counts over a history, so that waits and queries do not have to scan it again.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -11,28 +10,27 @@ use rehearsal_core::shape::Shape;
 use super::naming::{Kills, place};
 use super::{Entry, Event, Shared, Text, Times};
 
-/// Figures of a history up to its last entry.
+/// Counts over all entries of a history so far.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// Where anything passed each stage last.
+    /// The sequence number of the latest hit of each stage.
     stages: IndexMap<StageName, u64>,
     passed: HashMap<MessageName, Vec<Passed>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
-    /// The calls of each process by their kind.
+    /// The calls of each process, by kind.
     made: IndexMap<Incarnation, IndexMap<NonZeroU32, OfKind>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
-    /// Kept for the naming of deaths.
+    /// Needed to reclassify an exit when its message is attributed late.
     pub(super) kills: Kills,
 }
 
-/// The calls of one kind that one process made.
+/// All calls of one kind by one process.
 #[derive(Clone, Copy, Debug)]
 pub struct Made<'t> {
-    /// When, in microseconds since the rehearsal began.
+    /// The time of each call, in microseconds since the rehearsal started.
     pub at_us: &'t Times,
-    /// By whom.
     pub by: &'t Incarnation,
     pub shape: &'t Shape,
 }
@@ -45,7 +43,7 @@ struct OfKind {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Passed {
-    /// A place in `stages`.
+    /// An index into `stages`.
     stage: u32,
     times: u32,
     last: u64,
@@ -61,7 +59,7 @@ impl Tally {
         tally
     }
 
-    /// Counts an entry for the message that it names now, and no more for the one before.
+    /// Moves an entry's counts from the message `before` to the message that the entry names now.
     pub(super) fn rename(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
         let (earlier, rest) = entries.split_at(place(entries, seq));
         let Some(entry) = rest.first() else { return };
@@ -77,7 +75,7 @@ impl Tally {
         self.feed(entry);
     }
 
-    /// A passage was not this message's.
+    /// Removes a stage hit that was attributed to the wrong message.
     fn take_back(&mut self, earlier: &[Entry], seq: u64, at: &StageName, of: &MessageName) {
         let place = self.stages.get_index_of(at);
         let mut all = self.passed.get_mut(of).into_iter().flatten();
@@ -96,7 +94,7 @@ impl Tally {
         }
     }
 
-    /// Entries come in their order, but for those that were named late.
+    /// Counts an entry. Entries arrive in order, except for those that are attributed late.
     pub(super) fn feed(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Stage { stage, message, .. } => self.pass(entry.seq, stage, message.as_ref()),
@@ -136,7 +134,7 @@ impl Tally {
 
     fn pass(&mut self, seq: u64, stage: &StageName, message: Option<&MessageName>) {
         let of_stage = self.stages.entry(stage.clone());
-        let stage = u32::try_from(of_stage.index()).expect("a manifest has fewer stages");
+        let stage = u32::try_from(of_stage.index()).expect("the number of stages fits in a u32");
         let last = of_stage.or_default();
         *last = seq.max(*last);
         let Some(message) = message else { return };
@@ -154,7 +152,7 @@ impl Tally {
         }
     }
 
-    /// All calls of processes.
+    /// Returns the calls of all processes, grouped by process and kind.
     pub fn made(&self) -> impl Iterator<Item = Made<'_>> {
         self.made.iter().flat_map(|(by, kinds)| {
             kinds.values().map(move |of_kind| Made {
@@ -165,22 +163,21 @@ impl Tally {
         })
     }
 
-    /// Whether an incarnation made any call.
     pub fn has_called(&self, incarnation: &Incarnation) -> bool {
         self.made.contains_key(incarnation)
     }
 
-    /// How many times a message has passed a stage.
+    /// Returns how often a message has reached a stage.
     pub fn passages(&self, message: &MessageName, stage: &StageName) -> usize {
         self.passed(message, stage).times as usize
     }
 
-    /// Where a message passed a stage last; 0: nowhere.
+    /// Returns the sequence number of a message's latest hit of a stage, or 0 if there is none.
     pub fn last_passage(&self, message: &MessageName, stage: &StageName) -> u64 {
         self.passed(message, stage).last
     }
 
-    /// The stages that somebody passed.
+    /// Returns the stages that were reached.
     pub fn stages(&self) -> impl Iterator<Item = &StageName> {
         self.stages.keys()
     }
@@ -192,22 +189,24 @@ impl Tally {
         passed.copied().unwrap_or_default()
     }
 
-    /// Where anything passed a stage last; 0: nowhere.
+    /// Returns the sequence number of the latest hit of a stage by any message, or 0 if there is
+    /// none.
     pub fn last_passage_of_any(&self, stage: &StageName) -> u64 {
         self.stages.get(stage).copied().unwrap_or_default()
     }
 
-    /// How often receivers of a message asked for more time.
+    /// Returns how often the visibility timeout of a message was extended.
     pub fn extensions(&self, message: &MessageName) -> usize {
         self.extensions.get(message).copied().unwrap_or_default()
     }
 
-    /// How many calls the processes of a role have made.
+    /// Returns the number of calls that the processes of a role have made.
     pub fn calls(&self, role: &RoleName) -> usize {
         self.calls.get(role).copied().unwrap_or_default()
     }
 
-    /// The job id of a message: as its client was told, else as it first was seen to mean it.
+    /// Returns the job ID that the client received, or else the first ID that was seen for the
+    /// message.
     pub fn job(&self, message: &MessageName) -> Option<&Text> {
         self.jobs.get(message).or_else(|| self.aliases.get(message))
     }

@@ -1,5 +1,7 @@
-//! Texts and lists that entries share. Each is one pointer wide: memory keeps some forty entries
-//! of a message, each as large as the largest.
+//! Strings and lists that entries share.
+//!
+//! Each is one pointer wide. That matters because about 40 entries per message stay in memory, and
+//! every entry is as large as the largest variant.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -9,12 +11,11 @@ use std::sync::Arc;
 use arcstr::ArcStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A text that costs nothing to copy.
+/// An immutable string that is cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Text(ArcStr);
 
 impl Text {
-    /// Whether it says nothing.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -86,11 +87,10 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// A list that costs nothing to copy.
+/// An immutable list that is cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct List<T>(Option<Arc<Box<[T]>>>);
 
-/// Several texts.
 pub type Words = List<String>;
 
 impl<T> Default for List<T> {
@@ -140,7 +140,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for List<T> {
     }
 }
 
-/// A value that many entries share, written as the value alone.
+/// A reference-counted value that serializes like the value itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Shared<T>(Arc<T>);
 

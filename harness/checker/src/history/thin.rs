@@ -1,12 +1,14 @@
-//! What memory keeps of a long history: a call that is over and that nothing else tells of
-//! is in the file, and needed no more.
+//! Compacts the in-memory copy of a long history. The file always keeps every entry.
 //!
-//! Only ordinary calls go: answered well, with nobody who missed the answer, or announcing a
-//! stage that was passed. What judges and steps ask of them is kept elsewhere or by others of
-//! their kind: the calls by their shape are counted in the [`Tally`](super::Tally), each
-//! author's first call of a shape stays, and so does one that alone names a message.
-//! Calls about a message stay while it is in hand, and for good if it is delivered again.
-//! A connection goes once it has ended, unless it was the first of its author to its dependency.
+//! Compaction drops only routine calls: those whose successful reply reached the caller, and
+//! checkpoints whose stage was recorded. The [`Tally`](super::Tally) still counts them. It keeps:
+//!
+//! - calls that another entry refers to;
+//! - the first call of each normalized form by each caller;
+//! - a call that is the only evidence that the system used a message's ID;
+//! - calls for a message that is in flight or was redelivered.
+//!
+//! It also drops closed connections, except the first one from each caller to each dependency.
 
 use rehearsal_core::boundary::CHECKPOINT;
 use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
@@ -17,53 +19,55 @@ use super::contest::{Contest, Contests};
 use super::naming::place;
 use super::{Attribution, Entry, Event, List, Shared};
 
-/// Finds what is over. It reads each entry once, however long the history grows.
+/// Drops entries that are no longer needed. It reads each entry once, however long the history
+/// grows.
 #[derive(Default)]
 pub(crate) struct Thinning {
-    /// The last entry that was read.
+    /// The sequence number of the last entry that was read.
     read: u64,
-    /// A reading of what is on record at the attempt limit asks which calls were open then.
+    /// The sequence number of the latest `Exhausted` entry. Its rule needs the calls that were open
+    /// at that point.
     record_read: u64,
     calls: FxHashMap<CallId, Ordinary>,
     shapes: FxHashSet<(Author, Option<Shared<Shape>>)>,
-    /// The messages whose ids the system used, as entries that stay show.
+    /// The messages for which a retained entry shows that the system used their ID.
     named: FxHashSet<MessageName>,
     contests: Contests,
-    /// Where the open connections that may go began.
+    /// The open connections that can be dropped later, with the sequence number of their start.
     connections: FxHashMap<ConnectionId, u64>,
     lines: FxHashSet<(Author, DependencyName)>,
 }
 
-/// A call that is ordinary so far.
+/// A call that is routine so far.
 struct Ordinary {
     at: u64,
-    /// Where it was answered.
+    /// The sequence number of its reply.
     answered: Option<u64>,
-    /// Where it passed a stage.
+    /// The sequence number of its stage hit.
     passed: Option<u64>,
     is_announcement: bool,
     wrote: bool,
-    /// Those that a process made it about, and how they were found.
+    /// The messages that the call belongs to. Empty for calls by the client.
     messages: List<MessageName>,
     attribution: Attribution,
 }
 
 impl Ordinary {
-    /// Where its last entry stands, if it is over.
+    /// Returns the sequence number of the call's last entry, if the call is complete.
     fn ended(&self) -> Option<u64> {
         let announced = self.passed.filter(|_| self.is_announcement);
         self.answered.or(announced)
     }
 
-    /// Whether it wrote for a message and no stage names that.
+    /// Returns whether the call wrote for a message without reaching a stage.
     fn is_nameless(&self) -> bool {
         self.wrote && !self.messages.is_empty() && self.passed.is_none()
     }
 }
 
 impl Thinning {
-    /// Drops what is over. A call that ended after the entry `until` is left for the next
-    /// time: what tells of it follows its reply.
+    /// Drops the entries that are no longer needed. A call that completed after `until` is left for
+    /// the next pass, because entries that refer to it may still follow.
     pub(crate) fn thin(&mut self, entries: &mut Vec<Entry>, until: u64) {
         let mut first = u64::MAX;
         let mut ended = FxHashSet::default();
@@ -105,7 +109,8 @@ impl Thinning {
         entries.extract_if(first.., goes).for_each(drop);
     }
 
-    /// The connection that may go with this entry, and where it began.
+    /// Tracks connections. If `entry` closes one that can be dropped, returns it with the sequence
+    /// number of its start.
     fn ends_connection(&mut self, entry: &Entry) -> Option<(ConnectionId, u64)> {
         match &entry.event {
             Event::Connected {
@@ -226,7 +231,8 @@ mod tests {
         entries.iter().map(|entry| entry.seq).collect()
     }
 
-    /// The same, whether memory looks once or after each entry.
+    /// Returns the retained sequence numbers. Asserts that they are the same for one pass and for a
+    /// pass after each entry.
     fn kept(story: &Story) -> Vec<u64> {
         let mut once = story.entries();
         Thinning::default().thin(&mut once, u64::MAX);
@@ -241,7 +247,7 @@ mod tests {
         places(&once)
     }
 
-    /// With its last call made by this author to this dependency, about M1.
+    /// Rewrites the last call so that it is about M1 and has this caller and dependency.
     fn about(story: &Story, by: &Author, to: &str) -> Story {
         let mut events = story.events().to_vec();
         if let Some(Event::Called {
@@ -258,7 +264,7 @@ mod tests {
         Story::of(events).calling_from(story.last_call().0)
     }
 
-    /// Its last call passes a stage with M1.
+    /// Makes the last call reach a stage for M1.
     fn passes(story: Story) -> Story {
         let call = story.last_call();
         story.calling_from(call.0 - 1).passed("tried", "M1")
@@ -338,7 +344,7 @@ mod tests {
         assert_eq!(kept(&passed), [1, 2, 5]);
     }
 
-    /// M1 is received, and its owner asks the database about it: the last two entries.
+    /// Builds a history that ends with the owner of M1 querying the database about it.
     fn touched() -> Story {
         let story = Story::new().sent("M1", "copy").delivered("M1", "copy");
         let story = called(called(story.passed("tried", "M1")));

@@ -1,13 +1,13 @@
-//! The times of many calls, in a few bytes each.
+//! Compact storage for the timestamps of many calls.
 
-/// Microseconds, each written as its distance from the one before, seven bits a byte.
+/// Timestamps in microseconds, stored as varint-encoded deltas.
 #[derive(Debug, Default)]
 pub struct Times {
     bytes: Vec<u8>,
     last: u64,
 }
 
-/// In a byte: more of the same distance follows.
+/// The bit that is set in every byte of a delta except the last.
 const MORE: u8 = 0x80;
 
 impl Times {
@@ -21,7 +21,7 @@ impl Times {
         self.bytes.push(distance.to_le_bytes()[0]);
     }
 
-    /// In the order in which they came.
+    /// Returns the timestamps in insertion order.
     pub fn all(&self) -> impl Iterator<Item = u64> {
         let distances = self.bytes.split_inclusive(|byte| byte & MORE == 0);
         distances.scan(0_u64, |at_us, bytes| {

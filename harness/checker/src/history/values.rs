@@ -1,21 +1,21 @@
-//! Values that stand in events.
+//! Field types of history events.
 
 use rehearsal_core::ids::MessageName;
 use serde::{Deserialize, Serialize};
 
 use super::{Blob, SmallMap, Text};
 
-/// Where the value of a total comes from.
+/// The source of a total's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CountSource {
-    /// The harness counted it from the history.
+    /// The harness counted the value from the history.
     Witness,
-    /// The system reported it.
+    /// The system reported the value.
     Claim,
 }
 
-/// The result of a scenario's own steps.
+/// The result of a scenario's steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Conclusion {
@@ -39,67 +39,67 @@ impl std::fmt::Display for Conclusion {
     }
 }
 
-/// A further job of a request.
+/// An additional job in a request that covers several.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Other {
-    /// The job id or name as it stood in the request.
+    /// The job ID or message name as it appeared in the request.
     pub job: Text,
     /// The message, if known.
     pub message: Option<MessageName>,
 }
 
-/// Content of a call or reply, where there is any. The file has it: memory does not keep it.
+/// The payload of a call or reply, if any. It is written to the file but not kept in memory.
 pub type Content = Option<Box<Blob>>;
 
-/// What a stage captured, by the names that the manifest gives.
+/// The values that a stage captured, by their names in the manifest.
 pub type Captured = SmallMap<String>;
 
-pub(super) fn yes() -> bool {
+pub(super) fn default_true() -> bool {
     true
 }
 
 #[expect(
     clippy::trivially_copy_pass_by_ref,
-    reason = "serde asks with a reference"
+    reason = "serde passes a reference"
 )]
-pub(super) fn is_so(value: &bool) -> bool {
+pub(super) fn is_true(value: &bool) -> bool {
     *value
 }
 
 impl Attribution {
     #[expect(
         clippy::trivially_copy_pass_by_ref,
-        reason = "serde asks with a reference"
+        reason = "serde passes a reference"
     )]
     pub(super) fn is_none(&self) -> bool {
         *self == Self::None
     }
 }
 
-/// How a call's messages were found.
+/// The way in which a call was correlated with its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Attribution {
-    /// By an id in the call.
+    /// The call contains an ID of the message.
     Id,
-    /// By the one message that its author had in hand.
+    /// The caller had exactly one message in flight.
     InHand,
-    /// Not at all.
+    /// The call was not correlated.
     #[default]
     None,
 }
 
-/// Who wanted a process's end.
+/// The reason why a process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DeathCause {
-    /// A fault, or a step of the scenario.
+    /// A fault or a scenario step caused the exit.
     Ordered,
-    /// A message in hand was announced to kill it.
+    /// The scenario expected the exit, for example because an in-flight message crashes this role.
     Announced,
-    /// The end of the rehearsal.
+    /// The harness shut the system down at the end of the rehearsal.
     Shutdown,
-    /// Nobody.
+    /// Nothing in the scenario explains the exit.
     Unexpected,
 }
 
@@ -107,22 +107,22 @@ pub enum DeathCause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Transaction {
-    /// It has written nothing that could still be committed.
+    /// The transaction has no uncommitted writes.
     Open,
-    /// It has written something.
+    /// The transaction has uncommitted writes.
     Writing,
-    /// There is none.
+    /// No transaction is open.
     Over,
 }
 
-/// What became of a call or a reply that the harness interfered with.
+/// The effect of an injected fault on the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Handling {
-    /// Its caller got an answer of the harness's.
+    /// The caller got a reply from the harness.
     Answered,
-    /// Its caller lost the connection.
+    /// The caller lost its connection.
     Dropped,
-    /// Its caller still waits for the dependency.
+    /// The caller is still waiting for the dependency.
     Pending,
 }

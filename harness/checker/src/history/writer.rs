@@ -1,4 +1,5 @@
-//! Appends entries to the file, and keeps of them what is needed while things go on.
+//! Appends entries to the history file, and keeps the ones that the running rehearsal needs in
+//! memory.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -21,27 +22,27 @@ use super::shelf::Shelf;
 use super::thin::Thinning;
 use super::{Blob, Content, Entry, Event, Tally, Text, Words, naming};
 
-/// So many entries may come before memory looks for those that are over.
+/// The number of entries in memory that triggers the first compaction.
 const LOOK: usize = 100_000;
-/// After that it looks again once it has grown by so many.
+/// The number of new entries between later compactions.
 const LOOK_AGAIN: usize = 10_000;
-/// Of a call that ended within the last so many entries something may still be told.
+/// Compaction keeps calls that completed within this many entries, because later entries may still
+/// refer to them.
 const RECENT: u64 = 5_000;
 
-/// Room for most lines, in bytes.
+/// The initial size of a line buffer in bytes. Most lines fit.
 const LINE: usize = 512;
 
-/// The members of an entry that the checker compares. They are never stored as digests, so that
+/// The fields of an entry that the checker compares. They are never replaced with digests, so that
 /// a history file gets the same verdict as its run.
 const IDENTIFIERS: &[&str] = &[
-    "author",
+    "caller",
     "captured",
     "dependency",
-    "end",
     "group",
     "id",
     "ids",
-    "in_hand",
+    "in_flight",
     "incarnation",
     "job",
     "label",
@@ -57,12 +58,13 @@ const IDENTIFIERS: &[&str] = &[
     "route",
     "sequence",
     "stage",
+    "terminal",
     "value",
 ];
 
-/// A history could not be begun.
+/// The history file could not be created.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot write the history at {path}: {source}; choose another place with `--reports`")]
+#[error("cannot write the history to {path}: {source}; choose another directory with `--reports`")]
 pub struct HistoryError {
     path: PathBuf,
     source: io::Error,
@@ -82,30 +84,30 @@ type Observer = Box<dyn Fn(&Entry) + Send>;
 struct Inner {
     file: File,
     count: u64,
-    /// Of all lines so far.
+    /// The hash of all lines so far.
     digest: Sha256,
     entries: Vec<Entry>,
-    /// At how many entries memory looks for those that are over.
+    /// The number of entries in memory that triggers the next compaction.
     look: usize,
     thinning: Thinning,
     kinds: Kinds,
     texts: FxHashSet<Text>,
     tally: Tally,
     observers: Vec<Observer>,
-    /// The names of the contents that are on the shelf.
+    /// The hashes of the payloads in the blob store.
     shelved: HashSet<String>,
     trouble: Option<io::Error>,
 }
 
 impl Inner {
-    /// Drops what is over, and makes room for what comes until the next look.
+    /// Compacts the entries and reserves room for those that arrive before the next compaction.
     fn thin(&mut self) {
         let until = self.count.saturating_sub(RECENT);
         self.thinning.thin(&mut self.entries, until);
         let kept = self.entries.len();
         self.look = LOOK.max(kept + LOOK_AGAIN);
-        // To grow is to hold all twice for a moment, while room that is never written takes no
-        // memory: so it grows seldom. Where that much is refused, it doubles as ever.
+        // Reallocating briefly doubles the memory use, whereas untouched capacity costs nothing, so
+        // grow in large steps. If the reservation fails, the vector doubles as usual.
         if self.entries.capacity() < self.look {
             let _ = self.entries.try_reserve(7 * kept);
         }
@@ -113,10 +115,10 @@ impl Inner {
 }
 
 impl History {
-    /// Begins `history.jsonl` in this directory, which is made.
+    /// Creates `directory` and starts `history.jsonl` in it.
     ///
     /// # Errors
-    /// When the directory or the file cannot be made.
+    /// Fails if the directory or the file cannot be created.
     pub fn begin(directory: &Path) -> Result<Self, HistoryError> {
         let path = directory.join("history.jsonl");
         let begun = create_output_dir(directory)
@@ -151,12 +153,11 @@ impl History {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where it is written.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Appends one event and returns its place in the order.
+    /// Appends an event and returns its sequence number.
     pub fn append(&self, event: Event) -> u64 {
         let mut inner = self.inner();
         let seq = self.write(&mut inner, event, Hidden::default());
@@ -165,8 +166,8 @@ impl History {
         seq
     }
 
-    /// Appends the last line, with a digest of all before: entries that are taken out later are
-    /// missed.
+    /// Appends the last line. It holds a digest of all earlier lines, so that readers can detect
+    /// changes.
     pub fn end(&self) {
         let mut inner = self.inner();
         let digest = hex(&inner.digest.clone().finalize());
@@ -175,7 +176,7 @@ impl History {
         self.last.send_replace(seq);
     }
 
-    /// Appends a call with what it says and returns its place in the order.
+    /// Appends a call with its payload and returns its sequence number.
     pub fn append_call(&self, mut call: Event, said: Said) -> u64 {
         let mut inner = self.inner();
         let common = inner.kinds.share(&mut call, said.statements.as_deref());
@@ -205,7 +206,7 @@ impl History {
         seq
     }
 
-    /// Writes an entry and keeps it.
+    /// Writes an entry to the file and keeps it in memory.
     fn write(&self, inner: &mut Inner, event: Event, hidden: Hidden) -> u64 {
         inner.count += 1;
         let at_us = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -216,8 +217,8 @@ impl History {
         };
         let taken = hidden.take(&mut entry.event);
         let mut line = Vec::with_capacity(LINE);
-        serde_json::to_writer(&mut line, &entry).expect("an event always serialises");
-        let line = String::from_utf8(line).expect("JSON is text");
+        serde_json::to_writer(&mut line, &entry).expect("an event can always be serialized");
+        let line = String::from_utf8(line).expect("JSON is valid UTF-8");
         let mut line = match redactor().json_except(&line, IDENTIFIERS) {
             Cow::Owned(redacted) => redacted,
             Cow::Borrowed(_) => line,
@@ -240,7 +241,7 @@ impl History {
             naming::Heeded::Renamed(seq, before) => tally.rename(entries, seq, &before),
         }
         tally.feed(&entry);
-        // What all calls of a kind have in common is told by each of them.
+        // In memory, each call already has the fields of its kind.
         if !matches!(entry.event, Event::Kind { .. }) {
             entries.push(entry);
         }
@@ -250,7 +251,7 @@ impl History {
         inner.count
     }
 
-    /// Describes content for an entry; what is not inline is kept in a file by its hash.
+    /// Creates a blob for an entry. A payload that is too long to inline goes to the blob store.
     pub fn blob(&self, content: &[u8]) -> Blob {
         let redacted = redactor().content(content);
         let mut blob = Blob::of(&redacted);
@@ -268,7 +269,7 @@ impl History {
         blob
     }
 
-    /// Like [`History::blob`], for what is said in a call or a reply.
+    /// Like [`History::blob`], but for the payload of a call or reply.
     pub fn content(&self, content: &[u8]) -> Content {
         let content = &*redactor().content(content);
         let blob = Blob::of_call(content)?;
@@ -288,45 +289,45 @@ impl History {
         blob
     }
 
-    /// Shows every further entry to somebody, in order and before anybody else can append.
+    /// Calls `observer` with every future entry, in order and before the next entry can be
+    /// appended.
     pub(crate) fn observe(&self, observer: impl Fn(&Entry) + Send + 'static) {
         self.inner().observers.push(Box::new(observer));
     }
 
-    /// The last place in the order so far, and its changes.
+    /// Subscribes to the latest sequence number.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.last.subscribe()
     }
 
-    /// Wakes everybody who watches, although nothing was appended: something that is
-    /// derived from the history has caught up with it.
+    /// Wakes all subscribers without appending anything. Call it when state that is derived from
+    /// the history has caught up.
     pub fn nudge(&self) {
         self.last.send_modify(|_| {});
     }
 
-    /// The last place in the order so far.
+    /// Returns the latest sequence number.
     pub fn last(&self) -> u64 {
         *self.last.borrow()
     }
 
-    /// All entries so far that are not over.
+    /// Returns a copy of the entries in memory.
     pub fn entries(&self) -> Vec<Entry> {
         self.inner().entries.clone()
     }
 
-    /// Looks at the entries so far without copying them. Of a long history, ordinary calls
-    /// that are over are left out; contents of calls are always. Appending inside is a
-    /// deadlock.
+    /// Calls the closure with the entries in memory. They have no call payloads, and a long history
+    /// lacks the entries that compaction dropped. Appending from the closure deadlocks.
     pub fn read<T>(&self, look: impl FnOnce(&[Entry]) -> T) -> T {
         look(&self.inner().entries)
     }
 
-    /// Looks at what was counted so far. Appending inside is a deadlock.
+    /// Calls the closure with the running counts. Appending from the closure deadlocks.
     pub fn tally<T>(&self, look: impl FnOnce(&Tally) -> T) -> T {
         look(&self.inner().tally)
     }
 
-    /// Whether something could not be written: the history is then no evidence.
+    /// Returns the first write error, if any. After a write error, the history cannot be trusted.
     pub fn trouble(&self) -> Option<String> {
         let of_shelf = self.shelf.trouble();
         let of_file = self.inner().trouble.as_ref().map(ToString::to_string);
@@ -336,28 +337,28 @@ impl History {
             .or_else(|| self.disk_is_full())
     }
 
-    /// Whoever writes there fails, also the processes under test. A line may still find
-    /// room where their output finds none, so this asks for more.
+    /// Tests for a full disk, which also makes the processes under test fail. A history line may
+    /// still fit when their output does not, so this writes a larger file.
     fn disk_is_full(&self) -> Option<String> {
         let probe = self.path.with_extension("probe");
         let written = fs::write(&probe, vec![0; 64 * 1024]);
         let _ = fs::remove_file(&probe);
         let error = written.err()?;
         Some(format!(
-            "{}, where processes write their output too: {error}",
+            "{}: the disk, which also holds the process logs, is not writable: {error}",
             self.path.display()
         ))
     }
 }
 
-/// What of a call stands with its kind, and is not written again.
+/// The fields of a call that are omitted from its line because its kind has them.
 #[derive(Clone, Copy, Default)]
 struct Hidden {
     kind: bool,
     summary: bool,
 }
 
-/// What was taken from a call while it is written.
+/// The fields that are removed from a call while it is serialized.
 #[derive(Default)]
 struct Taken {
     kind: Option<(super::Shared<rehearsal_core::shape::Shape>, Words)>,

@@ -1,49 +1,50 @@
-//! An account: everything that the history proves about one message.
+//! The account of one message: everything that the history shows about it.
 
 use rehearsal_core::ids::{CallId, Incarnation};
 
 use crate::history::{SmallMap, Text};
 
-/// What the history proves about one message.
+/// Everything that the history shows about one message.
+///
+/// Every `u64` here is the sequence number of an entry. A message starts a new *generation* when it
+/// is submitted and each time that it is replayed.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
-    /// Its job id, once the client knew it.
+    /// The job ID, once the client has received it.
     pub(crate) job: Option<Text>,
-    /// Where its client learned that it was accepted.
+    /// The entry at which the client learned that the message was accepted.
     pub(crate) accepted: Option<u64>,
-    /// Where each series begins: at its submission, and at every replay.
+    /// The start of each generation.
     pub(crate) series: Vec<u64>,
-    /// Terminal passages: where, and which end (`terminal` in the manifest).
+    /// Each hit of a terminal stage, with the name of the terminal state.
     pub ends: Vec<(u64, String)>,
-    /// The calls at which it had an end.
+    /// The calls that reached a terminal stage.
     pub(crate) ended_at: Vec<CallId>,
-    /// Copies that a queue took, by `MessageId`, and where.
+    /// The entry at which each queue message was sent, by the queue's message ID.
     pub sent: SmallMap<u64>,
-    /// Copies that were deleted, and where.
+    /// The entry at which each queue message was deleted, by the queue's message ID.
     pub(crate) deleted: SmallMap<u64>,
-    /// Its deliveries.
     pub delivered: Vec<u64>,
-    /// Deletions by its receivers.
     pub deletions: Vec<Deletion>,
-    /// Where it came to rest outside of all queues (`resting` in the manifest).
+    /// The entry at which the message was parked (`parked` in the manifest).
     pub(crate) rests: Option<u64>,
-    /// Writes that an outside service performed for it.
+    /// The writes that external services performed for the message.
     pub writes: Vec<u64>,
-    /// Writes for it that were answered and not performed, because of their idempotency key.
+    /// The writes that external services skipped because of their idempotency key.
     pub repetitions: Vec<u64>,
 }
 
-/// A deletion by a receiver.
+/// The deletion of a queue message by its receiver.
 #[derive(Clone, Debug)]
 pub struct Deletion {
-    /// Where the queue's answer stands.
+    /// The entry of the queue's reply.
     pub(crate) at: u64,
-    /// Where the call began.
+    /// The entry at which the call started.
     pub(crate) began: u64,
     pub(crate) call: CallId,
-    /// The copy, if its delivery was witnessed.
+    /// The queue's message ID, if the delivery was observed.
     pub(crate) copy: Option<Text>,
-    /// Who asked for it; none: no process of the system.
+    /// The process that made the call, or `None` if the harness did.
     pub by: Option<Incarnation>,
 }
 
@@ -61,7 +62,7 @@ pub(super) enum Write {
 }
 
 impl Account {
-    /// Which series a place in the history belongs to, from 0.
+    /// Returns the zero-based generation that an entry belongs to.
     pub(crate) fn series_at(&self, seq: u64) -> usize {
         self.series
             .iter()
@@ -70,7 +71,7 @@ impl Account {
             .saturating_sub(1)
     }
 
-    /// The terminal passages of one series.
+    /// Returns the terminal states that were reached in one generation.
     pub(crate) fn ends_in(&self, series: usize) -> Vec<&(u64, String)> {
         self.ends
             .iter()
@@ -78,23 +79,23 @@ impl Account {
             .collect()
     }
 
-    /// Whether it was accepted and has, in its present series, neither an end nor a place
-    /// to rest.
+    /// Returns whether the message was accepted and is neither finished nor parked in its current
+    /// generation.
     pub fn is_unsettled(&self) -> bool {
         self.accepted.is_some() && !self.is_finished() && !self.is_resting()
     }
 
-    /// Whether it came to rest in its present series.
+    /// Returns whether the message is parked in its current generation.
     pub(crate) fn is_resting(&self) -> bool {
         self.rests.is_some_and(|seq| self.is_latest(seq))
     }
 
-    /// Whether a queue took a copy of it in its present series.
+    /// Returns whether the message was sent to a queue in its current generation.
     pub fn is_sent(&self) -> bool {
         self.sent.values().any(|seq| self.is_latest(*seq))
     }
 
-    /// Whether it has an end in its present series.
+    /// Returns whether the message reached a terminal state in its current generation.
     pub(crate) fn is_finished(&self) -> bool {
         self.ends.iter().any(|(seq, _)| self.is_latest(*seq))
     }
@@ -107,7 +108,7 @@ impl Account {
         self.series_at(seq) == self.latest()
     }
 
-    /// Copies that a queue took and that nobody deleted.
+    /// Returns the IDs of the queue messages that were sent and not deleted.
     pub fn left(&self) -> Vec<&Text> {
         self.sent
             .keys()
@@ -115,7 +116,7 @@ impl Account {
             .collect()
     }
 
-    /// Enters what happened to a copy, at its place: it may have become known late.
+    /// Records a queue event. It keeps the lists sorted, because an event can be attributed late.
     pub(super) fn enter(&mut self, copy: Option<&Text>, happened: Happened) {
         match happened {
             Happened::Sent(seq) => {

@@ -1,5 +1,5 @@
-//! Attempts in the present series of each message, as far as they were seen: read entry by
-//! entry, so that a question at any place of a history costs no second look at it.
+//! Counts the observed attempts in the current generation of each message. The counts are updated
+//! one entry at a time, so they can be queried at any point without rescanning the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use rustc_hash::FxHashMap;
 use super::{Evidence, work};
 use crate::history::{Captured, Entry, Event};
 
-/// The messages that ended at the limit of their attempts in their present series, and
-/// where. An end with another label is another end.
+/// Returns the messages that exhausted their attempts in their current generation, each with the
+/// sequence number of its terminal stage hit. A hit with a different label does not count.
 pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
     let mut attempts = Attempts::new(evidence.manifest);
     for entry in evidence.entries {
@@ -25,31 +25,31 @@ pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
         .collect()
 }
 
-/// What was seen of attempts up to a place in a history.
+/// The attempts that were observed up to some point in a history.
 pub(super) struct Attempts<'m> {
     manifest: &'m Manifest,
-    /// What an end at the limit is, and its stage.
+    /// The manifest's definition of exhaustion, and its terminal stage.
     exhausted: Option<(&'m Exhausted, &'m StageName)>,
     witness: Option<&'m Witness>,
-    /// Whose answered calls to what may be the start of an attempt.
+    /// The roles and dependencies whose calls can start an attempt.
     starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
     of: FxHashMap<MessageName, Series>,
-    /// Calls that may have arrived and were never answered: by themselves, and their
-    /// places in order.
+    /// The unanswered calls that may have started an attempt. `open_at` has their sequence numbers
+    /// in order.
     open: FxHashMap<CallId, u64>,
     open_at: Vec<u64>,
-    /// Starts of nobody known, in order.
+    /// The attempt starts for unknown messages, in order.
     of_nobody: Vec<u64>,
 }
 
-/// The present series of a message.
+/// The current generation of a message.
 #[derive(Default)]
 struct Series {
-    /// Where it began; none: nobody saw it begin.
+    /// The start of the generation, if it was observed.
     began: Option<u64>,
-    /// Where it ended at the limit.
+    /// The entry at which the message exhausted its attempts.
     exhausted: Option<u64>,
-    /// The starts, as the witness counts them.
+    /// The number of attempts that were observed to start.
     started: i64,
     labels: BTreeSet<Option<String>>,
 }
@@ -159,13 +159,13 @@ impl<'m> Attempts<'m> {
         }
     }
 
-    /// Where a message ended at the limit of its attempts.
+    /// Returns the entry at which a message exhausted its attempts.
     pub(super) fn exhausted_at(&self, message: &MessageName) -> Option<u64> {
         self.of.get(message)?.exhausted
     }
 
-    /// The attempts of a message that were seen to start, and those that may have started
-    /// unseen, or were seen and not known by whom.
+    /// Returns two counts: the attempts of a message that were observed to start, and the
+    /// additional ones that may have started unobserved or unattributed.
     pub(super) fn started(&self, message: &MessageName) -> Option<(i64, i64)> {
         self.witness?;
         let series = self.of.get(message)?;
@@ -201,15 +201,15 @@ impl<'m> Attempts<'m> {
 }
 
 impl Series {
-    /// Its message was submitted. An end before that is an end of it all the same; a start
-    /// is not.
+    /// Starts the first generation. An earlier terminal state still counts, but earlier attempts do
+    /// not.
     fn begin_first(&mut self, at: u64) {
         self.began = Some(at);
         self.started = 0;
         self.labels.clear();
     }
 
-    /// Its message was put back.
+    /// Starts a new generation after a replay.
     fn begin_again(&mut self, at: u64) {
         if self.began.is_some() {
             self.exhausted = None;

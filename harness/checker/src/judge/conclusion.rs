@@ -1,11 +1,12 @@
-//! What the scenario's own steps came to, for whoever has the history alone.
+//! Combines the checker's result with the result of the scenario's steps, for when only the history
+//! file is available.
 
 use super::totals::last_counted;
 use super::{Evidence, Finding, FindingKind, Judgement, Rule, Verdict, Violation, count, judge};
 use crate::history::{Conclusion, CountSource, Event};
 
-/// Judges a whole history together with what its scenario concluded. As ever, a broken
-/// rule outweighs an error, and an error what is unproven.
+/// Checks a complete history, including the recorded result of its steps. A violation takes
+/// precedence over an error, and an error over an inconclusive result.
 pub fn judge_concluded(evidence: Evidence<'_>) -> Judgement {
     let mut judgement = judge(evidence);
     judgement.errors.extend(miscounted(evidence));
@@ -24,17 +25,17 @@ pub fn judge_concluded(evidence: Evidence<'_>) -> Judgement {
     judgement
 }
 
-/// Adds what the steps came to.
+/// Adds the result of the steps to `result`.
 fn conclude(judgement: &mut Judgement, seq: u64, verdict: Conclusion, reasons: &[String]) {
     let told = if reasons.is_empty() {
-        "they did not say why".to_owned()
+        "no reason was recorded".to_owned()
     } else {
         reasons.join("; ")
     };
     let found = |kind| Finding::new(kind, &told, vec![seq]);
     match verdict {
         Conclusion::Passed => {}
-        // If the harness may have missed events, a failed step proves nothing.
+        // If the harness may have missed events, a failed step is an error and not a violation.
         Conclusion::Failed if judgement.doubts.is_empty() => judgement.violations.push(Violation {
             rule: Rule::StepFailed,
             text: told,
@@ -51,8 +52,8 @@ fn conclude(judgement: &mut Judgement, seq: u64, verdict: Conclusion, reasons: &
     }
 }
 
-/// Figures of the last snapshot that are not what the entries before them come to, by this
-/// manifest.
+/// Recounts the observed totals of the last snapshot, and reports those that differ from the
+/// recorded values.
 fn miscounted(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut errors = Vec::new();
     let witnessed = last_counted(evidence)
@@ -75,7 +76,9 @@ fn miscounted(evidence: Evidence<'_>) -> Vec<Finding> {
             .unwrap_or_default();
         if counted != value {
             let text = format!(
-                "entry {seq} counts {value} for `{total}`, and the entries before it come to {counted}: the history was altered, or the manifest is another one"
+                "entry {seq} records {value} for `{total}`, but the earlier entries add up to \
+                 {counted}; the history was modified, or it was recorded with a different \
+                 manifest"
             );
             errors.push(Finding::new(FindingKind::HistoryAltered, text, vec![seq]));
         }
@@ -110,7 +113,7 @@ mod tests {
     fn judged(story: &Story, verdict: Conclusion) -> Judgement {
         let story = story.clone().then(Event::Concluded {
             verdict,
-            reasons: vec!["why".to_owned()],
+            reasons: vec!["reason".to_owned()],
         });
         judge_concluded(Evidence {
             manifest: &MANIFEST,
@@ -135,7 +138,7 @@ mod tests {
         assert_eq!(told.len(), 1);
         assert_eq!(
             (told[0].kind, &*told[0].text),
-            (FindingKind::ScenarioError, "why")
+            (FindingKind::ScenarioError, "reason")
         );
     }
 

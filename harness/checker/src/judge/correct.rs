@@ -1,6 +1,8 @@
-//! Random histories of a correct system: deaths at any stage, duplicates, hand-overs,
-//! replays, messages side by side. No judge may convict one of them, and every judge
-//! must see through one from which something essential was taken or told twice.
+//! Property tests on random histories of a correct system, with crashes at any stage, duplicates,
+//! redeliveries, replays and interleaved messages.
+//!
+//! The checker must accept every such history, and must reject it if an essential event is removed
+//! or duplicated.
 
 use proptest::prelude::*;
 use rehearsal_core::ids::{Author, CallId, ConnectionId};
@@ -10,29 +12,28 @@ use super::{Evidence, judge};
 use crate::history::{Attribution, DeathCause, Entry, Event, Text};
 use crate::judge::Rule;
 
-/// What becomes of one delivery.
+/// The outcome of one delivery.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
-    /// The packer dies right after the receive.
+    /// The packer crashes right after the receive.
     DiesFirst,
-    /// It dies after its try was recorded.
+    /// The packer crashes after it records the attempt.
     DiesTrying,
-    /// It dies after the outside write.
+    /// The packer crashes after the external write.
     DiesAfterWrite,
-    /// It dies between the end and the deletion.
+    /// The packer crashes between the terminal state and the deletion.
     DiesBeforeDeletion,
-    /// It goes through.
     Succeeds,
     PutAside,
 }
 
-/// What is still to happen to one message, in order.
+/// The planned events for one message.
 #[derive(Clone, Debug)]
 struct Course {
     fates: Vec<Fate>,
-    /// The publisher crashed between acceptance and mark.
+    /// Whether the publisher crashes after sending, and so sends the message again.
     sent_twice: bool,
-    /// An operator asks for another series after it was put aside.
+    /// Whether an operator replays the message after it was put aside.
     replayed: bool,
 }
 
@@ -53,7 +54,7 @@ fn course() -> impl Strategy<Value = Course> {
     })
 }
 
-/// One message in a correct system.
+/// The state of one job in a correct system.
 struct Job {
     name: String,
     wrote: bool,
@@ -61,7 +62,7 @@ struct Job {
 }
 
 impl Job {
-    /// What a correct system does with this course, event by event.
+    /// Returns the events that a correct system produces for this plan.
     fn told(course: &Course, number: u64) -> Vec<Event> {
         let name = &format!("M{number}");
         let mut job = Self {
@@ -85,7 +86,7 @@ impl Job {
         if !job.ended {
             story = job.delivery(story, Fate::Succeeds, "first");
         }
-        // Whatever copy is left meets a finished job and is deleted without a try.
+        // Any remaining queue message belongs to a finished job and is deleted without an attempt.
         for copy in copies {
             let copy = job.copy(copy);
             if !deleted(&story, &copy) {
@@ -153,7 +154,8 @@ fn put_aside(story: &Story) -> bool {
         .any(|event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "put-aside"))
 }
 
-/// Several messages side by side: each keeps its own order, the picks mix them.
+/// Interleaves the events of several messages as `picks` dictates. Each message keeps its own
+/// order.
 fn mixed(courses: &[Course], picks: &[prop::sample::Index]) -> Story {
     let mut waiting: Vec<std::vec::IntoIter<Event>> = (1..)
         .zip(courses)
@@ -171,7 +173,7 @@ fn mixed(courses: &[Course], picks: &[prop::sample::Index]) -> Story {
     story.quiet()
 }
 
-/// Places, from 1, of the events that fit.
+/// Returns the one-based positions of the events that match the predicate.
 fn places(story: &Story, fits: impl Fn(&Event) -> bool) -> Vec<usize> {
     (1..)
         .zip(story.events())
@@ -287,8 +289,8 @@ proptest! {
     }
 }
 
-/// A story with ordinary calls between its events, about a message or not, that wrote
-/// something or not.
+/// Inserts routine calls between the events. The two flags say whether a call belongs to M1 and
+/// whether it writes.
 fn with_calls(story: &Story, calls: &[(prop::sample::Index, bool, bool)]) -> Vec<Entry> {
     let mut events = story.events().to_vec();
     for (number, (place, named, wrote)) in (1_000_000..).zip(calls) {

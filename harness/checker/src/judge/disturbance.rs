@@ -1,4 +1,4 @@
-//! Whether a fault, or the harness itself, may be what brought something about.
+//! Tracks whether a fault, an exit or the harness itself could explain an event.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use rehearsal_core::ids::FaultId;
 
 use crate::history::{DeathCause, Entry, Event};
 
-/// What struck last, and what is at work.
+/// The latest disturbance and the outages that are in progress.
 #[derive(Debug, Default)]
 pub(super) struct Disturbance {
     last: u64,
@@ -15,7 +15,6 @@ pub(super) struct Disturbance {
 }
 
 impl Disturbance {
-    /// Takes an entry in.
     pub(super) fn feed(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Armed {
@@ -26,7 +25,7 @@ impl Disturbance {
                 self.outages.insert(*fault);
                 return;
             }
-            // An outage lasts until it is over.
+            // An outage stays active until it is disarmed.
             Event::Triggered { fault, .. } => {
                 if self.outages.contains(fault) {
                     self.at_work.insert(*fault);
@@ -52,7 +51,7 @@ impl Disturbance {
         self.last = entry.seq;
     }
 
-    /// Whether anything struck since this place, or is at work.
+    /// Returns whether there was a disturbance after `seq`, or an outage is in progress.
     pub(super) fn is_since(&self, seq: u64) -> bool {
         self.last > seq || !self.at_work.is_empty()
     }

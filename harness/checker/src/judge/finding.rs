@@ -1,10 +1,11 @@
-//! Reasons for the verdicts `error` and `unproven`.
+//! Reasons for the verdicts `error` and `inconclusive`.
 
 use std::fmt;
 
 macro_rules! kinds {
     ($($kind:ident $id:literal)*) => {
-        /// Why a history proves nothing. `docs/rule-ids.md` describes each kind.
+        /// The reason why a history can neither pass nor fail. `docs/rules/` has a page for each
+        /// ID.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum FindingKind {
             $(#[doc = concat!("`", $id, "`")] $kind,)*
@@ -14,7 +15,7 @@ macro_rules! kinds {
             /// All kinds.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// The stable ID that is shown in terminal output and JSON.
+            /// Returns the stable ID that is shown in terminal output and JSON.
             pub fn id(self) -> &'static str {
                 match self {
                     $(Self::$kind => $id,)*
@@ -44,23 +45,21 @@ kinds! {
     AnnouncedCrashMissing "announced-crash-missing"
     NoCallsObserved "no-calls-observed"
     MessageNotSubmitted "message-not-submitted"
-    ScenarioUnproven "scenario-unproven"
+    ScenarioUnproven "scenario-inconclusive"
     HistoryTruncated "history-truncated"
 }
 
-/// A reason why a history proves nothing, with the entries that show it.
+/// A reason why a history can neither pass nor fail, with the entries that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The kind of reason.
     pub kind: FindingKind,
-    /// The description for people.
+    /// The description for the user.
     pub text: String,
-    /// Sequence numbers of the entries that show it. Empty if the problem is a missing entry.
+    /// The sequence numbers of the entries that show the problem. Empty if an entry is missing.
     pub evidence: Vec<u64>,
 }
 
 impl Finding {
-    /// Creates a finding that cites these entries.
     pub fn new(kind: FindingKind, text: impl Into<String>, evidence: Vec<u64>) -> Self {
         Self {
             kind,

@@ -1,4 +1,4 @@
-//! What each process had in hand over time, and how much it asked for.
+//! Tracks how many messages each process had in flight over time, and how many it polled for.
 
 use std::collections::BTreeMap;
 
@@ -8,34 +8,32 @@ use super::Evidence;
 use crate::history::Event;
 use crate::model::Deliveries;
 
-/// A receive that a consumer began.
+/// One poll by a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub at: u64,
     pub incarnation: Incarnation,
-    /// How many messages at most.
+    /// The maximum number of messages that the poll requested.
     pub at_most: u32,
-    /// The most that it had in hand since it asked before, now included.
+    /// The highest in-flight count since the previous poll.
     pub had: usize,
 }
 
-/// What was in hand over a history.
+/// The in-flight counts and polls of a whole history.
 #[derive(Clone, Debug, Default)]
 pub struct Hands {
-    /// Each change: where, whose, and how many messages from then on.
+    /// Each change, as the sequence number, the process and its new count.
     changes: Vec<(u64, Incarnation, usize)>,
-    /// Each receive.
     pub(crate) asked: Vec<Asked>,
 }
 
 impl Hands {
-    /// Reads a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
         let mut hands = Self::default();
         let mut table = Deliveries::default();
-        // The processes that have messages in flight, with the count of their last change.
+        // The processes that have messages in flight, each with its latest count.
         let mut busy: BTreeMap<&Incarnation, usize> = BTreeMap::new();
-        // The most that each had since it asked last.
+        // The highest count of each process since its last poll.
         let mut had: BTreeMap<&Incarnation, usize> = BTreeMap::new();
         for entry in evidence.entries {
             table.apply(entry);
@@ -65,7 +63,7 @@ impl Hands {
                         had: most.max(now),
                     });
                 }
-                // These are most of a history, and they change no delivery.
+                // These events make up most of a history and never change a delivery.
                 Event::Called { .. } | Event::Replied { .. } | Event::Stage { .. } => continue,
                 _ => {}
             }
@@ -80,8 +78,8 @@ impl Hands {
         hands
     }
 
-    /// The most that one process of a role had in hand at once, after `from` and before
-    /// `to`.
+    /// Returns the highest in-flight count of any one process of `role`, strictly between the
+    /// entries `from` and `to`.
     pub fn most(&self, role: &RoleName, from: u64, to: u64) -> usize {
         self.changes
             .iter()
@@ -113,7 +111,8 @@ mod tests {
             .exited(crate::history::DeathCause::Ordered, &["M1", "M2"])
             .delivered("M2", "two")
             .delivered("M1", "one");
-        // The first of these deliveries reaches the dead process, and the second a live one.
+        // Of the last two deliveries, the first goes to the exited process and the second to a live
+        // one.
         let mut events = story.events().to_vec();
         if let Some(Event::Delivered { author, .. }) = events.last_mut() {
             *author = Author::Process(packer(2));

@@ -1,6 +1,7 @@
-//! Messages that are passed on: a copy that its receiver sends on, to any tapped queue,
-//! before it deletes the one in its hand, keeps the job somewhere. A relay between two
-//! queues, a retry by a new copy and a redrive by hand all do so, any number of times.
+//! Tracks jobs that are forwarded from one queue message to another.
+//!
+//! A job is not lost if the receiver sends a new message to a proxied queue before it deletes the
+//! old one. Relays, retries that send a new message, and manual redrives all work this way.
 
 use rehearsal_core::ids::{Author, CallId, MessageName, RoleName};
 use rustc_hash::FxHashMap;
@@ -10,7 +11,7 @@ use super::{Evidence, Ledger, Share};
 use crate::history::{Event, Text};
 use crate::model::{Deliveries, DeliveryRecord};
 
-/// Where copies were sent and received, by whom.
+/// The sends and receives of every queue message.
 pub(super) struct Hops<'e> {
     sends: FxHashMap<&'e MessageName, Vec<Send<'e>>>,
     deliveries: &'e Deliveries,
@@ -21,7 +22,7 @@ pub(super) struct Send<'e> {
     pub(super) at: u64,
     pub(super) copy: &'e str,
     pub(super) queue: &'e str,
-    /// Who sent it; none: the harness itself, or somebody who was not seen.
+    /// The sender, or `None` if the call was not observed or the harness sent the message directly.
     pub(super) by: Option<&'e Author>,
 }
 
@@ -81,8 +82,8 @@ impl<'e> Hops<'e> {
         self.deliveries.of_copy(copy)
     }
 
-    /// Whether a queue had taken a copy of this account that carries the job on when this
-    /// deletion began, or took it in the same transaction.
+    /// Returns whether the job was forwarded before the deletion started, or in the same
+    /// transaction.
     pub(super) fn carried_on(
         &self,
         message: &MessageName,
@@ -93,8 +94,8 @@ impl<'e> Hops<'e> {
             .any(|send| send.at < deletion.began || send.call == deletion.call)
     }
 
-    /// Whether such a copy was taken, and only after the deletion: between the two a death
-    /// would have lost the job.
+    /// Returns whether the job was forwarded after the deletion started. A crash between the two
+    /// would have lost it.
     pub(super) fn carried_on_late(
         &self,
         message: &MessageName,
@@ -105,8 +106,8 @@ impl<'e> Hops<'e> {
             .any(|send| send.at > deletion.began)
     }
 
-    /// Whether who deleted a copy gave a subscriber its first only afterwards, and had no other
-    /// copy of the `whole` job by then.
+    /// Returns whether the deleting role first sent the job to `subscriber` after the deletion,
+    /// while it held no other queue message of the job.
     pub(super) fn served_late(
         &self,
         subscriber: Share<'_>,
@@ -133,9 +134,11 @@ impl<'e> Hops<'e> {
             && !whole.sent.keys().any(is_held)
     }
 
-    /// Copies that were sent on since the deleted one was first received. A copy of the
-    /// same queue counts only if it comes from a role that received the deleted one: what
-    /// a publisher sends twice was passed on by nobody.
+    /// Returns the sends that forward the job, from the first receive of the deleted message
+    /// onward.
+    ///
+    /// A send to the same queue counts only if its role received the deleted message. Otherwise it
+    /// is just a duplicate from the publisher.
     fn onward(
         &self,
         message: &MessageName,

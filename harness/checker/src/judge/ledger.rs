@@ -1,5 +1,5 @@
-//! The ledger: the accounts of all messages, fed entry by entry, so that a history that
-//! grows is never read again from its beginning.
+//! The ledger holds the account of every message. It is updated incrementally, so a growing history
+//! does not have to be read again from the start.
 
 mod subscribers;
 
@@ -21,54 +21,52 @@ use crate::model::Deliveries;
 /// The accounts of all declared messages.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    /// In the order of their names.
+    /// The accounts, sorted by message name.
     pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
-    /// Writes that an outside service performed for no message: where, and the job's id
-    /// as it stood in the request. What is for a group, or for nobody by a stage of the fleet,
-    /// is none of them.
+    /// External writes that belong to no message, each with its sequence number and the job ID in
+    /// the request. Writes for a group or by a global stage are not included.
     pub(crate) strange_writes: BTreeSet<(u64, Option<Text>)>,
-    /// The last entry that was read.
+    /// The sequence number of the last entry that was read.
     read: u64,
     names: IdMeanings,
-    /// All copies that a queue took or handed over, foreign ones too.
+    /// Every queue message that was sent or delivered, including those of unknown jobs.
     copies: ById<Copy>,
-    /// Copies by the ids in them that no client knows yet.
+    /// Queue messages by the IDs in their body that no client has received yet.
     awaited: FxHashMap<Text, Vec<Text>>,
-    /// Writes and repetitions by the job that no client knows yet.
+    /// Writes by the job ID that no client has received yet.
     unclaimed: FxHashMap<Text, Vec<(u64, Write)>>,
     deliveries: Deliveries,
     calls: QueueCalls,
     subscribers: Subscribers,
 }
 
-/// A copy of a message.
+/// The state of one queue message.
 #[derive(Clone, Debug, Default)]
 struct Copy {
-    /// Whether it was deleted.
     deleted: bool,
-    /// Whether it may be another way: its deletion was asked for by a receipt that was no
-    /// longer in force. A queue answers that with success, whatever it does.
+    /// Whether `deleted` is uncertain because the delete used a stale receipt. A queue reports
+    /// success for such a delete whether or not it removes the message.
     undecided: bool,
-    /// What happened to it before anybody knew whose it was. Of one with several ids, all.
+    /// The events from before the job was known. For a message with several jobs, all events.
     unnamed: Vec<Happened>,
-    /// Of one with several ids: the messages that it is known to carry.
+    /// The known jobs of a queue message that carries several.
     carries: Option<BTreeSet<MessageName>>,
 }
 
 impl Ledger {
-    /// Reads a history.
+    /// Builds the ledger of a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
         let mut ledger = Self::default();
         ledger.catch_up(evidence);
         ledger
     }
 
-    /// Reads what was appended to a history since it was read last.
+    /// Reads the entries that were appended since the last call.
     pub fn catch_up(&mut self, evidence: Evidence<'_>) {
         if self.read >= evidence.last() {
             return;
         }
-        // Entries that were read without their message are read again.
+        // A late attribution changes entries that were already read, so start over.
         let new = evidence.since(self.read);
         if self.read > 0
             && new
@@ -80,11 +78,11 @@ impl Ledger {
         if !self.names.are_settled() {
             self.feed_from(evidence);
         }
-        // Whom an id means that was said to mean two is settled by the whole history: what
-        // was entered so far may stand in the wrong account.
+        // If one ID was assigned to two messages, earlier events may be in the wrong account.
+        // Resolve the IDs from the whole history and start over.
         if self.names.are_settled() || self.names.are_contradicted() {
             *self = Self {
-                names: IdMeanings::settled(evidence),
+                names: IdMeanings::from_history(evidence),
                 ..Self::default()
             };
             self.feed_from(evidence);
@@ -103,7 +101,7 @@ impl Ledger {
         self.subscribers
             .divide_changed(evidence, &self.accounts, &self.deliveries);
         if self.accounts.len() > known {
-            // An account is large: so each is moved once.
+            // Accounts are large, and this sort moves each of them only once.
             self.accounts
                 .sort_by_cached_key(|message, _| message.clone());
         }
@@ -118,7 +116,7 @@ impl Ledger {
             Event::Declared { message, .. } => {
                 self.of_mut(message);
             }
-            // A client that tries again means the same series.
+            // A client that retries a submission does not start a new generation.
             Event::Submitting { message, .. } => {
                 let series = &mut self.of_mut(message).series;
                 if series.is_empty() {
@@ -174,7 +172,7 @@ impl Ledger {
         }
     }
 
-    /// Enters what happened to copies.
+    /// Applies the events that concern queue messages.
     fn feed_queues(&mut self, manifest: &Manifest, entry: &Entry) {
         let seq = entry.seq;
         match &entry.event {
@@ -251,7 +249,8 @@ impl Ledger {
         }
     }
 
-    /// Finds out whose a copy is that was sent, now or once a client knows one of its ids.
+    /// Attributes a sent queue message to its job, either now or when a client receives one of its
+    /// IDs.
     fn name_one(&mut self, copy: &Text, message: Option<&MessageName>, ids: &[String]) {
         if let Some(named) = message.or_else(|| self.names.of_jobs(ids)).cloned() {
             self.name(copy, &named);
@@ -263,11 +262,11 @@ impl Ledger {
         }
     }
 
-    /// A copy with the ids of several jobs is a copy of each of them.
+    /// Attributes a queue message to every job whose ID it contains.
     fn name_each(&mut self, id: &Text, message: Option<&MessageName>, ids: &[String]) {
         let copy = self.copies.entry(id.clone()).or_default();
         let carried = copy.carries.get_or_insert_default();
-        // A receiver may have had it before its sender had the answer.
+        // The message may have been delivered before its sender got the reply.
         if let Some(first) = self.names.of_copy(id)
             && let Some(latest) = self.deliveries.of_copy(id).next_back()
             && carried.insert(first.clone())
@@ -284,16 +283,16 @@ impl Ledger {
         }
     }
 
-    /// A copy that is handed over again is in its queue again, whatever was answered to a
-    /// deletion before.
+    /// Records a delivery. It shows that the message is in its queue, even if an earlier delete
+    /// reported success.
     fn received(&mut self, id: &Text) {
         let copy = self.copies.entry(id.clone()).or_default();
         copy.deleted = false;
         copy.undecided = false;
     }
 
-    /// Whether a deletion came by a receipt that a later delivery had outdated when it
-    /// began: nothing was deleted.
+    /// Returns whether the delete had no effect, because a later delivery had already replaced its
+    /// receipt.
     fn is_outdated(&mut self, deletion: &Deletion, receipt: &str) -> bool {
         let Some(id) = &deletion.copy else {
             return false;
@@ -338,7 +337,7 @@ impl Ledger {
         }
     }
 
-    /// A client knows its job: what was done for it before is its message's.
+    /// Records a job ID, and attributes the earlier sends and writes with that ID to its message.
     fn know_job(&mut self, job: &Text, message: &MessageName) {
         self.names.learn_job(job, message);
         for copy in self.awaited.remove(job).unwrap_or_default() {
@@ -395,7 +394,7 @@ impl Ledger {
         }
     }
 
-    /// How many copies queues must still hold: at least, and at most.
+    /// Returns the minimum and maximum number of messages that the queues should still hold.
     pub fn copies_left(&self) -> (i64, i64) {
         let count = |holds: fn(&Copy) -> bool| {
             let copies = self.copies.values().filter(|copy| holds(copy));
@@ -407,12 +406,12 @@ impl Ledger {
         )
     }
 
-    /// The delivery table of the entries that were read.
+    /// Returns the delivery table for the entries that were read.
     pub(crate) fn deliveries(&self) -> &Deliveries {
         &self.deliveries
     }
 
-    /// The messages of each delivery, by its entry.
+    /// Returns the messages of each delivery, by the delivery's sequence number.
     pub(in crate::judge) fn messages_by_delivery(&self) -> FxHashMap<u64, Vec<&MessageName>> {
         let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
         for (message, account) in &self.accounts {
@@ -423,7 +422,8 @@ impl Ledger {
         deliveries
     }
 
-    /// Messages with this end in their last series, for the job or for a subscriber.
+    /// Returns the messages that reached this terminal state in their current generation, as a
+    /// whole or for a subscriber.
     pub fn ended(&self, end: &str) -> BTreeSet<&MessageName> {
         self.shares()
             .filter(|Share { account, .. }| {
@@ -435,7 +435,8 @@ impl Ledger {
             .collect()
     }
 
-    /// Messages that lack an end: that of this subscriber, or else any.
+    /// Returns the messages that still need a terminal state for `subscriber`, or for any
+    /// subscriber if it is `None`.
     pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
         let is_meant = |share: &Share<'_>| {
             subscriber.is_none() || share.subscriber.is_none() || share.subscriber == subscriber
@@ -446,13 +447,13 @@ impl Ledger {
         messages
     }
 
-    /// All that needs an end, job by job.
+    /// Returns the subscriber accounts of all jobs.
     pub fn shares(&self) -> impl Iterator<Item = Share<'_>> {
         let accounts = self.accounts.iter();
         accounts.flat_map(|(message, account)| self.subscribers.shares_in(message, account))
     }
 
-    /// The shares of one job: first what is no subscriber's.
+    /// Returns the subscriber accounts of one job, starting with the one that has no subscriber.
     pub(crate) fn shares_of<'l>(
         &'l self,
         message: &MessageName,
@@ -461,7 +462,7 @@ impl Ledger {
         account.flat_map(|(message, account)| self.subscribers.shares_in(message, account))
     }
 
-    /// The first entry of a job that may be of more than one of its shares.
+    /// Returns the first entry of a job that could belong to more than one subscriber.
     pub(super) fn unclear(&self, message: &MessageName) -> Option<u64> {
         self.subscribers.unclear(message)
     }
@@ -470,17 +471,19 @@ impl Ledger {
 /// The calls to queues. Later entries refer to them by their call ID.
 #[derive(Clone, Debug, Default)]
 struct QueueCalls {
-    /// Where each began. They come nearly in order, and are asked for soon after.
+    /// The sequence number at which each call started. Calls arrive almost in order and are looked
+    /// up soon afterward.
     calls: BTreeMap<CallId, (u64, Wire)>,
     wires: FxHashMap<DependencyName, Wire>,
 }
 
-/// What a manifest says of a dependency.
+/// The role of a dependency in correlating queue messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wire {
     NoQueues,
     Queues,
-    /// Queues in whose messages `recognise` names places: each value there means a job.
+    /// The dependency has queues, and `correlate` has selectors for them. Every selected value is a
+    /// job ID.
     Placed,
 }
 

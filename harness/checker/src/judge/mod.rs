@@ -1,5 +1,7 @@
-//! Judges: pure functions from a history to what it proves. They order by sequence,
-//! never by clock, and name the entries that convict.
+//! The checker: pure functions from a history to a verdict.
+//!
+//! They order events by sequence number and never by time. Each violation cites the entries that
+//! show it.
 
 mod account;
 mod attempts;
@@ -15,7 +17,8 @@ mod ledger;
 mod names;
 mod share;
 mod sight;
-// The unit tests of the crates above use it too. A feature would make `cargo test` rebuild them.
+// Unit tests in other crates use this too. Behind a feature, it would make `cargo test` rebuild
+// them.
 #[doc(hidden)]
 pub mod story;
 mod totals;
@@ -38,51 +41,48 @@ use rehearsal_manifest::Manifest;
 
 use crate::history::{Entry, Event};
 
-/// The total under which the copies are counted that queues hold.
-pub const COPIES: &str = "copies in queues";
+/// The built-in total that counts the messages in all queues.
+pub const COPIES: &str = "queue messages";
 
-/// The total under which attempts are counted that are open and have no living owner.
-pub const OWNERLESS: &str = "attempts without an owner";
+/// The built-in total that counts open attempts without a live owner.
+pub const OWNERLESS: &str = "orphaned attempts";
 
-/// A history with the manifest that gives its stages their meaning.
+/// The input of the checker: a history and its manifest.
 #[derive(Clone, Copy)]
 pub struct Evidence<'a> {
-    /// What the stages mean.
     pub manifest: &'a Manifest,
-    /// What was seen.
     pub entries: &'a [Entry],
 }
 
 impl<'a> Evidence<'a> {
-    /// What came after an entry. Entries that are over may be missing: they are numbered,
-    /// not counted.
+    /// Returns the entries after `seq`. Compaction leaves gaps, so a sequence number is not an
+    /// index.
     fn since(self, seq: u64) -> &'a [Entry] {
         &self.entries[self.entries.partition_point(|entry| entry.seq <= seq)..]
     }
 
-    /// What the entry with this number tells.
+    /// Returns the event with this sequence number.
     fn at(self, seq: u64) -> Option<&'a Event> {
-        // Where no entry was dropped its number is its place.
+        // Fast path: if no earlier entry was dropped, the index is `seq - 1`.
         let place = usize::try_from(seq.checked_sub(1)?).ok()?;
         let in_place = self.entries.get(place).filter(|entry| entry.seq == seq);
         let entry = in_place.or_else(|| self.since(seq - 1).first())?;
         (entry.seq == seq).then_some(&entry.event)
     }
 
-    /// The last entry's number; 0: there is none.
+    /// Returns the last sequence number, or 0 if the history is empty.
     fn last(self) -> u64 {
         self.entries.last().map_or(0, |entry| entry.seq)
     }
 }
 
-/// A rule that a history breaks.
+/// A violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The violated rule.
     pub rule: Rule,
-    /// What happened, in words.
+    /// The description for the user.
     pub text: String,
-    /// Sequence numbers of the entries that show it.
+    /// The sequence numbers of the entries that show the violation.
     pub evidence: Vec<u64>,
 }
 
@@ -90,7 +90,7 @@ pub struct Violation {
 mod tests {
     use super::*;
 
-    /// The IDs in the first column of the table under a heading of the reference page.
+    /// Returns the IDs in the first column of the table under `heading` in the rule reference.
     fn listed_ids(heading: &str) -> Vec<&'static str> {
         let page = include_str!("../../../../docs/rule-ids.md");
         let mut sections = page.split("\n## ");

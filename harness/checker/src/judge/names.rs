@@ -1,4 +1,4 @@
-//! Whose job and whose copy an id is, as a history tells it.
+//! Maps job IDs and queue message IDs to the scenario's messages.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::MessageName;
@@ -7,24 +7,25 @@ use rustc_hash::FxBuildHasher;
 use super::Evidence;
 use crate::history::{Event, Text};
 
-/// It keeps the hashes of its keys, so it grows without reading them again.
+/// A map by ID. `IndexMap` stores the hashes of its keys, so it can grow without rehashing them.
 pub(super) type ById<V> = IndexMap<Text, V, FxBuildHasher>;
 
-/// What ids mean. A system may send, receive or write before its client knows what for,
-/// so a name may come after what it names.
+/// The message that each ID belongs to. A system may send, receive or write before it replies to
+/// its client, so an ID can be used before it is known.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdMeanings {
     jobs: ById<MessageName>,
     copies: ById<MessageName>,
-    /// Whether one id was said to mean two messages.
+    /// Whether one ID was assigned to two messages.
     contradicted: bool,
-    /// Whether they come from the whole history: nothing is learnt any more.
+    /// Whether the map was built from the whole history. A final map ignores further IDs.
     settled: bool,
 }
 
 impl IdMeanings {
-    /// From a whole history in which an id means several messages: the last one counts.
-    pub(super) fn settled(evidence: Evidence<'_>) -> Self {
+    /// Builds a final map from the whole history. If an ID was assigned to several messages, the
+    /// last one wins.
+    pub(super) fn from_history(evidence: Evidence<'_>) -> Self {
         let mut names = Self::default();
         for entry in evidence.entries {
             if let Event::Accepted { message, job } = &entry.event {
@@ -91,7 +92,7 @@ impl IdMeanings {
     }
 }
 
-/// True: it meant another message.
+/// Inserts an ID. Returns `true` if it already belongs to another message.
 fn learn(names: &mut ById<MessageName>, id: &Text, message: &MessageName) -> bool {
     if let Some(known) = names.get(id) {
         return known != message;

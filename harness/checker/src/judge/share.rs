@@ -1,5 +1,5 @@
-//! Shares: what needs one end. That is a job, or, where it is given to subscribers, what each of
-//! them has of it.
+//! Subscriber accounts: the units that each need one terminal state. A job without subscribers has
+//! one. A job that is fanned out has an additional one for each subscriber.
 
 use std::fmt;
 
@@ -7,20 +7,21 @@ use rehearsal_core::ids::MessageName;
 
 use super::Account;
 
-/// A job as far as one end answers for it.
+/// A view of the part of a job that needs one terminal state.
 #[derive(Clone, Copy, Debug)]
 pub struct Share<'l> {
     pub message: &'l MessageName,
-    /// Whose it is; none: the whole job, or what of it is no subscriber's.
+    /// The subscriber, or `None` for the whole job or the part that belongs to no subscriber.
     pub subscriber: Option<&'l str>,
-    /// Its copies and its ends. Outside writes stand in the account of the whole job.
+    /// The queue messages and terminal states of this part. External writes are only in the account
+    /// of the whole job.
     pub account: &'l Account,
-    /// Whether subscribers have taken over: it needs no end of its own then.
+    /// Whether subscribers have taken over the job, so that this part needs no terminal state.
     pub(crate) is_handed_on: bool,
 }
 
 impl Share<'_> {
-    /// Whether it still needs an end.
+    /// Returns whether this part still needs a terminal state.
     pub fn is_unsettled(&self) -> bool {
         !self.is_handed_on && self.account.is_unsettled()
     }
@@ -29,7 +30,7 @@ impl Share<'_> {
 impl fmt::Display for Share<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.subscriber {
-            Some(subscriber) => write!(f, "{} for `{subscriber}`", self.message),
+            Some(subscriber) => write!(f, "{} (subscriber `{subscriber}`)", self.message),
             None => self.message.fmt(f),
         }
     }

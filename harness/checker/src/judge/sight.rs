@@ -1,5 +1,5 @@
-//! Doubts about the harness's own sight: what was seen and cannot be named, and what the
-//! manifest says and was never seen although something shows that it happened.
+//! Finds gaps in the harness's observations: events that it cannot attribute, and stages that it
+//! never saw although there is evidence that they were reached.
 
 mod ids;
 mod stages;
@@ -11,7 +11,8 @@ use rehearsal_core::ids::MessageName;
 
 use super::{Evidence, Finding, Ledger};
 
-/// Doubts that a history shows as a whole, beside those that were noted as it was made.
+/// Returns the ambiguities that show up in the history as a whole. Those that were recorded during
+/// the run are not included.
 pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let mut doubts = stages::doubts(evidence, ledger);
     doubts.extend(ids::doubts(evidence, ledger));

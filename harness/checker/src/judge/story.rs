@@ -1,4 +1,4 @@
-//! Histories for the judges' tests, written as one tells them.
+//! A history builder for tests.
 
 #![allow(
     clippy::return_self_not_must_use,
@@ -17,13 +17,13 @@ use rehearsal_manifest::Manifest;
 use super::{Evidence, Judgement, Rule, judge};
 use crate::history::{Attribution, Blob, CountSource, DeathCause, Entry, Event, SCHEMA, Shared};
 
-/// What the stages of these stories mean.
+/// The manifest for the histories that [`Story`] builds.
 pub static MANIFEST: LazyLock<Manifest> = LazyLock::new(|| {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/rehearsal.yaml");
     Manifest::load(&path).unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// A history that is being told.
+/// Builds a history for a test, one event at a time.
 #[derive(Clone, Debug)]
 pub struct Story {
     events: Vec<Event>,
@@ -52,14 +52,14 @@ impl Story {
         self
     }
 
-    /// With the event at this place, from 1, left out.
+    /// Returns a clone without the event at this one-based position.
     pub fn without(&self, place: usize) -> Self {
         let mut story = self.clone();
         story.events.remove(place - 1);
         story
     }
 
-    /// With the event at this place, from 1, told twice.
+    /// Returns a clone in which the event at this one-based position appears twice.
     pub fn twice(&self, place: usize) -> Self {
         let mut story = self.clone();
         let event = story.events[place - 1].clone();
@@ -67,7 +67,6 @@ impl Story {
         story
     }
 
-    /// Told by others.
     pub fn of(events: Vec<Event>) -> Self {
         Self { events, calls: 0 }
     }
@@ -94,7 +93,7 @@ impl Story {
         })
     }
 
-    /// The rules that it breaks, each once for each time.
+    /// Returns the rule of each violation.
     pub fn broken_rules(&self) -> Vec<Rule> {
         self.judged()
             .violations
@@ -103,7 +102,7 @@ impl Story {
             .collect()
     }
 
-    /// With calls numbered from here on.
+    /// Makes the next call ID `call + 1`.
     pub fn calling_from(mut self, call: u64) -> Self {
         self.calls = call;
         self
@@ -127,7 +126,7 @@ impl Story {
         })
     }
 
-    /// Declared, submitted and accepted under the job id `job-of-<message>`.
+    /// Declares and submits a message, which is accepted with the job ID `job-of-<message>`.
     pub fn accepted(self, message: &str) -> Self {
         self.declared(message, None)
             .then(Event::Submitting {
@@ -181,7 +180,7 @@ impl Story {
         })
     }
 
-    /// A copy that this process sends to a queue.
+    /// Appends a send by this process.
     pub fn sent_by(self, by: &Incarnation, queue: &str, message: &str, copy: &str) -> Self {
         let told = self.called(by, "SendMessage");
         let call = CallId(told.calls);
@@ -218,12 +217,12 @@ impl Story {
         self.passed_capturing(stage, Some(message), BTreeMap::new())
     }
 
-    /// Passed with a message that nobody knows yet.
+    /// Appends a stage hit for an unknown message.
     pub fn passed_by_nobody(self, stage: &str) -> Self {
         self.passed_capturing(stage, None, BTreeMap::new())
     }
 
-    /// Passed with one value picked from the call.
+    /// Appends a stage hit that captures one value.
     pub fn passed_with(self, stage: &str, message: &str, name: &str, value: &str) -> Self {
         let captured = BTreeMap::from([(name.to_owned(), value.to_owned())]);
         self.passed_capturing(stage, Some(message), captured)
@@ -246,14 +245,14 @@ impl Story {
         })
     }
 
-    /// A call that asks for the deletion, and the queue's answer.
+    /// Appends a delete call and the queue's reply.
     pub fn deleted(self, message: &str, copy: &str) -> Self {
         let told = self.called(&packer(1), "DeleteMessage orders");
         let call = CallId(told.calls);
         told.deleted_by(call, message, copy)
     }
 
-    /// The queue's answer to this call.
+    /// Appends the queue's reply to an earlier delete call.
     pub fn deleted_by(self, call: CallId, message: &str, copy: &str) -> Self {
         self.then(Event::Deleted {
             call,
@@ -265,7 +264,7 @@ impl Story {
         })
     }
 
-    /// The outside service performed the write of a message.
+    /// Appends an external write for a message.
     pub fn wrote(self, message: &str) -> Self {
         self.then(Event::Performed {
             dependency: "carrier".into(),
@@ -335,7 +334,7 @@ impl Story {
         })
     }
 
-    /// A message from its submission to the deletion of its only copy.
+    /// Appends the whole life of a successful message, from submission to deletion.
     pub fn shipped(self, message: &str) -> Self {
         let copy = format!("copy-of-{message}");
         self.accepted(message)

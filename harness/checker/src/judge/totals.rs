@@ -1,4 +1,4 @@
-//! Totals counted from what was witnessed.
+//! Counts totals from the observed stage hits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,17 @@ use rehearsal_manifest::Witness;
 use super::Evidence;
 use crate::history::{Captured, CountSource, Entry, Event};
 
-/// One total, by label where it is split (the empty label otherwise).
+/// The values of one total by label. A total without labels uses the empty string.
 pub type Figure = BTreeMap<String, i64>;
 
-/// Counts a witness over a history.
+/// Counts a total over a history.
 pub fn count(evidence: Evidence<'_>, witness: &Witness) -> Figure {
     let mut count = Count::default();
     count.catch_up(evidence, witness);
     count.figure
 }
 
-/// Counts a witness over a history for each message that passed one of its stages: all of
-/// them in one reading.
+/// Counts a total separately for each message that reached one of its stages, in one pass.
 pub fn count_each(evidence: Evidence<'_>, witness: &Witness) -> BTreeMap<MessageName, Figure> {
     let mut each: BTreeMap<&MessageName, Count> = BTreeMap::new();
     for (message, captured, step) in passages(evidence.entries, witness) {
@@ -33,17 +32,17 @@ pub fn count_each(evidence: Evidence<'_>, witness: &Witness) -> BTreeMap<Message
         .collect()
 }
 
-/// A figure that is counted as a history grows.
+/// A total that is counted incrementally as the history grows.
 #[derive(Debug, Default)]
 pub struct Count {
-    /// The last entry that was read.
+    /// The sequence number of the last entry that was read.
     read: u64,
     figure: Figure,
     seen: BTreeSet<(String, MessageName)>,
 }
 
 impl Count {
-    /// Counts what was appended since.
+    /// Counts the entries that were appended since the last call.
     pub fn catch_up(&mut self, evidence: Evidence<'_>, witness: &Witness) -> &Figure {
         if witness.by.is_none() {
             self.figure.entry(String::new()).or_default();
@@ -71,7 +70,7 @@ impl Count {
     }
 }
 
-/// A passage that a witness counts: whose, what was captured, and what it adds.
+/// A stage hit that counts toward a total: its message, its captured values and the amount to add.
 type PassageOf<'e> = (Option<&'e MessageName>, &'e Captured, i64);
 
 fn passages<'e>(entries: &'e [Entry], witness: &'e Witness) -> impl Iterator<Item = PassageOf<'e>> {
@@ -91,10 +90,10 @@ fn passages<'e>(entries: &'e [Entry], witness: &'e Witness) -> impl Iterator<Ite
     })
 }
 
-/// Figures by label, each with the entry that it stands in.
+/// The values of one total by label, each with the sequence number of its entry.
 pub(super) type Counted<'a> = BTreeMap<&'a str, (i64, u64)>;
 
-/// The figures of the latest snapshot, by total and by who says so.
+/// Returns the values of the latest snapshot, by total and source.
 pub(super) fn last_counted(
     evidence: Evidence<'_>,
 ) -> BTreeMap<&str, BTreeMap<CountSource, Counted<'_>>> {
@@ -120,15 +119,14 @@ pub(super) fn last_counted(
     figures
 }
 
-/// Writes that services played by the harness performed.
+/// Returns the number of writes that stubs performed.
 pub fn performed_writes(evidence: Evidence<'_>) -> i64 {
     requests(evidence, |event| {
         matches!(event, Event::Performed { write: true, .. })
     })
 }
 
-/// Writes that such services answered and did not perform, because they had performed one
-/// with the same idempotency key.
+/// Returns the number of writes that stubs skipped because of a repeated idempotency key.
 pub fn repeated_writes(evidence: Evidence<'_>) -> i64 {
     requests(evidence, |event| {
         matches!(event, Event::Performed { repeated: true, .. })

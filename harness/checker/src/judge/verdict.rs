@@ -1,4 +1,4 @@
-//! From a history to a verdict.
+//! Runs all checks on a history and derives the verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::resume_unwind;
@@ -12,22 +12,22 @@ use super::invariant::{claims, deaths};
 use super::{Evidence, Finding, FindingKind, Ledger, Violation, invariant, sight};
 use crate::history::{DeathCause, Entry, Event};
 
-/// What a rehearsal proves.
+/// The outcome of checking a rehearsal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every promise was kept.
+    /// The system satisfied every rule.
     Passed,
-    /// A promise was broken.
+    /// The system violated a rule.
     Failed,
-    /// The harness or its environment failed, or could not tell.
+    /// The harness or its environment failed, or an observation was ambiguous.
     Error,
-    /// A fault never landed, or no call of the system was witnessed.
+    /// The scenario did not test what it intended, for example because a fault was not confirmed.
     Unproven,
 }
 
 impl Verdict {
-    /// The gravest of what was found. A doubt about the harness's own sight outweighs what
-    /// was broken only by something that was not seen.
+    /// Returns the most severe outcome. An ambiguous observation overrides only violations that
+    /// rest on a missing event.
     pub(super) fn of(judgement: &Judgement) -> Self {
         let Judgement {
             violations,
@@ -47,25 +47,25 @@ impl Verdict {
     }
 }
 
-/// A fault's record in the history.
+/// The history of one fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fault {
-    /// In words.
+    /// The description of the fault.
     pub text: String,
-    /// How many times it must land.
+    /// How often the fault must be confirmed.
     pub expected: u32,
-    /// How many times it landed.
+    /// How often the fault was confirmed.
     pub landed: u32,
-    /// Why it missed, each time.
+    /// The reason for each time that the fault was not confirmed.
     pub missed: Vec<String>,
-    /// How many times its trigger was met.
+    /// How often the fault was triggered.
     pub triggered: u32,
-    /// Where it was armed, triggered and missed.
+    /// The entries at which the fault was armed, triggered or reported as unconfirmed.
     pub entries: Vec<u64>,
 }
 
 impl Fault {
-    /// Whether everything that was ordered of it was seen to happen.
+    /// Returns whether the fault took effect every time that it should have.
     fn is_proven(&self) -> bool {
         self.landed >= self.expected && self.landed >= self.triggered && self.missed.is_empty()
     }
@@ -74,41 +74,40 @@ impl Fault {
 /// A verdict with its reasons.
 #[derive(Clone, Debug)]
 pub struct Judgement {
-    /// What it comes to.
     pub verdict: Verdict,
-    /// Broken promises.
     pub violations: Vec<Violation>,
-    /// What the harness could not do, or could not tell.
+    /// Harness errors and ambiguous observations.
     pub errors: Vec<Finding>,
-    /// Those of them that doubt its own sight: something was seen and cannot be named, or the
-    /// manifest contradicts what was seen.
+    /// The errors that are ambiguous observations: an event cannot be attributed, or the manifest
+    /// contradicts the observed traffic.
     pub doubts: Vec<Finding>,
-    /// What was not proven.
+    /// The reasons why the scenario is inconclusive.
     pub unproven: Vec<Finding>,
-    /// What is worth a word although the system may be right: it changes no verdict.
+    /// Violations of rules that are set to `warn`. They do not affect the verdict.
     pub warnings: Vec<Violation>,
-    /// All faults.
     pub faults: BTreeMap<FaultId, Fault>,
 }
 
 impl Judgement {
-    /// Whether a violation may be caused by a gap in the harness's observations. Such a violation
-    /// does not make the verdict `Failed`.
+    /// Returns whether a violation may be caused by a gap in the harness's observations. Such a
+    /// violation does not make the verdict `Failed`.
     pub fn is_in_doubt(&self, violation: &Violation) -> bool {
         !self.doubts.is_empty() && violation.rule.rests_on_absence()
     }
 }
 
-/// Judges a whole history. A broken promise outweighs what the harness could not do, and
-/// that outweighs what was not proven. A doubt about the harness's own sight outweighs a
-/// promise that seems broken because something was not seen.
+/// Checks a complete history.
+///
+/// A violation takes precedence over an error, and an error over an inconclusive result. The
+/// exception is a violation that rests on a missing event: if any observation was ambiguous, the
+/// verdict is an error.
 pub fn judge(evidence: Evidence<'_>) -> Judgement {
     judge_by(evidence, &Ledger::of(evidence))
 }
 
-/// Like [`judge`], by a ledger that has read all of it.
+/// Like [`check_history`], but reuses a ledger that has read the whole history.
 pub fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
-    // Whoever is done first reads the rest.
+    // The thread that finishes first runs the remaining checks.
     let rest = OnceLock::new();
     let read_rest = || {
         let faults = faults(evidence);
@@ -132,7 +131,7 @@ pub fn judge_by(evidence: Evidence<'_>, ledger: &Ledger) -> Judgement {
             (warnings, shown)
         },
     );
-    let (deaths, unproven, faults) = rest.into_inner().expect("one of the two has read it");
+    let (deaths, unproven, faults) = rest.into_inner().expect("one of the two threads has run the remaining checks");
     violations.extend(deaths.violations);
     violations.extend(claims::check(evidence, &violations));
     let doubts = noted(evidence, true).chain(shown.iter().cloned()).collect();
@@ -157,7 +156,7 @@ fn unproven(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Fi
         .filter(|fault| !fault.is_proven())
         .map(|fault| {
             let mut text = format!(
-                "`{}` landed {} of {} times",
+                "fault `{}` was confirmed {} of {} times",
                 fault.text,
                 fault.landed,
                 fault.expected.max(fault.triggered)
@@ -176,7 +175,8 @@ fn unproven(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Fi
     if !witnessed {
         unproven.push(Finding::new(
             FindingKind::NoCallsObserved,
-            "no call of the system was witnessed",
+            "no calls by the system were observed; check that its processes use the addresses \
+             that the harness gives them",
             Vec::new(),
         ));
     }
@@ -184,7 +184,7 @@ fn unproven(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Fi
     unproven
 }
 
-/// Reads a history in two ways: at the same time where it is long enough to be worth a thread.
+/// Runs two passes over a history, in parallel if it is long enough to be worth a thread.
 fn side_by_side<A, B: Send>(
     evidence: Evidence<'_>,
     one: impl FnOnce() -> A,
@@ -203,7 +203,7 @@ fn side_by_side<A, B: Send>(
     })
 }
 
-/// Messages that were declared and never came into the system: nothing is proven of them.
+/// Reports declared messages that never entered the system.
 fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
     let submitted: FxHashSet<&MessageName> = evidence.entries.iter().filter_map(came_in).collect();
     if submitted.is_empty() {
@@ -228,14 +228,14 @@ fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
         .map(|(message, seq)| {
             Finding::new(
                 FindingKind::MessageNotSubmitted,
-                format!("{message} was never submitted"),
+                format!("{message} was declared but never submitted"),
                 vec![seq],
             )
         })
         .collect()
 }
 
-/// The messages that came in: from their client, or past it on a queue.
+/// Returns the messages that entered the system, through the client or directly through a queue.
 pub fn submitted(entries: &[Entry]) -> BTreeSet<&MessageName> {
     entries.iter().filter_map(came_in).collect()
 }
@@ -248,8 +248,8 @@ fn came_in(entry: &Entry) -> Option<&MessageName> {
     }
 }
 
-/// What the harness noted that it could not tell, and, unless doubts alone are asked for,
-/// what it could not do.
+/// Returns the ambiguous observations that were recorded during the run. Includes harness errors
+/// unless `only_ambiguous` is set.
 fn noted(evidence: Evidence<'_>, doubts: bool) -> impl Iterator<Item = Finding> {
     evidence
         .entries
@@ -301,7 +301,7 @@ fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, Fault> {
     faults
 }
 
-/// A message that was announced to kill and was delivered must have killed.
+/// Reports messages that were expected to crash a process but did not.
 fn announced_without_death(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut announced: BTreeMap<&MessageName, (u64, &str)> = BTreeMap::new();
     for entry in evidence.entries {
@@ -328,7 +328,7 @@ fn announced_without_death(evidence: Evidence<'_>) -> Vec<Finding> {
     announced
         .into_iter()
         .map(|(message, (seq, role))| {
-            let text = format!("{message} was announced to kill a {role} and killed none");
+            let text = format!("{message} was expected to crash `{role}`, but did not");
             Finding::new(FindingKind::AnnouncedCrashMissing, text, vec![seq])
         })
         .collect()

@@ -1,18 +1,18 @@
-//! How many entries the judges looked at: judging must stay linear.
+//! Counts the entries that the checker reads, so that tests can assert that it takes linear time.
 
 #[cfg(test)]
 thread_local! {
     static ENTRIES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// One more entry was read.
+/// Counts one entry. Does nothing outside of tests.
 #[inline]
 pub(super) fn note() {
     #[cfg(test)]
     ENTRIES.set(ENTRIES.get() + 1);
 }
 
-/// How many entries were read by this thread while this ran.
+/// Returns the number of entries that this thread reads during `run`.
 #[cfg(test)]
 pub(super) fn during(run: impl FnOnce()) -> usize {
     let before = ENTRIES.get();

@@ -1,4 +1,4 @@
-//! Calls that wait for their replies, and transactions that are open.
+//! Tracks unanswered calls and open transactions.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use rehearsal_core::ids::{Author, CallId, ConnectionId};
 
 use crate::history::{Event, Handling, Transaction};
 
-/// What is under way on the wires.
+/// The calls and transactions that are in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenCalls {
     calls: BTreeMap<CallId, (ConnectionId, Author)>,
-    /// Never [`Transaction::Over`].
+    /// Never contains [`Transaction::Closed`].
     transactions: BTreeMap<ConnectionId, (Author, Transaction)>,
 }
 
 impl OpenCalls {
     pub(super) fn apply(&mut self, event: &Event) {
         match event {
-            // An announcement has no reply that would end it.
+            // A checkpoint has no reply, so it would stay open forever.
             Event::Called {
                 call,
                 connection,
@@ -49,7 +49,7 @@ impl OpenCalls {
             } if *handling != Handling::Pending => {
                 let connection = self.calls.remove(call).map(|(connection, _)| connection);
                 let open = connection.and_then(|it| self.transactions.get_mut(&it));
-                // An error in the dependency's place aborts what was written there.
+                // An injected error aborts the transaction's writes.
                 if let (Some((_, open)), Handling::Answered) = (open, handling) {
                     *open = Transaction::Open;
                 }
@@ -65,7 +65,7 @@ impl OpenCalls {
         }
     }
 
-    /// Every call that was not answered yet, with its author.
+    /// Returns every unanswered call with its caller.
     pub fn all(&self) -> impl Iterator<Item = (CallId, &Author)> {
         self.calls.iter().map(|(call, (_, by))| (*call, by))
     }
@@ -83,7 +83,7 @@ impl OpenCalls {
         self.transactions.values().any(|(by, _)| by == author)
     }
 
-    /// The author of each open transaction that wrote something.
+    /// Returns the caller of each transaction that has uncommitted writes.
     pub fn writers(&self) -> impl Iterator<Item = &Author> {
         let all = self.transactions.values();
         all.filter_map(|(by, open)| (*open == Transaction::Writing).then_some(by))

@@ -2,7 +2,7 @@
 //! ended. The engine keeps one up to date during a run. Rules and the timeline read the ledger's.
 //!
 //! Every delivery has a permanent [`DeliveryRecord`], and every receipt has a list of [`End`]s.
-//! Readers differ in which ends count for them, so each such rule is a named query here.
+//! Not every kind of end matters to every reader, so each definition has its own named query.
 //!
 //! A delivery is **unsettled** until it is deleted, released (visibility 0), orphaned or followed
 //! by another delivery of the same queue message, or until its owner is drained or suspended
@@ -28,14 +28,15 @@ pub struct Delivery {
     pub receipt: String,
     pub message: Option<MessageName>,
     pub owner: Incarnation,
-    /// The call that handed it over, and its connection.
+    /// The call that delivered the message.
     pub call: CallId,
     pub connection: ConnectionId,
     pub state: DeliveryState,
 }
 
 impl Delivery {
-    /// What an entry tells of a delivery to a process, and whether a caller was there to get it.
+    /// Extracts a delivery to a process from an event, along with whether the caller was still
+    /// there to receive it.
     pub fn of(event: &Event) -> Option<(Self, bool)> {
         let Event::Delivered {
             call,
@@ -65,20 +66,20 @@ impl Delivery {
         Some((delivery, *deliverable))
     }
 
-    /// Its message, or the id of its copy where nobody knows the message.
+    /// Returns the message's name, or the queue's message ID if the message is unknown.
     pub fn describe(&self) -> String {
         let message = self.message.as_ref();
         message.map_or_else(|| self.message_id.clone(), ToString::to_string)
     }
 }
 
-/// What has become of a delivery.
+/// The state of an unsettled delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryState {
-    /// Its owner has it in hand.
+    /// The owner holds the message.
     Held,
-    /// Its owner set its visibility: an extension, or a release with back-off. It
-    /// counts as released once the owner asks for more.
+    /// The owner changed the visibility timeout, either to extend it or to release the message with
+    /// a backoff. It counts as released once the owner polls again.
     Touched,
 }
 
@@ -138,18 +139,18 @@ pub struct Deliveries {
     /// The unsettled deliveries, by receipt.
     open: BTreeMap<Text, Delivery>,
     of_owner: Index<Incarnation, Text>,
-    /// Those of them that are not [`DeliveryState::Touched`].
+    /// The unsettled deliveries that are [`DeliveryState::Held`].
     held_by: Index<Incarnation, Text>,
-    /// Those of them that the harness made visible again.
+    /// The unsettled deliveries that the harness made visible again.
     expired: Index<Incarnation, Text>,
     of_message: Index<MessageName, Text>,
     /// When and why each process exited. Its deliveries are settled when it is drained.
     exits: BTreeMap<Incarnation, (u64, DeathCause)>,
-    /// Those that are stopped and never go on.
+    /// The processes that are suspended permanently.
     left_standing: BTreeSet<Incarnation>,
 }
 
-/// What is known of a delivery for good.
+/// The facts about a delivery that remain known after it ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeliveredCopy {
     pub message_id: Text,
@@ -261,7 +262,7 @@ impl Deliveries {
                     self.expired.insert(delivery.owner.clone(), receipt.clone());
                 }
             }
-            // `open` settles it, because only a delivery to a process replaces it.
+            // `open` settles the earlier delivery, but only if the new one goes to a process.
             EndCause::Redelivered => {}
         }
         let ends = &mut self.receipts.entry(receipt.clone()).or_default().ends;
@@ -272,8 +273,8 @@ impl Deliveries {
         ends.push(End { at, cause });
     }
 
-    /// Whether what is handed over now is nobody's at once: its caller lives and went away, or
-    /// never goes on. What a dead one had is settled with its death.
+    /// Returns whether a new delivery is orphaned immediately, because its owner has disconnected
+    /// or is suspended permanently. Deliveries to an exited process are settled when it is drained.
     pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
         (!deliverable || self.is_left_standing(owner)) && !self.exits.contains_key(owner)
     }
@@ -297,12 +298,12 @@ impl Deliveries {
         self.open.insert(receipt.clone(), delivery);
     }
 
-    /// A delivery that is not over.
+    /// Returns the unsettled delivery with this receipt.
     pub fn get(&self, receipt: &str) -> Option<&Delivery> {
         self.open.get(receipt)
     }
 
-    /// The delivery of this queue message that is in flight, if any.
+    /// Returns the in-flight delivery of a queue message, if any.
     pub fn in_flight(&self, message_id: &str) -> Option<&Delivery> {
         let delivery = self.unsettled(message_id)?;
         let is_over = self.exits.contains_key(&delivery.owner)
@@ -313,7 +314,7 @@ impl Deliveries {
         (!is_over).then_some(delivery)
     }
 
-    /// The number of deliveries that are in flight in this process.
+    /// Returns the number of deliveries that are in flight in a process.
     pub(crate) fn in_flight_count(&self, owner: &Incarnation) -> usize {
         if self.exits.contains_key(owner) {
             return 0;
@@ -321,7 +322,7 @@ impl Deliveries {
         self.of_owner.get(owner).len() - self.expired.get(owner).len()
     }
 
-    /// What is known of a delivery, also if it is over.
+    /// Returns the message that a receipt belongs to, even if the delivery has ended.
     pub fn known(&self, receipt: &str) -> Option<DeliveredCopy> {
         let mut records = self.of_receipt(receipt);
         let record = records.rfind(|it| it.receiver.incarnation().is_some())?;
@@ -331,7 +332,7 @@ impl Deliveries {
         })
     }
 
-    /// It became known whose delivery an entry told of.
+    /// Attributes the delivery in an earlier entry to a message.
     fn name(&mut self, entry: u64, message: &MessageName) {
         let record = self.position(entry).map(|at| &mut self.records[at]);
         let Some(record) = record.filter(|it| it.message.is_none()) else {
@@ -357,7 +358,7 @@ impl Deliveries {
         }
     }
 
-    /// Its owner changed its visibility.
+    /// Records that the visibility timeout of a delivery changed.
     fn touch(&mut self, receipt: &str) {
         if let Some(delivery) = self.open.get_mut(receipt) {
             delivery.state = DeliveryState::Touched;
@@ -365,7 +366,7 @@ impl Deliveries {
         }
     }
 
-    /// What an incarnation surely has in hand.
+    /// Returns the deliveries that a process definitely holds.
     fn held_by(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
         self.held_by
             .get(owner)
@@ -373,8 +374,8 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// What an incarnation has, or gave back for a while: what would stay invisible
-    /// after its death.
+    /// Returns the deliveries that a process holds or has released with a backoff. These would stay
+    /// invisible if it crashed.
     pub fn unsettled_of(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
         self.of_owner
             .get(owner)
@@ -382,8 +383,11 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// The one that an incarnation has in hand or, with none in hand, gave back for a while.
-    /// Every call that names no message asks this, and a hand may hold thousands.
+    /// Returns the only delivery that a process holds. If it holds none, returns the only one that
+    /// it released with a backoff.
+    ///
+    /// This runs for every call without an ID, and a process may hold thousands of messages, so it
+    /// looks at no more than two.
     pub fn sole_of(&self, owner: &Incarnation) -> Option<&Delivery> {
         let mut first: Vec<&Delivery> = self.held_by(owner).take(2).collect();
         if first.is_empty() {
@@ -392,30 +396,30 @@ impl Deliveries {
         first.pop().filter(|_| first.is_empty())
     }
 
-    /// The latest delivery of each copy of a message that was not settled.
+    /// Returns the unsettled deliveries of a message, at most one per queue message.
     pub fn unsettled_for(&self, message: &MessageName) -> Vec<Delivery> {
         let receipts = self.of_message.get(message).iter();
         receipts.map(|receipt| self.open[receipt].clone()).collect()
     }
 
-    /// What was given back for a while.
+    /// Returns the unsettled deliveries whose visibility timeout was changed.
     pub fn touched(&self) -> Vec<Delivery> {
         let touched = |delivery: &&Delivery| delivery.state == DeliveryState::Touched;
         self.open.values().filter(touched).cloned().collect()
     }
 
-    /// Everything that somebody holds for sure.
+    /// Returns the deliveries that any process definitely holds.
     pub fn held(&self) -> impl Iterator<Item = &Delivery> {
         let held = |delivery: &&Delivery| delivery.state == DeliveryState::Held;
         self.open.values().filter(held)
     }
 
-    /// All deliveries, in the order of the history.
+    /// Returns all deliveries in history order.
     pub(crate) fn records(&self) -> &[DeliveryRecord] {
         &self.records
     }
 
-    /// The delivery in the entry with this sequence number.
+    /// Returns the delivery in the entry with this sequence number.
     pub(crate) fn at(&self, seq: u64) -> Option<&DeliveryRecord> {
         Some(&self.records[self.position(seq)?])
     }
@@ -424,7 +428,7 @@ impl Deliveries {
         self.records.binary_search_by_key(&seq, |it| it.at).ok()
     }
 
-    /// The deliveries of a queue message, oldest first.
+    /// Returns the deliveries of a queue message, oldest first.
     pub(crate) fn of_copy<'t>(
         &'t self,
         message_id: &str,
@@ -433,7 +437,7 @@ impl Deliveries {
         positions.map(|position| &self.records[*position])
     }
 
-    /// The deliveries with this receipt, oldest first.
+    /// Returns the deliveries with this receipt, oldest first.
     pub(crate) fn of_receipt<'t>(
         &'t self,
         receipt: &str,
@@ -443,14 +447,15 @@ impl Deliveries {
             .map(|position| &self.records[*position])
     }
 
-    /// The last delivery of a queue message before the entry `seq`.
+    /// Returns the last delivery of a queue message before the entry `seq`.
     pub(crate) fn latest_before(&self, message_id: &str, seq: u64) -> Option<&DeliveryRecord> {
         let positions = self.records_by_copy.get(message_id)?;
         let before = positions.partition_point(|position| self.records[*position].at < seq);
         Some(&self.records[positions[before.checked_sub(1)?]])
     }
 
-    /// The unsettled delivery of a queue message. A queue may reuse a receipt for another message.
+    /// Returns the unsettled delivery of a queue message. The filter is needed because a queue may
+    /// reuse a receipt for another message.
     fn unsettled(&self, message_id: &str) -> Option<&Delivery> {
         self.get(&self.latest_to_process(message_id)?.receipt)
             .filter(|it| it.message_id == message_id)
@@ -461,7 +466,7 @@ impl Deliveries {
             .rfind(|it| it.receiver.incarnation().is_some())
     }
 
-    /// Whether any queue message was delivered more than once.
+    /// Returns whether any queue message was delivered more than once.
     pub(crate) fn has_redelivery(&self) -> bool {
         self.records.len() > self.records_by_copy.len()
     }
@@ -471,8 +476,9 @@ impl Deliveries {
         log.flat_map(|log| &log.ends)
     }
 
-    /// Whether the queue may ignore a delete with this receipt, because the message became visible
-    /// or was delivered again. The queue does not know about orphans or exits.
+    /// Returns whether the queue may ignore a delete with this receipt, because the message became
+    /// visible or was redelivered. Orphans and exits do not count, because the queue does not know
+    /// about them.
     pub(crate) fn is_stale(&self, receipt: &str) -> bool {
         self.ends(receipt).any(|end| {
             matches!(
@@ -482,7 +488,7 @@ impl Deliveries {
         })
     }
 
-    /// The deletes and releases with this receipt: the sequence number and the call of each.
+    /// Returns the sequence number and the call of each delete or release with this receipt.
     pub(crate) fn settling_calls(&self, receipt: &str) -> impl Iterator<Item = (u64, CallId)> {
         self.ends(receipt).filter_map(|end| match end.cause {
             EndCause::Deleted { call, .. } | EndCause::Released { call } => Some((end.at, call)),
@@ -490,8 +496,8 @@ impl Deliveries {
         })
     }
 
-    /// The deliveries that a process received and did not delete itself before the entry `seq`.
-    /// Other ends do not count, because the message may still affect the process.
+    /// Returns the deliveries that a process received and did not delete itself before the entry
+    /// `seq`. Other ends do not count, because the message may still affect the process.
     pub(crate) fn undeleted_by(
         &self,
         owner: &Incarnation,
@@ -509,9 +515,9 @@ impl Deliveries {
         })
     }
 
-    /// The entry at which the receiver stopped holding a delivery, as the timeline draws it. A
-    /// redelivery with a new receipt does not count, so two owners appear side by side. An orphan
-    /// is drawn until it expires.
+    /// Returns the sequence number at which the timeline stops drawing a delivery. A redelivery
+    /// with a new receipt does not end it, so that overlapping owners are visible. An orphan is
+    /// drawn until it expires.
     pub(crate) fn held_until(&self, record: &DeliveryRecord) -> Option<u64> {
         let ends = self
             .ends(&record.receipt)
@@ -523,7 +529,8 @@ impl Deliveries {
         all.filter(|at| *at > record.at).min()
     }
 
-    /// The process in which a queue message was in flight when the harness shut the system down.
+    /// Returns the process that had a queue message in flight when the harness shut the system
+    /// down.
     pub(crate) fn holder_at_shutdown(&self, message_id: &str) -> Option<&Incarnation> {
         let record = self.latest_to_process(message_id)?;
         let owner = record.receiver.incarnation()?;
@@ -593,7 +600,7 @@ mod tests {
         table
     }
 
-    /// Lists the queries by which the first process still has the receipt `r1` after this event.
+    /// Lists the queries that still assign receipt `r1` to the first process after `event`.
     fn remaining(event: Event) -> String {
         let (table, owner) = (table([delivered("r1", "m", 1), event]), packer(1));
         let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");

@@ -1,5 +1,7 @@
-//! The state that a history comes to. A [`Model`] changes by nothing but entries, applied one
-//! by one, so a history file replays to the model that its rehearsal decided by.
+//! The state that results from a history.
+//!
+//! Only history entries change a [`Model`]. Replaying a history file therefore reproduces the state
+//! on which the rehearsal based its decisions.
 
 mod calls;
 mod deliveries;
@@ -16,7 +18,7 @@ use crate::history::{Entry, Event, History};
 use rehearsal_core::ids::{Author, DependencyName, FaultId, Incarnation, MessageName, RoleName};
 use rehearsal_manifest::Manifest;
 
-/// What the entries so far say of calls, deliveries, faults, messages, processes and consumption.
+/// The current state of calls, deliveries, faults, messages, processes and consumption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
     calls: OpenCalls,
@@ -25,41 +27,42 @@ pub struct Model {
     faults: BTreeMap<FaultId, Landings>,
     doubts: BTreeSet<String>,
 
-    /// Messages whose client waits for its answer.
+    /// Messages whose client is waiting for a response.
     submitting: BTreeSet<MessageName>,
-    /// Messages of which some id is on record.
+    /// Messages with at least one known ID.
     identified: BTreeSet<MessageName>,
-    /// Messages whose submission told no id.
+    /// Messages whose submission ended without an ID.
     unanswered: BTreeSet<MessageName>,
-    /// Those that are submitting or unanswered. Each passage asks for them, and there may be thousands.
+    /// The union of `submitting` and `unanswered`. It is shared because every stage hit reads it,
+    /// and it can have thousands of elements.
     untold: Arc<BTreeSet<MessageName>>,
-    /// The role that a message is announced to kill.
+    /// The role that each message is expected to crash.
     kills: BTreeMap<MessageName, String>,
-    /// How many messages the system made, by the message that they were made for.
+    /// The number of messages that the system created, by parent message.
     made: BTreeMap<Option<MessageName>, u32>,
 
-    /// Roles, or single instances, that are expected to die by themselves.
+    /// Roles or single instances that are expected to exit on their own.
     mortal: BTreeSet<(RoleName, Option<u32>)>,
     terminated: BTreeSet<Incarnation>,
     connected: BTreeSet<(Incarnation, DependencyName)>,
 
-    /// Whether the system has paused or stopped consumption, and not resumed it since.
+    /// Whether consumption is currently paused or stopped.
     paused: bool,
-    /// Who stopped it first, and why.
+    /// A description of the first stop of consumption.
     stop: Option<String>,
 }
 
-/// What became of one fault.
+/// Counts for one fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Landings {
     pub triggered: u32,
     pub landed: u32,
-    /// Triggers whose effect was neither seen nor missed yet.
+    /// The number of triggers that are still waiting for confirmation.
     pub at_work: u32,
 }
 
 impl Model {
-    /// The model of a whole history.
+    /// Builds the model of a complete history.
     pub fn replay(manifest: &Manifest, entries: &[Entry]) -> Self {
         let mut model = Self::default();
         for entry in entries {
@@ -88,7 +91,7 @@ impl Model {
             Event::Landed { fault, .. } | Event::Missed { fault, .. } => {
                 let landings = self.faults.entry(*fault).or_default();
                 landings.landed += u32::from(matches!(event, Event::Landed { .. }));
-                // A fault may also miss a hit that never triggered it.
+                // A fault can be reported as unconfirmed without having been triggered.
                 landings.at_work = landings.at_work.saturating_sub(1);
             }
             Event::Doubt { reason } => {
@@ -197,7 +200,7 @@ impl Model {
         &self.deliveries
     }
 
-    /// The messages whose client waits for its answer.
+    /// Returns the messages whose client is waiting for a response.
     pub fn submitting(&self) -> &BTreeSet<MessageName> {
         &self.submitting
     }
@@ -206,7 +209,7 @@ impl Model {
         self.paused
     }
 
-    /// Who stopped consumption first, and why.
+    /// Returns which process first stopped consumption, and why.
     pub fn stop(&self) -> Option<&str> {
         self.stop.as_deref()
     }
@@ -219,24 +222,24 @@ impl Model {
         self.doubts.contains(reason)
     }
 
-    /// The messages whose submission ended without an id.
+    /// Returns the messages whose submission ended without an ID.
     pub fn unanswered(&self) -> &BTreeSet<MessageName> {
         &self.unanswered
     }
 
-    /// The messages whose job's id nobody was told yet.
+    /// Returns the messages whose client has not received a job ID.
     pub fn untold(&self) -> Arc<BTreeSet<MessageName>> {
         Arc::clone(&self.untold)
     }
 
-    /// The name of the next message that the system makes for this one.
+    /// Returns the name for the next message that the system creates for `parent`.
     pub fn next_made(&self, parent: Option<&MessageName>) -> MessageName {
         let made = self.made.get(&parent.cloned()).copied().unwrap_or_default();
         let of = parent.map_or("made", MessageName::as_str);
         MessageName::new(format!("{of}.{}", made + 1))
     }
 
-    /// Whether a message is announced to kill the processes of a role.
+    /// Returns whether a message is expected to crash the processes of a role.
     pub fn kills(&self, message: &MessageName, role: &RoleName) -> bool {
         self.kills
             .get(message)
@@ -249,22 +252,22 @@ impl Model {
         })
     }
 
-    /// Whether it got SIGTERM.
+    /// Returns whether the process was sent `SIGTERM`.
     pub fn is_terminated(&self, incarnation: &Incarnation) -> bool {
         self.terminated.contains(incarnation)
     }
 
-    /// Whether it is stopped and never goes on.
+    /// Returns whether the process is suspended permanently.
     pub fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
         self.deliveries.is_left_standing(incarnation)
     }
 
-    /// Which process has connected to which dependency, ever.
+    /// Returns every pair of a process and a dependency that it has connected to.
     pub fn connected(&self) -> impl Iterator<Item = &(Incarnation, DependencyName)> {
         self.connected.iter()
     }
 
-    /// What has begun and is not over, a line for people each.
+    /// Describes everything that is still in progress, one line each.
     pub fn unfinished(&self) -> Vec<String> {
         let submitting = self.submitting.iter();
         let mut lines: Vec<String> = submitting
@@ -272,27 +275,26 @@ impl Model {
             .collect();
         lines.extend(self.deliveries.held().map(|delivery| {
             let (owner, what) = (&delivery.owner, delivery.describe());
-            format!("{what} was last handed to {owner}, and neither deleted nor given back")
+            format!("{what} was delivered to {owner} and was not deleted or released")
         }));
         let mut calls: BTreeMap<&Author, Vec<String>> = BTreeMap::new();
         for (call, author) in self.calls.all() {
             calls.entry(author).or_default().push(call.to_string());
         }
         let waits = |(author, calls): (&Author, Vec<String>)| {
-            format!("{author} waited for the reply to {}", calls.join(", "))
+            format!("{author} was waiting for a reply to {}", calls.join(", "))
         };
         lines.extend(calls.into_iter().map(waits));
         let writers = self.calls.writers();
-        lines.extend(writers.map(|author| format!("{author} had written, and not committed")));
+        lines.extend(writers.map(|author| format!("{author} had uncommitted writes")));
         let at_work = self.faults.iter().filter(|(_, it)| it.at_work > 0);
         lines
-            .extend(at_work.map(|(fault, _)| format!("{fault} was triggered, and had not landed")));
+            .extend(at_work.map(|(fault, _)| format!("{fault} was triggered but not yet confirmed")));
         lines
     }
 }
 
-/// The model of a history that is being written: an entry is applied before its `append`
-/// returns.
+/// The model of a history that is being written. Each entry is applied before `append` returns.
 #[derive(Clone, Default)]
 pub struct LiveModel(Arc<Mutex<Model>>);
 
@@ -308,7 +310,7 @@ impl LiveModel {
         live
     }
 
-    /// Appending or reading again inside is a deadlock.
+    /// Calls the closure with the model. Appending or reading again from the closure deadlocks.
     pub fn read<T>(&self, look: impl FnOnce(&Model) -> T) -> T {
         look(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }

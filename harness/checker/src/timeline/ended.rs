@@ -1,5 +1,4 @@
-//! Where every message was at the end: derived from what the wires showed, by the names
-//! that the manifest gives.
+//! Works out where each message was at the end of a rehearsal, based on the observed traffic.
 
 use std::collections::BTreeMap;
 
@@ -13,42 +12,41 @@ use crate::history::{Entry, Event};
 use crate::judge::{Evidence, Ledger, Share};
 use crate::model::Deliveries;
 
-/// A part of the system in which messages can be.
+/// A kind of location for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Part {
-    /// With the client: never submitted, or refused.
+    /// The message was never submitted or was rejected.
     Client,
-    /// Accepted, and no queue took a copy yet.
+    /// The message was accepted but has not been sent to a queue.
     Unsent,
-    /// In a queue.
+    /// The message is waiting in a queue.
     Queue,
-    /// In the hand of a process.
+    /// A process has the message in flight.
     InHand,
-    /// In a queue for what was received too often.
+    /// The message is in a dead-letter queue.
     DeadLetters,
-    /// At rest outside of all queues.
+    /// The message is parked outside of any queue.
     Resting,
-    /// At an end that the manifest names.
+    /// The message reached a terminal state.
     Ended,
-    /// Nowhere: deleted, without an end.
+    /// The message was deleted without reaching a terminal state.
     Nowhere,
-    /// What an outside service performed for it.
+    /// An external service performed a write for the message.
     Outside,
 }
 
-/// A place, and the messages there.
+/// A location and the messages in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Whereabouts {
-    /// What kind of place.
     pub part: Part,
-    /// Its name: a queue, a process, an end, a service.
+    /// The name of the queue, process, terminal state or service.
     pub name: String,
-    /// Who is there, each with how often where that is more than once.
+    /// The messages, each with the number of times that it is there.
     pub messages: Vec<(MessageName, u32)>,
 }
 
-/// A copy of a message that lies in a queue.
+/// A queue message that was not deleted.
 #[derive(Clone, Debug)]
 struct Copy<'e> {
     queue: &'e str,
@@ -56,12 +54,12 @@ struct Copy<'e> {
     hand: Option<Incarnation>,
 }
 
-/// Where every message was when the rehearsal's deployment was ended.
+/// Returns the location of every message at the time when the harness shut the system down.
 pub(super) fn ended(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Whereabouts> {
     let mut copies = copies(evidence.entries, ledger.deliveries());
     move_dead_letters(evidence, &mut copies);
     let mut places: BTreeMap<(Part, String), BTreeMap<MessageName, u32>> = BTreeMap::new();
-    // What is empty is part of the picture, too.
+    // The report also shows empty locations.
     for name in evidence.manifest.terminal.keys() {
         places.entry((Part::Ended, name.clone())).or_default();
     }
@@ -126,7 +124,7 @@ fn whereabouts(
     found
 }
 
-/// The copies that were not deleted, as they lay before the harness ended the deployment.
+/// Returns the undeleted queue messages as they were before the shutdown.
 fn copies<'e>(entries: &'e [Entry], table: &Deliveries) -> BTreeMap<&'e str, Copy<'e>> {
     let mut copies: BTreeMap<&str, Copy<'_>> = BTreeMap::new();
     for entry in entries {
@@ -186,7 +184,7 @@ fn performed(entries: &[Entry]) -> impl Iterator<Item = (&DependencyName, &Messa
     })
 }
 
-/// A queue of the manifest, and what kind it is.
+/// Returns the location for a queue in the manifest.
 fn placed(manifest: &Manifest, (dependency, name): (&DependencyName, &String)) -> (Part, String) {
     let config = &manifest.dependencies[dependency].config;
     let part = if config.is_dead_letter(name) {
@@ -197,8 +195,8 @@ fn placed(manifest: &Manifest, (dependency, name): (&DependencyName, &String)) -
     (part, name.clone())
 }
 
-/// SQS moves dead letters without a call. As many as were counted there and not seen to get
-/// there are the copies that were received most often.
+/// Moves queue messages to their dead-letter queue. SQS does this without a call, so the harness
+/// sees only the count. It assumes that the messages with the most receives were moved.
 fn move_dead_letters<'e>(evidence: Evidence<'e>, copies: &mut BTreeMap<&'e str, Copy<'e>>) {
     let manifest = evidence.manifest;
     let counted = evidence
@@ -237,7 +235,7 @@ fn move_dead_letters<'e>(evidence: Evidence<'e>, copies: &mut BTreeMap<&'e str, 
     }
 }
 
-/// A queue by its name at the server, which begins with the rehearsal's own prefix.
+/// Returns the location for a queue name on the server, which starts with the rehearsal's prefix.
 pub(super) fn queue_of(manifest: &Manifest, at_server: &str) -> (Part, String) {
     match manifest.queue_called(None, at_server) {
         Some(queue) => placed(manifest, queue),

@@ -1,4 +1,4 @@
-//! The lines of a history that show why a scenario did not pass.
+//! Selects the timeline lines that explain why a scenario did not pass.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,18 @@ use super::line::teller;
 use super::{Line, LineKind, Weight, printed};
 use crate::history::Entry;
 
-/// So many lines of a history tell why a rehearsal did not pass.
+/// The maximum length of an excerpt.
 const ROOM: usize = 10;
 
-/// The lines at the cited entries, and of what happened before to the same messages as much
-/// as there is room for. Where no entry shows it, what disturbed the scenario last.
+/// Formats the cited entries, and fills the remaining lines with earlier events for the same
+/// messages. If no entry is cited, shows the latest notable events.
 pub fn leading_to(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let tell = teller(entries);
     let place = |seq: u64| entries.partition_point(|entry| entry.seq < seq);
     let at = |seq: u64| entries.get(place(seq)).filter(|entry| entry.seq == seq);
     let shown: BTreeSet<u64> = cited.iter().copied().collect();
     let mut shown: Vec<&Entry> = shown.into_iter().filter_map(at).collect();
-    // The first and the last of many tell as much.
+    // If too many entries are cited, keep the first and the last ones.
     if shown.len() > ROOM {
         shown.drain(ROOM / 2..shown.len() - (ROOM - ROOM / 2));
     }
@@ -28,7 +28,7 @@ pub fn leading_to(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let messages: BTreeSet<&MessageName> = shown.iter().flat_map(|line| &line.messages).collect();
     let until = cited.last().copied().unwrap_or(u64::MAX);
     let leads = |line: &Line| {
-        // The verdict on a death tells them, with more of the output.
+        // The violation already includes more of the output than this line does.
         line.kind != LineKind::LastWords
             && !cited.contains(&line.seq)
             && match line.weight {

@@ -1,108 +1,105 @@
-//! One line an entry.
+//! Describes each history entry in one line.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
 use rehearsal_core::boundary::{Extent, Side};
 use rehearsal_core::ids::{Author, CallId, FaultId, Incarnation, MessageName};
+use rehearsal_core::text::plural;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{CountSource, DeathCause, Entry, Event, List, Text};
 
-/// How much a line matters to somebody who reads the course of a rehearsal.
+/// The importance of a line to a reader of the timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// Said already by another line, or of no message.
+    /// A line that is redundant or not about any message.
     Noise,
     /// A call.
     Plain,
-    /// Where a message goes: deliveries, stages, ends.
+    /// The progress of a message, such as a delivery or a stage hit.
     Notable,
-    /// What disturbs: deaths, faults, outages, doubts.
+    /// A crash, a fault, an outage or an ambiguous observation.
     Grave,
 }
 
-/// What kind of thing a line tells.
+/// The kind of event that a line describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LineKind {
-    /// The scenario's own course.
+    /// The progress of the scenario itself.
     Course,
-    /// A step of the scenario.
+    /// A scenario step.
     Step,
-    /// A message and its client.
+    /// The declaration or submission of a message.
     Client,
     Call,
-    /// A call's reply.
     Reply,
-    /// A stage was passed.
+    /// A stage hit.
     Stage,
-    /// A queue took a message.
+    /// A queue accepted a message.
     Sent,
-    /// A queue handed a message over.
+    /// A queue delivered a message.
     Delivered,
     /// A message was deleted from its queue.
     Deleted,
-    /// A message becomes visible again, or later.
+    /// The visibility of a message changed.
     Visible,
-    /// An outside write.
+    /// A request to an external service.
     Performed,
-    /// A process starts or is ready.
+    /// A process started or became ready.
     Started,
-    /// A process gets a signal.
+    /// A process was sent a signal.
     Signal,
-    /// A process ended.
+    /// A process exited.
     Exited,
-    /// What a process wrote before it ended.
+    /// The last output of a process that exited.
     LastWords,
     /// A fault or an outage.
     Fault,
-    /// What was done to a call.
+    /// The effect of a fault on a call.
     Injected,
-    /// A figure.
+    /// The value of a total.
     Counted,
-    /// The harness could not tell, or could not do something.
+    /// A harness error, a warning or an ambiguous observation.
     Trouble,
-    /// What matters to machines alone.
+    /// A low-level event.
     Detail,
 }
 
-/// An entry, told in a line.
+/// A readable description of one entry.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// The entry's place in the history.
+    /// The sequence number of the entry.
     pub seq: u64,
-    /// Microseconds since the rehearsal began.
+    /// Microseconds since the rehearsal started.
     pub at_us: u64,
-    /// What kind of thing happened.
     pub kind: LineKind,
-    /// How much it matters.
     pub weight: Weight,
-    /// Who did it: a process, a dependency, the client, the harness.
+    /// The name of the acting process or dependency, or `client` or `harness`.
     pub who: String,
     pub what: String,
-    /// Which messages it is about.
+    /// The messages that the entry is about.
     pub messages: Vec<MessageName>,
-    /// Whose process it concerns.
+    /// The process that the entry is about.
     pub process: Option<Incarnation>,
 }
 
-/// A call, for the lines that follow from it.
+/// The details of a call that the lines of later entries need.
 struct Asked<'e> {
     call: CallId,
     author: &'e Author,
     messages: &'e List<MessageName>,
-    /// Its outcome, once it is known.
+    /// The summary of the reply, if there is one.
     reply: Option<&'e Text>,
 }
 
-/// What earlier and later entries say that a line needs.
+/// The information from other entries that is needed to describe an entry.
 struct Context<'e> {
-    /// In the order of their numbers.
+    /// The calls, sorted by ID.
     calls: Vec<Asked<'e>>,
     faults: HashMap<FaultId, &'e str>,
-    /// What the names of this rehearsal's queues begin with at their server, its number
-    /// left out.
+    /// The prefix of this run's queue names on the server, without the rehearsal's number.
     prefix: String,
 }
 
@@ -158,7 +155,7 @@ impl<'e> Context<'e> {
         self.calls[self.place(call)?].reply
     }
 
-    /// A text without what every rehearsal's queues are called differently by.
+    /// Removes the rehearsal's queue name prefix from `text`.
     fn bare(&self, text: &str) -> String {
         let Some((before, after)) = (!self.prefix.is_empty())
             .then(|| text.split_once(&self.prefix))
@@ -180,7 +177,7 @@ impl<'e> Context<'e> {
         }
     }
 
-    /// Who made a call, and about which messages.
+    /// Returns the caller and the messages of a call.
     fn asked(&self, call: CallId) -> (Option<&'e Author>, &'e [MessageName]) {
         match self.place(call).map(|place| &self.calls[place]) {
             Some(asked) => (Some(asked.author), &asked.messages[..]),
@@ -189,18 +186,18 @@ impl<'e> Context<'e> {
     }
 }
 
-/// Tells a whole history.
+/// Describes every entry of a history.
 pub fn lines(entries: &[Entry]) -> Vec<Line> {
     entries.iter().map(teller(entries)).collect()
 }
 
-/// What tells single entries of a history, in any order.
+/// Returns a function that describes single entries of this history, in any order.
 pub(super) fn teller(entries: &[Entry]) -> impl Fn(&Entry) -> Line {
     let context = Context::of(entries);
     move |entry| line(entry, &context)
 }
 
-/// A line that is being made.
+/// A builder for a [`Line`].
 struct Draft {
     kind: LineKind,
     weight: Weight,
@@ -268,7 +265,7 @@ fn line(entry: &Entry, context: &Context<'_>) -> Line {
     }
 }
 
-/// Reasons may hold the output of a process; the entry itself has all of it.
+/// Keeps only the first line. A reason can include process output, which the entry has in full.
 fn first_line(what: String) -> String {
     match what.split_once('\n') {
         Some((first, _)) => format!("{first} …"),
@@ -289,7 +286,7 @@ fn told(event: &Event, context: &Context<'_>) -> Draft {
         .unwrap_or_else(|| of_course(event))
 }
 
-/// What happens to processes.
+/// Describes the lifecycle of processes.
 fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::{Grave, Noise, Notable};
     Some(match event {
@@ -306,9 +303,9 @@ fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> {
             fault,
         } => {
             let by =
-                fault.map_or_else(String::new, |fault| format!(" by {}", context.fault(fault)));
+                fault.map_or_else(String::new, |fault| format!(" from fault {}", context.fault(fault)));
             let weight = if fault.is_some() { Grave } else { Noise };
-            Draft::new(LineKind::Signal, weight, format!("gets {signal}{by}"))
+            Draft::new(LineKind::Signal, weight, format!("got {signal}{by}"))
                 .of_process(incarnation)
         }
         Event::Exited {
@@ -319,22 +316,22 @@ fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> {
             in_hand,
         } => {
             let how = match (code, signal) {
-                (_, Some(signal)) => format!("died of {signal}"),
-                (Some(code), None) => format!("ended with exit code {code}"),
-                (None, None) => "ended".to_owned(),
+                (_, Some(signal)) => format!("killed by {signal}"),
+                (Some(code), None) => format!("exited with code {code}"),
+                (None, None) => "exited".to_owned(),
             };
             let (weight, why) = match cause {
-                // A command that did what it was run for.
-                DeathCause::Ordered if *code == Some(0) => (Notable, ", as ordered"),
-                DeathCause::Ordered => (Grave, ", as ordered"),
-                DeathCause::Announced => (Grave, ", as announced"),
-                DeathCause::Shutdown => (Noise, ", at the end"),
-                DeathCause::Unexpected => (Grave, ", unasked"),
+                // A command that ran to completion.
+                DeathCause::Ordered if *code == Some(0) => (Notable, " (requested)"),
+                DeathCause::Ordered => (Grave, " (requested)"),
+                DeathCause::Announced => (Grave, " (expected)"),
+                DeathCause::Shutdown => (Noise, " (shutdown)"),
+                DeathCause::Unexpected => (Grave, " (unexpected)"),
             };
             let held = if in_hand.is_empty() {
                 String::new()
             } else {
-                format!(", with {} in hand", joined(in_hand))
+                format!(" with {} in flight", joined(in_hand))
             };
             Draft::new(LineKind::Exited, weight, format!("{how}{why}{held}"))
                 .of_process(incarnation)
@@ -343,23 +340,23 @@ fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> {
         Event::LastWords {
             incarnation, lines, ..
         } => {
-            let last = lines.last().map_or("nothing", |line| line.trim());
-            Draft::new(LineKind::LastWords, Grave, format!("wrote last: {last}"))
+            let last = lines.last().map_or("(none)", |line| line.trim());
+            Draft::new(LineKind::LastWords, Grave, format!("last output: {last}"))
                 .of_process(incarnation)
         }
         Event::ChildKilled { incarnation, pid } => {
-            let text = format!("its child (pid {pid}) died of SIGKILL, as ordered");
+            let text = format!("child process (pid {pid}) killed by SIGKILL (requested)");
             Draft::new(LineKind::Signal, Grave, text).of_process(incarnation)
         }
         Event::Drained { incarnation } => {
-            Draft::new(LineKind::Detail, Noise, "its connections have ended")
+            Draft::new(LineKind::Detail, Noise, "all connections closed")
                 .of_process(incarnation)
         }
         _ => return None,
     })
 }
 
-/// What processes do with messages.
+/// Describes stage hits and polls.
 fn of_handling(event: &Event) -> Option<Draft> {
     use Weight::{Noise, Notable};
     Some(match event {
@@ -370,9 +367,9 @@ fn of_handling(event: &Event) -> Option<Draft> {
             captured,
             ..
         } => {
-            let mut what = format!("passed `{stage}`");
+            let mut what = format!("reached stage `{stage}`");
             for (name, value) in captured.pairs() {
-                let _ = write!(what, ", {name} {value}");
+                let _ = write!(what, ", {name}={value}");
             }
             Draft::new(LineKind::Stage, Notable, what)
                 .of_process(incarnation)
@@ -385,14 +382,14 @@ fn of_handling(event: &Event) -> Option<Draft> {
         } => Draft::new(
             LineKind::Detail,
             Noise,
-            format!("asks for at most {at_most} messages"),
+            format!("polled for up to {}", plural(*at_most, "message")),
         )
         .of_process(incarnation),
         _ => return None,
     })
 }
 
-/// Connections, and what dependencies do or tell by themselves.
+/// Describes connections and the actions of dependencies.
 fn of_dependency(event: &Event) -> Option<Draft> {
     use Weight::{Noise, Notable, Plain};
     Some(match event {
@@ -407,7 +404,7 @@ fn of_dependency(event: &Event) -> Option<Draft> {
         Event::Disconnected { reason, .. } => Draft::new(
             LineKind::Detail,
             Noise,
-            format!("a connection ended: {reason}"),
+            format!("connection closed: {reason}"),
         ),
         Event::Notified {
             author,
@@ -416,7 +413,7 @@ fn of_dependency(event: &Event) -> Option<Draft> {
             messages,
             ..
         } => {
-            let what = one_line(&format!("is notified on `{channel}` {payload}"));
+            let what = one_line(&format!("got NOTIFY on `{channel}` {payload}"));
             Draft::new(LineKind::Detail, Plain, what)
                 .of_process(author.incarnation()?)
                 .about(messages)
@@ -431,9 +428,9 @@ fn of_dependency(event: &Event) -> Option<Draft> {
             ..
         } => {
             let what = match (write, repeated) {
-                (true, _) => format!("performed {request}, answers {status}"),
-                (false, true) => format!("{request} again by its key, answers {status}"),
-                (false, false) => format!("{request}, answers {status}"),
+                (true, _) => format!("performed {request} → {status}"),
+                (false, true) => format!("deduplicated {request} by idempotency key → {status}"),
+                (false, false) => format!("answered {request} → {status}"),
             };
             let weight = if *write || *repeated { Notable } else { Plain };
             Draft::new(LineKind::Performed, weight, what)
@@ -444,14 +441,14 @@ fn of_dependency(event: &Event) -> Option<Draft> {
     })
 }
 
-/// Calls, and what became of them.
+/// Describes calls and their outcomes.
 fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::{Grave, Noise, Plain};
     let of = |draft: Draft, call: CallId| {
         let (author, messages) = context.asked(call);
         draft.of_author(author).about(messages)
     };
-    // Every poll ends so when its process does.
+    // Every open poll is interrupted when its process exits, so that is noise.
     let cut = |what: &str, call: CallId| {
         let is_poll = context.asked(call).1.is_empty();
         let weight = if is_poll { Noise } else { Plain };
@@ -468,7 +465,7 @@ fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
         } => {
             let reply = context.reply(*call);
             let reply = reply.map_or_else(String::new, |reply| format!(" → {reply}"));
-            // Polls and pings of nobody's message are the noise of every system.
+            // Calls without a message are mostly polls and pings.
             let weight = if messages.is_empty() { Noise } else { Plain };
             Draft::new(
                 LineKind::Call,
@@ -483,14 +480,14 @@ fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
         } => {
             let weight = if *ok { Noise } else { Plain };
             of(
-                Draft::new(LineKind::Reply, weight, format!("is answered {summary}")),
+                Draft::new(LineKind::Reply, weight, format!("got reply: {summary}")),
                 *call,
             )
         }
         Event::NotForwarded { call, extent } => {
             let what = match extent {
-                Extent::Nothing => "its call reached nobody",
-                _ => "its call was cut off on its way",
+                Extent::Nothing => "call was not forwarded",
+                _ => "call was only partly forwarded",
             };
             cut(what, *call)
         }
@@ -506,22 +503,22 @@ fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 Side::After => "after the call took effect",
             };
             let by =
-                fault.map_or_else(String::new, |fault| format!(" by {}", context.fault(fault)));
+                fault.map_or_else(String::new, |fault| format!(" (fault {})", context.fault(fault)));
             of(
                 Draft::new(LineKind::Injected, Grave, format!("{side}: {what}{by}")),
                 *call,
             )
         }
-        Event::Abandoned { call, .. } => cut("went away before its reply", *call),
+        Event::Abandoned { call, .. } => cut("disconnected before the reply", *call),
         _ => return None,
     })
 }
 
-/// Faults, outages, and what the harness could not tell.
+/// Describes faults, outages, warnings and harness errors.
 fn of_fault(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::{Grave, Noise, Notable};
     Some(match event {
-        Event::Armed { text, .. } => Draft::new(LineKind::Fault, Notable, format!("arms `{text}`")),
+        Event::Armed { text, .. } => Draft::new(LineKind::Fault, Notable, format!("armed fault `{text}`")),
         Event::Triggered {
             fault,
             call,
@@ -530,27 +527,27 @@ fn of_fault(event: &Event, context: &Context<'_>) -> Option<Draft> {
             let draft = Draft::new(
                 LineKind::Fault,
                 Grave,
-                format!("triggers {}", context.fault(*fault)),
+                format!("triggered fault {}", context.fault(*fault)),
             );
             let author = call.and_then(|call| context.asked(call).0);
             let process = author.and_then(Author::incarnation).cloned();
             Draft { process, ..draft }.about(message)
         }
         Event::Landed { evidence, .. } => {
-            Draft::new(LineKind::Fault, Grave, format!("landed: {evidence}"))
+            Draft::new(LineKind::Fault, Grave, format!("confirmed fault: {evidence}"))
         }
         Event::Missed { fault, reason } => Draft::new(
             LineKind::Fault,
             Grave,
-            format!("missed {}: {reason}", context.fault(*fault)),
+            format!("could not confirm fault {}: {reason}", context.fault(*fault)),
         ),
         Event::Disarmed { fault } => Draft::new(
             LineKind::Fault,
             Noise,
-            format!("{} is over", context.fault(*fault)),
+            format!("disarmed fault {}", context.fault(*fault)),
         ),
         Event::Doubt { reason } => {
-            Draft::new(LineKind::Trouble, Grave, format!("cannot tell: {reason}"))
+            Draft::new(LineKind::Trouble, Grave, format!("ambiguous observation: {reason}"))
         }
         Event::Trouble { reason } => Draft::new(LineKind::Trouble, Grave, reason),
         Event::Warned { warning } => Draft::new(LineKind::Trouble, Notable, warning),
@@ -563,12 +560,12 @@ fn joined(messages: &[MessageName]) -> String {
     names.join(", ")
 }
 
-/// Statements may be written over several lines.
+/// Collapses whitespace, because SQL statements can span several lines.
 fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// What queues take.
+/// Describes messages that are sent to a queue.
 fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::{Noise, Notable};
     let by = |draft: Draft, call: CallId| draft.of_author(context.asked(call).0);
@@ -582,7 +579,7 @@ fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
             Draft::new(
                 LineKind::Sent,
                 Notable,
-                format!("sent a copy to {}", context.bare(queue)),
+                format!("sent message to {}", context.bare(queue)),
             )
             .about(message),
             *call,
@@ -596,7 +593,7 @@ fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
             Draft::new(
                 LineKind::Detail,
                 Noise,
-                format!("it puts it into group {group} as {sequence}"),
+                format!("queued in group {group} with sequence number {sequence}"),
             ),
             *call,
         ),
@@ -604,7 +601,7 @@ fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
     })
 }
 
-/// What queues hand out, and what becomes of it.
+/// Describes deliveries and how they end.
 fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
     use Weight::Notable;
     let by = |draft: Draft, call: CallId| draft.of_author(context.asked(call).0);
@@ -619,12 +616,12 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
             let lost = if *deliverable {
                 ""
             } else {
-                ", and was gone before it arrived"
+                ", but disconnected before it arrived"
             };
             Draft::new(
                 LineKind::Delivered,
                 Notable,
-                format!("received a copy from {}{lost}", context.bare(queue)),
+                format!("received message from {}{lost}", context.bare(queue)),
             )
             .of_author(Some(author))
             .about(message)
@@ -636,8 +633,8 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
             ..
         } => {
             let what = match kept {
-                Some(true) => "deleted its copy by a receipt that was over: the queue kept it",
-                _ => "deleted its copy",
+                Some(true) => "deleted message with a stale receipt, so the queue kept it",
+                _ => "deleted message",
             };
             Draft::new(LineKind::Deleted, Notable, what)
                 .of_author(Some(author))
@@ -650,8 +647,8 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
             ..
         } => {
             let what = match seconds {
-                0 => "gave its copy back".to_owned(),
-                _ => format!("hides its copy for {seconds} s more"),
+                0 => "released message".to_owned(),
+                _ => format!("set visibility timeout to {seconds} s"),
             };
             by(
                 Draft::new(LineKind::Visible, Notable, what).about(message),
@@ -661,29 +658,29 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
         Event::Lengthened { seconds, .. } => Draft::new(
             LineKind::Injected,
             Notable,
-            format!("its call hides for {seconds} s"),
+            format!("changed the call's visibility timeout to {seconds} s"),
         ),
         Event::Orphaned { receipts } => Draft::new(
             LineKind::Visible,
             Weight::Noise,
-            format!("deliveries that nobody has any more: {}", receipts.len()),
+            format!("marked {} as orphaned", plural(receipts.len(), "receipt")),
         ),
         Event::Revoked { receipts } => Draft::new(
             LineKind::Visible,
             Weight::Noise,
-            format!("deliveries taken from their receivers: {}", receipts.len()),
+            format!("revoked {}", plural(receipts.len(), "receipt")),
         ),
         Event::Expired { message, owner, .. } => Draft::new(
             LineKind::Visible,
             Notable,
-            format!("makes the copy of {owner} visible at once"),
+            format!("made the message held by {owner} visible again"),
         )
         .about(message),
         _ => return None,
     })
 }
 
-/// What the client does, and what is known of its messages.
+/// Describes the declaration and submission of messages.
 fn of_client(event: &Event) -> Option<Draft> {
     use Weight::{Noise, Notable};
     Some(match event {
@@ -695,30 +692,30 @@ fn of_client(event: &Event) -> Option<Draft> {
         } => {
             let kills = kills
                 .as_ref()
-                .map_or_else(String::new, |role| format!(", and kills the {role}"));
-            Draft::new(LineKind::Client, Noise, format!("is {kind}{kills}")).about([message])
+                .map_or_else(String::new, |role| format!(", expected to crash `{role}`"));
+            Draft::new(LineKind::Client, Noise, format!("declared as {kind}{kills}")).about([message])
         }
-        Event::Submitting { message, .. } => Draft::new(LineKind::Client, Noise, "submits it")
+        Event::Submitting { message, .. } => Draft::new(LineKind::Client, Noise, "submitting")
             .by("client")
             .about([message]),
         Event::Accepted { message, job } => {
-            Draft::new(LineKind::Client, Notable, format!("knows it as job {job}"))
+            Draft::new(LineKind::Client, Notable, format!("accepted as job {job}"))
                 .by("client")
                 .about([message])
         }
         Event::Refused { message, reason } => {
-            Draft::new(LineKind::Client, Notable, format!("was refused: {reason}"))
+            Draft::new(LineKind::Client, Notable, format!("submission failed: {reason}"))
                 .by("client")
                 .about([message])
         }
         Event::Alias { id, message } => {
-            Draft::new(LineKind::Detail, Noise, format!("is also known as {id}")).about([message])
+            Draft::new(LineKind::Detail, Noise, format!("learned ID {id}")).about([message])
         }
         _ => return None,
     })
 }
 
-/// What is counted and read once everything is quiet.
+/// Describes the values that are read when the system is idle.
 fn of_count(event: &Event) -> Option<Draft> {
     use Weight::Plain;
     Some(match event {
@@ -739,7 +736,7 @@ fn of_count(event: &Event) -> Option<Draft> {
             Draft::new(
                 LineKind::Counted,
                 Plain,
-                format!("counts {total}{of}: {value}"),
+                format!("counted {total}{of}: {value}"),
             )
             .by(who)
         }
@@ -752,8 +749,8 @@ fn of_count(event: &Event) -> Option<Draft> {
             LineKind::Counted,
             Plain,
             match value {
-                Some(value) => format!("its {observation} reads {value:?}"),
-                None => format!("there is no {observation} of it"),
+                Some(value) => format!("`{observation}` is {value:?}"),
+                None => format!("`{observation}` has no value"),
             },
         )
         .by("system")
@@ -761,7 +758,7 @@ fn of_count(event: &Event) -> Option<Draft> {
         Event::Exhausted { message, limit, .. } => Draft::new(
             LineKind::Counted,
             Plain,
-            format!("has a record at the limit of {limit} attempts"),
+            format!("recorded as exhausted (attempt limit: {limit})"),
         )
         .by("system")
         .about([message]),
@@ -769,14 +766,14 @@ fn of_count(event: &Event) -> Option<Draft> {
     })
 }
 
-/// The scenario's own course.
+/// Describes the progress of the scenario, and any event that is not handled elsewhere.
 fn of_course(event: &Event) -> Draft {
     use Weight::{Grave, Noise, Notable, Plain};
     match event {
         Event::Began { scenario, seed, .. } => Draft::new(
             LineKind::Course,
             Notable,
-            format!("begins: {scenario} (seed {seed})"),
+            format!("started scenario: {scenario} (seed {seed})"),
         ),
         Event::Step { text } => Draft::new(LineKind::Step, Notable, text),
         Event::Operator { command, code, .. } => {
@@ -784,39 +781,39 @@ fn of_course(event: &Event) -> Draft {
             Draft::new(LineKind::Course, Plain, format!("{command}{code}")).by("operator")
         }
         Event::Consumption { mode, .. } => {
-            Draft::new(LineKind::Course, Notable, format!("consumption is {mode}")).by("system")
+            Draft::new(LineKind::Course, Notable, format!("consumption mode is {mode}")).by("system")
         }
-        Event::StopExpected => Draft::new(LineKind::Course, Plain, "consumption may stop now"),
+        Event::StopExpected => Draft::new(LineKind::Course, Plain, "expecting consumption to stop"),
         Event::DeathExpected { role, instance } => {
             let which = instance.map_or(String::new(), |instance| format!("-{instance}"));
             Draft::new(
                 LineKind::Course,
                 Plain,
-                format!("the {role}{which} may die now"),
+                format!("expecting {role}{which} to exit"),
             )
         }
         Event::LeftStanding { incarnation } => {
-            Draft::new(LineKind::Signal, Grave, "stands still for good").of_process(incarnation)
+            Draft::new(LineKind::Signal, Grave, "suspended permanently").of_process(incarnation)
         }
         Event::CutOff { incarnation } => {
-            Draft::new(LineKind::Fault, Grave, "is cut off").of_process(incarnation)
+            Draft::new(LineKind::Fault, Grave, "partitioned from the network").of_process(incarnation)
         }
         Event::Reached { role, instance } => {
-            Draft::new(LineKind::Fault, Grave, "is reached again").by(format!("{role}-{instance}"))
+            Draft::new(LineKind::Fault, Grave, "partition healed").by(format!("{role}-{instance}"))
         }
         Event::Redriven { from, to, message } => Draft::new(
             LineKind::Sent,
             Notable,
-            format!("sends {from} again as {to}"),
+            format!("redrove message {from} as {to}"),
         )
         .by("harness")
         .about(message),
         Event::Concluded { verdict, .. } => {
-            Draft::new(LineKind::Course, Notable, format!("its steps: {verdict}"))
+            Draft::new(LineKind::Course, Notable, format!("result of the steps: {verdict}"))
         }
-        Event::Quiet => Draft::new(LineKind::Course, Notable, "everything is quiet"),
-        Event::Lingers => Draft::new(LineKind::Course, Plain, "watches what comes later"),
-        Event::Ended { .. } => Draft::new(LineKind::Course, Plain, "ended"),
-        _ => Draft::new(LineKind::Detail, Noise, "something else"),
+        Event::Quiet => Draft::new(LineKind::Course, Notable, "system is idle"),
+        Event::Lingers => Draft::new(LineKind::Course, Plain, "observation period started"),
+        Event::Ended { .. } => Draft::new(LineKind::Course, Plain, "rehearsal finished"),
+        _ => Draft::new(LineKind::Detail, Noise, "other event"),
     }
 }

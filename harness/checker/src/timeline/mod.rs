@@ -1,5 +1,5 @@
-//! A history as a course of lines that a person can read: when, who, what, which message.
-//! Terminal and report are made from these lines; no verdict is.
+//! Turns a history into a readable timeline for the terminal and the HTML report. It has no effect
+//! on the verdict.
 
 mod ended;
 mod excerpt;

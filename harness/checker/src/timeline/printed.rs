@@ -1,29 +1,28 @@
-//! Lines as a terminal shows them: number, time, who, which message, what.
+//! Formats timeline lines for a terminal: sequence number, time, actor, messages and description.
 
 use rehearsal_core::ids::MessageName;
 
 use super::{Line, LineKind, Weight};
 
-/// How a part of a line stands out.
+/// The way in which a line is highlighted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// It is cited: it shows why the scenario did not pass.
+    /// A line that a violation or finding cites.
     Cited,
-    /// A death, a fault, an outage, a doubt.
+    /// A crash, a fault, an outage or an ambiguous observation.
     Grave,
-    /// A step of the scenario.
+    /// A scenario step.
     Step,
-    /// Where a message goes.
+    /// The progress of a message.
     Notable,
-    /// A call, or a detail.
+    /// A call or a low-level event.
     Dim,
 }
 
-/// Who and which messages are at most so wide.
+/// The maximum width to which the actor and message columns are padded.
 const WIDEST: usize = 18;
 
-/// Prints lines below each other. Those that are cited begin with `▶`, deaths, faults and
-/// doubts with `!`.
+/// Formats lines as aligned columns. Cited lines start with `▶`, and other critical lines with `!`.
 pub fn printed(
     lines: &[&Line],
     is_cited: impl Fn(u64) -> bool,
@@ -33,9 +32,9 @@ pub fn printed(
         let widths = lines.iter().map(|line| of(line).min(WIDEST));
         widths.max().unwrap_or_default()
     };
-    let number = lines.last().map_or(1, |line| line.seq.to_string().len());
-    let who = widest(&|line| line.who.chars().count());
-    let messages = widest(&|line| about(line).chars().count());
+    let seq_width = lines.last().map_or(1, |line| line.seq.to_string().len());
+    let actor_width = widest(&|line| line.who.chars().count());
+    let messages_width = widest(&|line| about(line).chars().count());
     let mut printed = Vec::with_capacity(lines.len());
     for line in lines {
         let cited = is_cited(line.seq);
@@ -45,7 +44,7 @@ pub fn printed(
             _ => " ",
         };
         let text = format!(
-            "{sign} {:>number$}  {:>8}  {:<who$}  {:<messages$}  {}",
+            "{sign} {:>seq_width$}  {:>8}  {:<actor_width$}  {:<messages_width$}  {}",
             line.seq,
             seconds(line.at_us),
             line.who,

@@ -1,5 +1,5 @@
-//! What a report draws of a rehearsal: lanes, what lasts on them, and what happens at a
-//! moment. Small enough to be kept of every scenario.
+//! The timeline data for the HTML report: lanes, spans and point events. It is small enough to keep
+//! for every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Read as _, Write as _};
@@ -18,47 +18,47 @@ use crate::judge::{Evidence, Ledger};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
 
-/// Of how many messages the way is drawn: each takes 5 kB of memory, with its calls up to 30.
+/// The maximum number of messages to draw. Each takes 5 kB of memory, or up to 30 kB with its
+/// calls.
 const FOLLOWED: usize = 500;
 
-/// What is drawn of one rehearsal.
+/// The timeline of one rehearsal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
     /// The version of this format.
     pub version: u32,
-    /// Microseconds from its begin to its end.
+    /// The duration of the rehearsal in microseconds.
     pub(crate) took_us: u64,
-    /// How many entries its history has.
+    /// The number of entries in the history.
     pub entries: u64,
-    /// All messages, in the order of their first entry; where not all are followed, those that
-    /// findings cite come first.
+    /// All messages in order of appearance. If there are too many to draw, the cited ones come
+    /// first.
     pub messages: Vec<MessageName>,
-    /// Of how many of them, the first, the way is drawn; none: of all.
+    /// The number of leading `messages` that are drawn, or `None` if all are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) followed: Option<usize>,
     /// The lanes, from top to bottom.
     pub(crate) lanes: Vec<Lane>,
-    /// What lasts.
+    /// The events that have a duration.
     pub(crate) spans: Vec<Span>,
-    /// What happens at a moment.
+    /// The events that happen at a single point in time.
     pub(crate) marks: Vec<Moment>,
-    /// Where every message was at the end.
+    /// The final location of every message.
     pub places: Vec<Whereabouts>,
-    /// The figures that were counted last.
+    /// The latest value of each total.
     pub figures: Vec<CountedTotal>,
-    /// What processes wrote last that nobody had told to end.
+    /// The last output of the processes.
     pub logs: Vec<Log>,
 }
 
-/// A lane.
+/// One row of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lane {
-    /// What runs along it.
     pub of: LaneOf,
     pub name: String,
 }
 
-/// What runs along a lane.
+/// The kind of actor that a lane shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LaneOf {
@@ -69,12 +69,14 @@ pub(crate) enum LaneOf {
     /// One incarnation of a process.
     Process,
     Queue,
-    /// Another dependency.
+    /// A dependency that is not a queue.
     Dependency,
 }
 
-/// An entry on its lane: number, microseconds, lane, kind, whether it disturbs, what, and
-/// the positions of its messages. An array in JSON, because there are many.
+/// An entry on a lane. It is serialized as an array to save space.
+///
+/// The fields are the sequence number, the time in microseconds, the lane, the kind, whether the
+/// entry is critical, its description, and the indexes of its messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Moment(
     pub u64,
@@ -86,30 +88,29 @@ pub(crate) struct Moment(
     pub Vec<usize>,
 );
 
-/// A figure as the harness counted it and as the system says it is.
+/// The observed and the reported value of a total.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountedTotal {
-    /// The total, with its label in parentheses.
+    /// The name of the total, with its label in parentheses.
     pub name: String,
-    /// What the harness counted.
+    /// The value that the harness counted.
     pub witness: Option<i64>,
-    /// What the system says.
+    /// The value that the system reported.
     pub claim: Option<i64>,
 }
 
-/// What a process wrote last.
+/// The last output of a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Log {
-    /// The entry at which it was read.
+    /// The sequence number of the entry at which the output was read.
     pub seq: u64,
     pub process: String,
-    /// The file that holds all of it.
+    /// The path of the complete log.
     pub path: String,
-    /// The last lines.
     pub lines: Vec<String>,
 }
 
-/// The lanes while they are found.
+/// The lanes that have been found so far.
 pub(super) struct Lanes {
     lanes: BTreeMap<(LaneOf, String), usize>,
     order: Vec<Lane>,
@@ -123,7 +124,7 @@ impl Lanes {
         }
     }
 
-    /// The lane of this name, which is made where there is none.
+    /// Returns the index of a lane, and adds the lane if it is new.
     pub(super) fn at(&mut self, of: LaneOf, name: &str) -> usize {
         let key = (of, name.to_owned());
         *self.lanes.entry(key).or_insert_with(|| {
@@ -137,24 +138,24 @@ impl Lanes {
 }
 
 impl Record {
-    /// Draws a history.
+    /// Builds the timeline of a history.
     pub fn of(evidence: Evidence<'_>) -> Self {
         Self::with_calls(evidence, &Ledger::of(evidence), &[])
     }
 
-    /// Like [`Record::of`], by a ledger that has read all of it, and with the entries that
-    /// findings cite.
+    /// Like [`Record::new`], but reuses an up-to-date ledger and always draws the messages of the
+    /// `cited` entries.
     pub fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
         Self::drawn(evidence, ledger, cited, |_| true)
     }
 
-    /// Draws it without the calls that disturb nobody: of a scenario that passed, where
-    /// messages went is enough.
+    /// Builds a timeline without routine calls. For a scenario that passed, the movement of
+    /// messages is enough.
     pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
         Self::drawn(evidence, ledger, &[], |line| line.kind != LineKind::Call)
     }
 
-    /// What disturbs is always marked.
+    /// Builds a timeline of the lines that `include` accepts. Critical lines are always included.
     fn drawn(
         evidence: Evidence<'_>,
         ledger: &Ledger,
@@ -214,7 +215,7 @@ impl Record {
         record
     }
 
-    /// Harness, client, processes by name, queues, other dependencies.
+    /// Sorts the lanes: harness, client, processes by name, queues, and then other dependencies.
     fn sort_lanes(&mut self) {
         let mut order: Vec<usize> = (0..self.lanes.len()).collect();
         let key = |lane: &Lane| {
@@ -242,7 +243,7 @@ impl Record {
         }
     }
 
-    /// With what each incarnation wrote last, from the files of its output.
+    /// Adds the last lines of each incarnation's log file.
     #[must_use]
     pub fn with_output(mut self, processes: &Path) -> Self {
         const LINES: usize = 15;
@@ -272,10 +273,10 @@ impl Record {
         self
     }
 
-    /// Its file's content.
+    /// Serializes the timeline as gzipped JSON, with secrets masked.
     ///
     /// # Errors
-    /// When it cannot be written down.
+    /// Fails if serialization or compression fails.
     pub fn compressed(&self) -> io::Result<Vec<u8>> {
         let json = serde_json::to_string(self)?;
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
@@ -283,10 +284,10 @@ impl Record {
         encoder.finish()
     }
 
-    /// Reads it back from its file.
+    /// Reads a timeline file.
     ///
     /// # Errors
-    /// When there is none, or it is none.
+    /// Fails if the file is missing or is not a valid timeline.
     pub fn read(path: &Path) -> io::Result<Self> {
         let mut json = String::new();
         GzDecoder::new(std::fs::File::open(path)?).read_to_string(&mut json)?;
@@ -294,7 +295,7 @@ impl Record {
     }
 }
 
-/// Whether what concerns the messages at these positions is drawn.
+/// Returns whether an event for the messages at these indexes is drawn.
 pub(super) fn is_followed(positions: &[usize]) -> bool {
     positions.is_empty() || positions.iter().any(|position| *position < FOLLOWED)
 }

@@ -1,5 +1,5 @@
-//! What lasts: lives of processes, messages in hand and in queues, calls, holds, outages,
-//! pauses.
+//! Builds the timeline's spans: process lifetimes, waiting and in-flight messages, held calls,
+//! outages and pauses.
 
 use std::collections::HashMap;
 
@@ -13,29 +13,31 @@ use crate::history::{Entry, Event, Text};
 use crate::judge::Evidence;
 use crate::model::{Deliveries, DeliveryRecord};
 
-/// What lasts.
+/// The kind of a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Lasting {
-    /// A process lives.
+    /// A process is running.
     Life,
-    /// A process has a message in hand.
+    /// A process has a message in flight.
     Hand,
-    /// A message lies in a queue, to be received.
+    /// A message is waiting in a queue.
     Waiting,
-    /// A call was held by a fault.
+    /// A fault is holding a call.
     Held,
-    /// A dependency fails.
+    /// A dependency is down.
     Outage,
-    /// A process is stopped and not dead.
+    /// A process is suspended.
     Stopped,
-    /// The system lets nothing be consumed, or one at a time.
+    /// The system is in a consumption mode, such as paused.
     Mode,
 }
 
-/// Lane, from and until in microseconds, what, in words, the messages' positions, and the
-/// entries that begin and end it (0: it lasts until the end). An array in JSON, because
-/// there are many.
+/// An event with a duration. It is serialized as an array to save space.
+///
+/// The fields are the lane, the start and end in microseconds, the kind, the description, the
+/// indexes of the messages, and the sequence numbers of the start and end. An end of 0 means that
+/// the span lasts until the end of the rehearsal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Span(
     pub usize,
@@ -48,7 +50,7 @@ pub(crate) struct Span(
     pub u64,
 );
 
-/// A span that has begun.
+/// A span that has not ended yet.
 struct Open {
     lane: usize,
     began: (u64, u64),
@@ -57,7 +59,7 @@ struct Open {
     messages: Vec<usize>,
 }
 
-/// Who or what a span is of, while it is open.
+/// The subject of an open span.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Life(Incarnation),
@@ -74,11 +76,11 @@ struct SpanBuilder<'a, 'l> {
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
     open: HashMap<Key, Open>,
-    /// The held calls that began on each lane, and end with its process.
+    /// The held calls on each lane. They end when the lane's process exits.
     of_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
-    /// Of the calls that met the trigger of a fault: who made each, once it was made.
+    /// The caller of each call that triggered a fault, or `None` until the call is seen.
     callers: HashMap<CallId, Option<Incarnation>>,
 }
 
@@ -134,7 +136,7 @@ fn span(open: Open, ended: (u64, u64)) -> Span {
     )
 }
 
-/// Queues are the lanes of their service; of another dependency there is one.
+/// Returns the lane of a dependency. Polled queue services are grouped with the queues.
 pub(super) fn lane_of_dependency(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,
@@ -192,7 +194,7 @@ impl SpanBuilder<'_, '_> {
         match &entry.event {
             Event::Started { incarnation, pid } => {
                 let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
-                let text = format!("{incarnation} lives (pid {pid})");
+                let text = format!("{incarnation} is running (pid {pid})");
                 let key = Key::Life(incarnation.clone());
                 self.begin(key, lane, entry, (Lasting::Life, text), &[]);
             }
@@ -213,7 +215,7 @@ impl SpanBuilder<'_, '_> {
             } => match signal.as_str() {
                 "SIGSTOP" => {
                     let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
-                    let text = format!("{incarnation} is stopped");
+                    let text = format!("{incarnation} is suspended");
                     let key = Key::Stopped(incarnation.clone());
                     self.begin(key, lane, entry, (Lasting::Stopped, text), &[]);
                 }
@@ -270,7 +272,7 @@ impl SpanBuilder<'_, '_> {
             lane,
             began: (entry.seq, entry.at_us),
             what: Lasting::Hand,
-            text: format!("in the hand of {holder}, from {name}"),
+            text: format!("in flight in {holder}, received from {name}"),
             messages,
         };
         let entries = self.evidence.entries;
@@ -287,7 +289,7 @@ impl SpanBuilder<'_, '_> {
     fn waits(&mut self, entry: &Entry, copy: &Text, queue: &str, message: Option<&MessageName>) {
         let (_, name) = queue_of(self.evidence.manifest, queue);
         let lane = self.lanes.at(LaneOf::Queue, &name);
-        let text = format!("lies in {name}");
+        let text = format!("waiting in {name}");
         let key = Key::Waiting(copy.clone());
         let of = message.map(std::slice::from_ref).unwrap_or_default();
         self.begin(key, lane, entry, (Lasting::Waiting, text), of);
@@ -321,7 +323,7 @@ impl SpanBuilder<'_, '_> {
                 } else if let Some(caller) = call.and_then(|call| self.callers.get(&call)?.as_ref())
                 {
                     let lane = self.lanes.at(LaneOf::Process, &caller.to_string());
-                    let text = "its call is held by a fault".to_owned();
+                    let text = "call held by a fault".to_owned();
                     let key = Key::Held(call.unwrap_or(CallId(0)));
                     let of = message.as_slice();
                     self.begin(key, lane, entry, (Lasting::Held, text), of);
@@ -333,7 +335,7 @@ impl SpanBuilder<'_, '_> {
             Event::Disarmed { fault } => self.end(&Key::Outage(*fault), entry),
             Event::Consumption { mode, .. } => {
                 let lane = self.lanes.at(LaneOf::Harness, "harness");
-                let text = format!("consumption is {mode}");
+                let text = format!("consumption mode is {mode}");
                 self.begin(Key::Mode, lane, entry, (Lasting::Mode, text), &[]);
             }
             _ => {}

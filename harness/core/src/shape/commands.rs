@@ -1,8 +1,8 @@
-//! Shapes of commands of Redis: `LPUSH jobs`, `HSET job:{}`.
+//! Normalizes Redis commands, for example to `LPUSH jobs` or `HSET job:{}`.
 
 use super::path::{self, ID};
 
-/// A key with `{}` in place of each part that looks like an id.
+/// Replaces each part of a Redis key that looks like an ID with `{}`.
 pub fn without_ids(key: &str) -> String {
     let parts = key.split(':').map(|part| match part {
         part if path::is_id(part) => ID,
@@ -12,7 +12,7 @@ pub fn without_ids(key: &str) -> String {
     key.join(":").replace(char::is_whitespace, "_")
 }
 
-/// Texts that name it, shortest first.
+/// Returns the short name for a list of commands, which is the name of the last one.
 pub(crate) fn names(commands: &[String]) -> Vec<String> {
     let writes = commands.last().into_iter();
     writes
@@ -21,7 +21,7 @@ pub(crate) fn names(commands: &[String]) -> Vec<String> {
         .collect()
 }
 
-/// Whether all that is wanted was made.
+/// Returns whether every command in `wanted` matches one in `actual`.
 pub fn are(wanted: &[String], made: &[String]) -> bool {
     wanted.iter().all(|wanted| {
         made.iter().any(|made| {
@@ -32,7 +32,8 @@ pub fn are(wanted: &[String], made: &[String]) -> bool {
     })
 }
 
-/// Whether two keys without ids are the same: what is an id may be seen on one side only.
+/// Compares two normalized Redis keys. `{}` matches any part, because an ID may be recognizable on
+/// only one side.
 fn same(one: &str, other: &str) -> bool {
     let (one, other): (Vec<&str>, Vec<&str>) =
         (one.split(':').collect(), other.split(':').collect());

@@ -1,26 +1,27 @@
-//! A part of a shape, by which a person names calls.
+//! Patterns that select calls by a part of their normalized form.
 
 use super::sentence::{self, tokens};
 use super::statement::canonical;
 use super::{Asked, commands, path};
 
-/// What the calls that are meant have in common.
+/// A pattern that a user writes to select calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// These words stand in the statement, one after the other.
+    /// Matches a statement that contains these consecutive tokens.
     Statement(Vec<String>),
-    /// A `COMMIT` whose transaction has these words; of any, if there is none.
+    /// Matches a `COMMIT` whose transaction contains these tokens. An empty list matches any
+    /// `COMMIT`.
     Commit(Vec<String>),
-    /// This action, or its batch, of this queue.
+    /// Matches this action or its batch variant, optionally on one queue.
     Action(String, Option<String>),
-    /// This method, and this path without ids; of any path, if it is `*`.
+    /// Matches this HTTP method and normalized path. `*` matches any method or path.
     Request(String, String),
-    /// These commands of Redis, with these keys where they are written.
+    /// Matches these Redis commands, including their keys if the pattern has any.
     Commands(Vec<String>),
 }
 
 impl Form {
-    /// `DeleteMessage jobs`: an action, and perhaps its queue.
+    /// Parses an action with an optional queue, such as `DeleteMessage jobs`.
     pub fn of_action(written: &str, is_action: impl Fn(&str) -> bool) -> Option<Self> {
         let mut words = written.split_whitespace();
         let (action, queue) = (words.next()?, words.next());
@@ -28,7 +29,7 @@ impl Form {
             .then(|| Self::Action(action.to_owned(), queue.map(str::to_owned)))
     }
 
-    /// `update parcels`, `commit of update parcels`.
+    /// Parses an SQL pattern, such as `update parcels` or `commit of update parcels`.
     pub fn of_statement(written: &str) -> Option<Self> {
         Some(match canonical(tokens(written)).as_slice() {
             [] => return None,
@@ -61,7 +62,7 @@ impl Form {
     }
 }
 
-/// The words of a part of a statement. Each of its statements is put in order for itself.
+/// Tokenizes an SQL pattern and normalizes each statement in it separately.
 fn words_of(written: &str) -> Vec<String> {
     let all = tokens(written);
     let statements = all.split(|token| token == ";");
@@ -71,15 +72,15 @@ fn words_of(written: &str) -> Vec<String> {
     statements.join(&";".to_owned())
 }
 
-/// Whether these words stand in a statement, one after the other.
+/// Returns whether a statement contains these consecutive tokens.
 fn contains(statement: &[String], words: &[String]) -> bool {
     statement
         .windows(words.len().max(1))
         .any(|window| window == words)
 }
 
-/// Whether two paths without ids are the same: an id in one stands for any segment of
-/// the other, for what is an id may be known on one side only.
+/// Compares two normalized paths. `{}` matches any segment, because an ID may be recognizable on
+/// only one side.
 fn same_path(one: &str, other: &str) -> bool {
     let (one, other): (Vec<&str>, Vec<&str>) =
         (one.split('/').collect(), other.split('/').collect());

@@ -1,16 +1,16 @@
-//! Shapes of calls: what stays the same when the same line of a program makes a call
+//! Normalized calls: the part of a call that stays the same when the same line of code makes it
 //! again, for another message or in another run.
 //!
-//! | protocol | shape |
+//! | protocol | normalized form |
 //! |---|---|
-//! | PostgreSQL | the statements without literals and bind values; a `COMMIT` with what it makes durable |
-//! | SQS | the action, and the queue as the manifest names it |
-//! | AMQP | the method, and the queue as the manifest names it |
-//! | HTTP | the method, and the path without ids |
-//! | Redis | the commands, each with its keys without ids |
+//! | PostgreSQL | the statements without literals and bind values; for a `COMMIT`, the statements that it commits |
+//! | SQS | the action and the queue's name in the manifest |
+//! | AMQP | the method and the queue's name in the manifest |
+//! | HTTP | the method and the path without IDs |
+//! | Redis | the commands and their keys without IDs |
 //!
-//! White space, letter case, comments, and the order of columns do not matter. A person
-//! names a shape by a part of it: see [`Form`].
+//! Whitespace, case, comments and column order are ignored. Users select calls with a
+//! [`SignaturePattern`].
 
 pub mod commands;
 mod form;
@@ -27,43 +27,41 @@ use crate::ids::DependencyName;
 
 pub use self::form::Form;
 
-/// The shape of a call.
+/// A call without the data that differs between messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Shape {
-    /// On whose wire.
     pub dependency: DependencyName,
-    /// What is asked there.
     pub asked: Asked,
 }
 
-/// What a call asks for, without what differs from message to message.
+/// The operation that a call performs, without the data that differs between messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Asked {
-    /// A round trip to PostgreSQL, its statements joined by `; `.
+    /// The statements of one PostgreSQL round trip, joined by `; `.
     Statements(String),
-    /// A `COMMIT`, with the statements of its transaction that may write.
+    /// A `COMMIT`, with the statements in its transaction that may write.
     Commit(String),
-    /// An action of SQS, or a method of AMQP.
+    /// An SQS action or an AMQP method.
     Action {
-        /// `DeleteMessage`.
+        /// The name of the action, such as `DeleteMessage`.
         action: String,
-        /// As the manifest names it, where the action has one.
+        /// The queue's name in the manifest, if the action has a queue.
         queue: Option<String>,
     },
     /// An HTTP request.
     Request {
-        /// In upper case.
+        /// The method in upper case.
         method: String,
-        /// With `{}` in place of each id.
+        /// The path with each ID replaced by `{}`.
         path: String,
     },
-    /// Commands of Redis: one, or all of a transaction.
+    /// One Redis command, or all commands of a transaction.
     Commands(Vec<String>),
 }
 
 impl Shape {
-    /// Texts that name it, from the shortest to the whole.
+    /// Returns patterns that select this call, from the shortest to the full text.
     pub fn names(&self) -> Vec<String> {
         let mut names = match &self.asked {
             Asked::Statements(statements) => statement::heads(statements),
@@ -83,8 +81,8 @@ impl Shape {
         names
     }
 
-    /// Whether a statement of it inserts into, updates or deletes from a table of this name,
-    /// in whichever schema: a `database:` or `schema.` before the name is left aside.
+    /// Returns whether the call inserts into, updates or deletes from `table` in any schema. A
+    /// `database:` or `schema.` prefix on `table` is ignored.
     pub fn writes_to(&self, table: &str) -> bool {
         let (Asked::Statements(text) | Asked::Commit(text)) = &self.asked else {
             return false;
@@ -134,15 +132,16 @@ impl fmt::Display for Asked {
     }
 }
 
-/// Words before a parenthesis that write nothing: keywords, and common functions of
-/// PostgreSQL. One that is missing here costs an exploration a point more, never a point less.
+/// Keywords and common PostgreSQL functions that can precede a parenthesis and never write. A
+/// missing entry only makes `explore` test an extra crash point.
 const READING: &str = "all and any array array_agg as avg bool_and bool_or by cast \
     clock_timestamp coalesce count current_database current_schema current_setting else exists \
     extract filter from greatest hashtext hashtextextended in join lateral least length lower \
     make_interval max min not now nullif on or over select set_config string_agg sum then \
     unnest upper using values version when where";
 
-/// Whether a statement calls a function or procedure that may write: no command tag would tell.
+/// Returns whether a statement calls a function or procedure that may write. The command tag does
+/// not reveal such writes.
 pub fn calls_function(statement: &str) -> bool {
     has_call(&tokens(statement))
 }

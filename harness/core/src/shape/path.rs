@@ -1,12 +1,12 @@
-//! Paths without the ids in them.
+//! Removes IDs from URL paths.
 
 use crate::url::match_path;
 
-/// What stands for an id.
+/// The placeholder for an ID.
 pub(crate) const ID: &str = "{}";
 
-/// A path with `{}` in place of each id: where a route of the manifest takes it, the
-/// segments that the route names; else every segment that looks like an id.
+/// Replaces each ID in a path with `{}`. IDs are the segments that look like one, and the variable
+/// segments of the first matching route.
 pub fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
     let route = routes
         .into_iter()
@@ -32,7 +32,8 @@ fn without_id(segment: &str) -> &str {
     if is_id(segment) { ID } else { segment }
 }
 
-/// Whatever holds a digit, unless it is the version of an interface (`v2`).
+/// Returns whether a segment is a placeholder or contains a digit. API versions such as `v2` are
+/// not IDs.
 pub(crate) fn is_id(segment: &str) -> bool {
     let is_version = segment.strip_prefix(['v', 'V']).is_some_and(|rest| {
         !rest.is_empty() && rest.chars().all(|c| c.is_ascii_digit() || c == '.')

@@ -1,12 +1,12 @@
-//! A statement as tokens: what can be compared without regard to white space, case,
-//! comments, literals and bind values.
+//! Tokenizes SQL so that statements can be compared regardless of whitespace, case, comments,
+//! literals and bind values.
 
 use crate::sql::{Lexer, Token};
 
-/// What stands for a literal or a bind value.
+/// The placeholder for a literal or a bind value.
 pub(super) const VALUE: &str = "?";
 
-/// The tokens of a statement in lower case.
+/// Returns the tokens of a statement in lower case.
 pub(super) fn tokens(statement: &str) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
     for (token, _) in Lexer::new(statement) {
@@ -33,7 +33,7 @@ pub(super) fn tokens(statement: &str) -> Vec<String> {
     tokens
 }
 
-/// A quoted name as one word: no blank and no quote is left in it.
+/// Converts a quoted identifier to a plain word without spaces or quotes.
 fn word(name: &str) -> String {
     let word: String = name
         .chars()
@@ -52,7 +52,7 @@ fn word(name: &str) -> String {
     word
 }
 
-/// Whether the last token is the sign of a number that follows, not a subtraction.
+/// Returns whether the last token is a unary sign and not a binary operator.
 fn is_sign(tokens: &[String]) -> bool {
     let [before @ .., last] = tokens else {
         return false;
@@ -65,7 +65,7 @@ fn is_sign(tokens: &[String]) -> bool {
     (last == "-" || last == "+") && !subtracts
 }
 
-/// Tokens as a person would write them; [`tokens`] reads them back.
+/// Formats tokens as readable SQL that [`tokens`] can parse again.
 pub(super) fn written(tokens: &[String]) -> String {
     let mut text = String::new();
     let mut before: Option<&str> = None;

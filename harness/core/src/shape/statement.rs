@@ -1,14 +1,14 @@
-//! The shape of one statement: values taken out, columns in one order, rows of a list
-//! counted once.
+//! Normalizes one SQL statement by removing its values, sorting its columns and collapsing lists of
+//! rows.
 
 use super::sentence::{VALUE, tokens, written};
 
-/// The shape of a statement, as text that reads back to itself.
+/// Normalizes a statement. Normalizing the result again does not change it.
 pub fn shape(statement: &str) -> String {
     written(&canonical(tokens(statement)))
 }
 
-/// Whether a shape ends a transaction durably.
+/// Returns whether a normalized statement commits a transaction.
 pub fn commits(shape: &str) -> bool {
     matches!(
         shape,
@@ -16,7 +16,7 @@ pub fn commits(shape: &str) -> bool {
     )
 }
 
-/// Whether a statement of this shape can change anything for good.
+/// Returns whether a normalized statement can make a durable change.
 pub fn may_write(shape: &str) -> bool {
     let verb = shape.split([' ', '(']).next().unwrap_or_default();
     let reads = [
@@ -41,7 +41,7 @@ pub fn may_write(shape: &str) -> bool {
     !reads.contains(&verb)
 }
 
-/// Beginnings by which a person would name a statement: what is done to which table.
+/// Returns the verb and the table of a write, such as `insert into jobs`, for use as a short name.
 pub(crate) fn heads(shape: &str) -> Vec<String> {
     let tokens = tokens(shape);
     let words: Vec<&str> = tokens.iter().map(String::as_str).collect();
@@ -50,7 +50,7 @@ pub(crate) fn heads(shape: &str) -> Vec<String> {
         ["update", ..] => 2,
         _ => return Vec::new(),
     };
-    // A name with its schema is three tokens.
+    // A schema-qualified name has three tokens.
     let qualified = words.get(length) == Some(&".");
     let length = if qualified { length + 2 } else { length };
     match tokens.get(..length) {
@@ -59,7 +59,7 @@ pub(crate) fn heads(shape: &str) -> Vec<String> {
     }
 }
 
-/// Tokens with what does not matter taken out.
+/// Normalizes the tokens of a statement.
 pub(crate) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
     forget_names(&mut tokens);
     let tokens = short_lists(&tokens);
@@ -76,7 +76,7 @@ pub(crate) fn canonical(mut tokens: Vec<String>) -> Vec<String> {
     tokens
 }
 
-/// Savepoints, prepared statements and cursors get a new name each time.
+/// Replaces the names of savepoints, prepared statements and cursors, which are often generated.
 fn forget_names(tokens: &mut [String]) {
     let verb = tokens.first().cloned().unwrap_or_default();
     if ![
@@ -102,7 +102,7 @@ fn forget_names(tokens: &mut [String]) {
     }
 }
 
-/// `in (?, ?, ?)` is `in (?)`, `values (?, ?), (?, ?)` is `values (?, ?)`.
+/// Collapses `in (?, ?, ?)` to `in (?)`, and `values (?, ?), (?, ?)` to `values (?, ?)`.
 fn short_lists(tokens: &[String]) -> Vec<String> {
     let mut short: Vec<String> = Vec::with_capacity(tokens.len());
     let mut at = 0;
@@ -135,7 +135,7 @@ fn short_lists(tokens: &[String]) -> Vec<String> {
     short
 }
 
-/// Where the parenthesis that opens at `at` closes.
+/// Returns the index of the matching `)`, if the token at `at` is `(`.
 fn group(tokens: &[String], at: usize) -> Option<usize> {
     (tokens.get(at)? == "(")
         .then(|| closing(tokens, at))
@@ -159,7 +159,7 @@ fn closing(tokens: &[String], at: usize) -> Option<usize> {
     None
 }
 
-/// The parts of a list, cut at its own commas.
+/// Splits a list at its top-level commas.
 fn parts(tokens: &[String]) -> Vec<Vec<String>> {
     let mut parts = vec![Vec::new()];
     let mut depth = 0_i32;
@@ -182,7 +182,7 @@ fn joined(parts: &[Vec<String>]) -> Vec<String> {
     parts.join(&",".to_owned())
 }
 
-/// `insert into t (b, a) values (?, now())` has its columns in order, each with its value.
+/// Sorts the columns of an `insert` together with their values.
 fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     let Some(into) = tokens
         .windows(2)
@@ -224,8 +224,8 @@ fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     result
 }
 
-/// Each list that follows a word is put in order, up to one of `ends`, a closing
-/// parenthesis or the end.
+/// Sorts each list that follows `word`. A list ends at one of `ends`, a closing parenthesis or the
+/// end of the statement.
 fn sort_between(tokens: &[String], word: &str, ends: &[&str]) -> Vec<String> {
     let mut sorted = Vec::with_capacity(tokens.len());
     let mut at = 0;

@@ -1,29 +1,28 @@
-//! What a statement makes the columns of a row, where that does not depend on what they were.
+//! Detects idempotent updates, whose new column values do not depend on the old ones.
 
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
 use super::lexer::{Lexer, Token};
 
-/// The new values of one row's columns. A second statement that assigns the same leaves the row
-/// as it is.
+/// The new column values of a row. Repeating the same assignments leaves the row unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assigned {
-    /// The table, without its schema.
+    /// The table name without its schema.
     pub table: String,
     pub columns: Vec<(String, Vec<Piece>)>,
 }
 
-/// A part of a value.
+/// A part of a value expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// This parameter, from 1.
+    /// A bind parameter, numbered from 1.
     Parameter(usize),
-    /// As written.
+    /// A literal, an operator or a name.
     Written(String),
 }
 
-/// Functions of the time and of their arguments alone.
+/// Functions that depend only on their arguments and the current time.
 const PURE: [&str; 20] = [
     "now",
     "clock_timestamp",
@@ -47,7 +46,7 @@ const PURE: [&str; 20] = [
     "decode",
 ];
 
-/// Words that are values, or parts of the names of types.
+/// Keywords that are values or parts of type names.
 const VALUES: [&str; 20] = [
     "null",
     "true",
@@ -74,8 +73,8 @@ const VALUES: [&str; 20] = [
 type AssignedTokens<'a> = Peekable<IntoIter<Token<'a>>>;
 
 impl Assigned {
-    /// Nothing where it is another kind of statement, changes other tables too, or where a
-    /// new value may depend on what is in the database.
+    /// Parses an `update` or an upsert. Returns `None` for any other statement, if it involves
+    /// other tables, or if a new value may depend on the database's contents.
     pub(super) fn of(sql: &str) -> Option<Self> {
         let tokens: Vec<Token<'_>> = Lexer::new(sql).map(|(token, _)| token).collect();
         let mut tokens = tokens.into_iter().peekable();
@@ -87,7 +86,7 @@ impl Assigned {
     }
 }
 
-/// `update [only] TABLE [*] [[as] ALIAS] set …`
+/// Parses `update [only] TABLE [*] [[as] ALIAS] set …`.
 fn updated(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
     tokens.next_if(|token| token.is("only"));
     let table = table(tokens)?;
@@ -102,8 +101,8 @@ fn updated(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
     Some(Assigned { table, columns })
 }
 
-/// `insert into TABLE [as ALIAS] (COLUMNS) values (ROW) on conflict (COLUMNS) do update set …`:
-/// a second one with the same row certainly meets the first.
+/// Parses `insert into TABLE [as ALIAS] (COLUMNS) values (ROW) on conflict (COLUMNS) do update set
+/// …`. The row must set all conflict columns, so that a repeat is certain to conflict.
 fn upserted(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
     let table = table(tokens)?;
     if tokens.next_if(|token| token.is("as")).is_some() {
@@ -131,7 +130,7 @@ fn upserted(tokens: &mut AssignedTokens<'_>) -> Option<Assigned> {
     Some(Assigned { table, columns })
 }
 
-/// A table's name; of one in a schema the last part.
+/// Parses a table name and drops its schema.
 fn table(tokens: &mut AssignedTokens<'_>) -> Option<String> {
     let mut name = tokens.next()?.name()?.into_owned();
     while tokens.next_if(|token| token.is_sign(".")).is_some() {
@@ -140,7 +139,7 @@ fn table(tokens: &mut AssignedTokens<'_>) -> Option<String> {
     Some(name)
 }
 
-/// `(a, b)`, and nothing but names.
+/// Parses a list of plain names, such as `(a, b)`.
 fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
     tokens.next()?.is_sign("(").then_some(())?;
     let mut names = Vec::new();
@@ -154,7 +153,7 @@ fn names(tokens: &mut AssignedTokens<'_>) -> Option<Vec<String>> {
     }
 }
 
-/// What follows `set`, up to where the statement goes on or ends.
+/// Parses the assignments after `set`.
 fn assignments(
     tokens: &mut AssignedTokens<'_>,
     excluded: &[(String, Vec<Piece>)],
@@ -168,7 +167,7 @@ fn assignments(
         match end {
             Some(end) if end.is_sign(",") => {}
             Some(end) if end.is("from") => return None,
-            // Whatever follows a statement may be another one.
+            // Anything after the semicolon may be another statement.
             Some(end) if end.is_sign(";") => {
                 return tokens.next().is_none().then_some(columns);
             }
@@ -177,7 +176,7 @@ fn assignments(
     }
 }
 
-/// A value and the token behind it.
+/// Parses a value expression, and returns it with the token that ends it.
 fn value<'a>(
     tokens: &mut AssignedTokens<'a>,
     excluded: &[(String, Vec<Piece>)],

@@ -1,13 +1,13 @@
-//! One form for what PostgreSQL takes for the same: how a text of the manifest is found in
-//! a statement on the wire.
+//! A canonical form of SQL, used to find a pattern from the manifest in an executed statement.
 //!
-//! A text becomes its tokens between separators, so that what is found ends where tokens
-//! end. Words and unquoted names are in lower case, a quoted name that needs no quotes has
-//! none, the schema `public` is left out. Comments are gone, and a literal is one token: what stands
-//! in it is not done, and what a statement only defines or explains is left out.
+//! - Tokens are joined by a separator, so a match starts and ends at token boundaries.
+//! - Keywords and unquoted names are in lower case. Unnecessary quotes and the schema `public` are
+//!   removed.
+//! - Comments are removed, and a literal is a single token, so SQL inside either does not match.
+//! - SQL that a statement only defines or explains is removed.
 //!
-//! In a session that has set its `search_path`, tables without a schema are those of the first
-//! schema in it. Which schema such a name in the manifest means is not told there.
+//! If a session has set its `search_path`, unqualified tables belong to the first schema in it. For
+//! an unqualified table in a pattern, the intended schema is then unknown.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,24 +15,25 @@ use std::hash::BuildHasher as _;
 
 use rustc_hash::FxBuildHasher;
 
-use super::done::{Definition, Main};
+use super::done::{Definition, MainScanner};
 use super::lexer::{Lexer, Token};
 
 const SEPARATOR: char = '\u{1}';
 
-/// A text in this form.
+/// SQL text in canonical form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Canonical {
     text: String,
-    /// Where the statement stands to which the command tag belongs: behind its `WITH` list.
+    /// The offset of the main statement, after any `WITH` list. The command tag describes this
+    /// statement.
     main: usize,
-    /// A table has no schema.
+    /// Whether any table lacks a schema.
     unqualified: bool,
     tokens: Tokens,
 }
 
-/// A Bloom filter of the tokens of a text. Every call is searched for the text of every stage,
-/// and most searches end here.
+/// A Bloom filter of the tokens in a text. Every call is searched for the pattern of every stage,
+/// and this rejects most of them cheaply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Tokens([u64; 4]);
 
@@ -52,24 +53,23 @@ impl Tokens {
     }
 }
 
-/// What names mean in a session.
+/// The session state that affects how table names are resolved.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Meanings<'a> {
-    /// Tables of the session alone.
+    /// The session's temporary tables.
     pub temporary: Option<&'a BTreeSet<String>>,
-    /// The schema of tables that have none.
+    /// The schema for unqualified tables.
     pub schema: Option<&'a str>,
 }
 
-/// Where a text was found.
+/// The part of a statement that matched a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// In the statement to which the command tag belongs.
+    /// The main statement, which the command tag describes.
     Main,
-    /// In its `WITH` list only: the tag says nothing of it.
+    /// Only the `WITH` list, which the command tag does not describe.
     Aside,
-    /// By the name of a table without a schema, in a session that looks for it first in a schema
-    /// of its own choice.
+    /// An unqualified table name, in a session that has set its own `search_path`.
     Unqualified,
 }
 
@@ -78,7 +78,7 @@ impl Canonical {
         let mut writer = Writer::new(sql.len(), meanings);
         let mut lexer = Lexer::new(sql).map(|(token, _)| token);
         let mut definition = Definition::default();
-        let mut main = Main::default();
+        let mut main = MainScanner::default();
         while let Some(token) = lexer.next() {
             if definition.ends_with(token, &mut lexer) {
                 break;
@@ -92,12 +92,12 @@ impl Canonical {
         writer.finish()
     }
 
-    /// Whether a table that it names has no schema.
+    /// Returns whether any table lacks a schema.
     pub(super) fn is_unqualified(&self) -> bool {
         self.unqualified
     }
 
-    /// Where `wanted` is found, if anywhere. An empty text is found nowhere.
+    /// Searches for the pattern `wanted`. An empty pattern never matches.
     pub(super) fn find(&self, wanted: &Self) -> Option<Found> {
         if wanted.text.is_empty()
             || !self.tokens.may_include(&wanted.tokens)
@@ -105,28 +105,28 @@ impl Canonical {
         {
             return None;
         }
-        // The separator before belongs to both parts.
+        // The separator before the main statement belongs to both parts.
         let is_main = self.text[self.main..].contains(&wanted.text);
         Some(if is_main { Found::Main } else { Found::Aside })
     }
 }
 
 struct Writer<'a> {
-    /// Begins and ends with a separator once it is not empty.
+    /// The output so far. Unless it is empty, it starts and ends with a separator.
     text: String,
     main: usize,
     meanings: Meanings<'a>,
-    /// Where the name of a table begins that may have no schema.
+    /// The offset of a table name that may turn out to have no schema.
     table: Option<usize>,
     unqualified: bool,
-    /// The last token was a name, or a dot after one.
+    /// The kind of the previous token.
     last: Last,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Last {
     Name,
-    /// A keyword after which the name of a table stands.
+    /// A keyword that precedes a table name.
     Table,
     Dot,
     Other,
@@ -209,7 +209,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Gives the table before this token the schema that it is looked for in, if it has none.
+    /// Adds the session's schema to the table name before `next`, unless it already has one.
     fn qualify(&mut self, next: Token<'_>) {
         let Some(begins) = self.table.take() else {
             return;
@@ -225,7 +225,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Takes back a schema `public`, with the database's name before it.
+    /// Removes a trailing `public` schema and any database name before it. Returns whether there
+    /// was one.
     fn drop_public(&mut self) -> bool {
         const PUBLIC: &str = "\u{1}public\u{1}";
         if !self.text.ends_with(PUBLIC) {
@@ -239,7 +240,7 @@ impl<'a> Writer<'a> {
         if self.text.len() == 1 {
             self.text.clear();
         }
-        // What follows is named in full: it is no temporary table.
+        // The next name is fully qualified, so it is not a temporary table.
         self.last = Last::Dot;
         true
     }
@@ -261,7 +262,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Whether a name means the same without quotes, as far as its letters go.
+/// Returns whether a name has only characters that need no quoting.
 fn is_plain(name: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte == b'_' || !byte.is_ascii();
     name.bytes().next().is_some_and(is_letter)

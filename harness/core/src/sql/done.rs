@@ -1,9 +1,9 @@
-//! What a statement does: not what it defines or explains, and where that begins to which its
-//! command tag belongs.
+//! Finds the part of a statement that is executed, as opposed to defined or explained, and the
+//! start of its main statement.
 
 use super::lexer::Token;
 
-/// What a statement defines or explains and does not do.
+/// Detects the start of SQL that a statement only defines or explains.
 #[derive(Default)]
 pub(super) struct Definition {
     words: usize,
@@ -15,7 +15,7 @@ pub(super) struct Definition {
 enum Defines {
     #[default]
     Nothing,
-    /// `CREATE`, and what may stand before the kind of thing.
+    /// `CREATE`, before the kind of object is known.
     Something,
     Routine,
     View,
@@ -25,7 +25,7 @@ enum Defines {
 }
 
 impl Definition {
-    /// Whether what follows `token` is not done.
+    /// Consumes `token` and returns whether the SQL after it is not executed.
     pub(super) fn ends_with<'a>(
         &mut self,
         token: Token<'a>,
@@ -63,7 +63,7 @@ impl Definition {
                 };
                 false
             }
-            // A table may be temporary too, and is filled at once.
+            // A temporary table is not a view, and its query runs immediately.
             Defines::View if self.words == 3 && (token.is("table") || token.is("sequence")) => {
                 self.kind = Defines::Nothing;
                 false
@@ -76,7 +76,7 @@ impl Definition {
     }
 }
 
-/// Whether EXPLAIN executes what it explains. Its options are read.
+/// Consumes the options of an `EXPLAIN` and returns whether it executes the statement.
 fn executes<'a>(rest: &mut impl Iterator<Item = Token<'a>>) -> bool {
     let asks = |token: Token<'_>| token.is("analyze") || token.is("analyse");
     match rest.next() {
@@ -99,10 +99,10 @@ fn is_off(value: Token<'_>) -> bool {
     value.is("off") || value.is("false") || value == Token::Number("0")
 }
 
-/// Where the statement behind a `WITH` list begins. Another `WITH` than that of a list
-/// stands later in a statement.
+/// Detects the start of the main statement after a `WITH` list. Any other use of `WITH` comes later
+/// in a statement.
 #[derive(Default)]
-pub(super) struct Main {
+pub(super) struct MainScanner {
     state: Behind,
     depth: usize,
 }
@@ -111,13 +111,13 @@ pub(super) struct Main {
 enum Behind {
     #[default]
     Start,
-    /// `CREATE TABLE …`, up to `AS`, or `EXPLAIN …`.
+    /// Inside `CREATE TABLE … AS` or `EXPLAIN …`, before any `WITH` list.
     Before,
     List,
     Main,
 }
 
-impl Main {
+impl MainScanner {
     pub(super) fn begins_with(&mut self, token: Token<'_>) -> bool {
         match token {
             Token::Sign("(") => self.depth += 1,

@@ -1,11 +1,11 @@
-//! What executing a statement does to its session, as far as its text tells.
+//! Classifies a statement by its effect on the session, based only on its text.
 
 use std::iter::Peekable;
 
 use super::lexer::{Lexer, Token};
 use super::rows::{Cell, cells};
 
-/// What executing a statement does to its session, and which rows it takes away.
+/// The effect of a statement on its session and on the tables that it inserts into or deletes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatementKind {
     Plain,
@@ -19,7 +19,7 @@ pub enum StatementKind {
     Savepoint(String),
     Release(String),
     RollbackTo(String),
-    /// By the identifier of the transaction.
+    /// `PREPARE TRANSACTION`, with the transaction's identifier.
     PrepareTransaction(String),
     CommitPrepared(String),
     RollbackPrepared(String),
@@ -34,30 +34,30 @@ pub enum StatementKind {
     DeallocateAll,
     DiscardAll,
     DiscardTemporary,
-    /// Where tables without a schema are looked for: the first schema of the session's own
-    /// choice, if it is none that every session has.
+    /// A change of `search_path`. `schema` is the first schema in the path, unless that is a
+    /// default one.
     SearchPath {
         schema: Option<String>,
         until_commit: bool,
     },
-    /// As it was when the session began.
+    /// A reset of `search_path` to its initial value.
     ResetSearchPath,
     CreateTemporary {
         name: String,
         until_commit: bool,
     },
     Insert(Table),
-    /// Also where a `WITH` list deletes.
+    /// A `DELETE`, including one inside a `WITH` list.
     Delete(Vec<Table>),
     Truncate(Vec<Table>),
     Drop(Vec<Table>),
     CopyIn(CopyFormat),
 }
 
-/// A table by its name, with its schema unless that is `public`.
+/// A table name, qualified by its schema unless that is `public`.
 pub(crate) type Table = String;
 
-/// How the rows of a COPY are written.
+/// The row format of a `COPY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyFormat {
     Text {
@@ -73,7 +73,7 @@ pub enum CopyFormat {
 }
 
 impl StatementKind {
-    /// Whether it only marks a transaction and changes nothing by itself.
+    /// Returns whether the statement only controls a transaction and changes no data.
     pub fn is_control(&self) -> bool {
         matches!(
             self,
@@ -87,7 +87,7 @@ impl StatementKind {
         )
     }
 
-    /// What `sql`, one statement, is.
+    /// Classifies a single statement.
     pub fn of(sql: &str) -> Self {
         let mut words = Words(Lexer::new(sql).map(as_token as fn(_) -> _).peekable());
         match words.keyword().as_deref() {
@@ -145,14 +145,14 @@ impl StatementKind {
     }
 }
 
-/// The first schema of a session's own choice in a search path as its setting is written.
+/// Returns the first schema in a `search_path` value, unless it is a default one.
 pub fn of_search_path(path: &str) -> Option<String> {
     let names = Lexer::new(path).filter_map(|(token, _)| Some(token.name()?.into_owned()));
     first_schema(names)
 }
 
-/// `public` first is what every session has. Whether there is a schema with the user's name
-/// is not told.
+/// Returns the first schema unless it is `public`, the default. Skips `$user`, because the text
+/// does not show whether that schema exists.
 fn first_schema(path: impl IntoIterator<Item = String>) -> Option<String> {
     let mut schemas = path
         .into_iter()
@@ -166,7 +166,7 @@ fn as_token((token, _): (Token<'_>, std::ops::Range<usize>)) -> Token<'_> {
 
 type Tokens<'a> = std::iter::Map<Lexer<'a>, fn((Token<'a>, std::ops::Range<usize>)) -> Token<'a>>;
 
-/// The rest of a statement.
+/// The remaining tokens of a statement.
 struct Words<'a>(Peekable<Tokens<'a>>);
 
 impl Words<'_> {
@@ -177,7 +177,7 @@ impl Words<'_> {
         }
     }
 
-    /// Steps over this keyword, if it comes next.
+    /// Consumes the next token if it is this keyword.
     fn skip(&mut self, keyword: &str) -> bool {
         self.0.next_if(|token| token.is(keyword)).is_some()
     }
@@ -207,7 +207,7 @@ impl Words<'_> {
         self.name()
     }
 
-    /// A name in any schema; `public` is not said.
+    /// Parses a table name and omits the schema `public`.
     fn table(&mut self) -> Table {
         let mut parts = vec![self.name()];
         while self.sign(".") {
@@ -260,7 +260,7 @@ impl Words<'_> {
         }
     }
 
-    /// The arguments of EXECUTE.
+    /// Parses the arguments of `EXECUTE`.
     fn arguments(&mut self) -> Vec<Cell> {
         if self.sign("(") {
             cells(&mut self.0)
@@ -269,7 +269,7 @@ impl Words<'_> {
         }
     }
 
-    /// SET of the search path.
+    /// Parses a `SET` that changes the search path.
     fn set(&mut self) -> StatementKind {
         let until_commit = self.skip("local");
         self.skip("session");
@@ -297,7 +297,7 @@ impl Words<'_> {
         }
     }
 
-    /// A search path that a function sets, where it is written out.
+    /// Parses a `set_config` call that sets the search path to a literal.
     fn set_config(&mut self) -> StatementKind {
         if self.skip("pg_catalog") {
             self.sign(".");
@@ -316,7 +316,7 @@ impl Words<'_> {
         }
     }
 
-    /// CREATE: of a temporary table, which only this session sees.
+    /// Parses a `CREATE` of a temporary table.
     fn create(&mut self) -> StatementKind {
         let _ = self.skip("local") || self.skip("global");
         let temporary = self.skip("temp") || self.skip("temporary");
@@ -341,7 +341,8 @@ impl Words<'_> {
         StatementKind::CreateTemporary { name, until_commit }
     }
 
-    /// A `WITH` list: what it deletes, or what the statement behind it inserts.
+    /// Parses a `WITH` statement for the table that its main statement inserts into, or else the
+    /// tables that it deletes from.
     fn with(&mut self) -> StatementKind {
         let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
         while let Some(token) = self.0.next() {
@@ -365,7 +366,7 @@ impl Words<'_> {
         }
     }
 
-    /// COPY FROM STDIN with its format; any other COPY is plain.
+    /// Parses `COPY FROM STDIN` and its format. Any other `COPY` is [`StatementKind::Plain`].
     fn copy(&mut self) -> StatementKind {
         let binary = self.skip("binary");
         if self.sign("(") {

@@ -1,50 +1,50 @@
-//! Tokens of SQL as PostgreSQL reads them.
+//! An SQL lexer that follows PostgreSQL's rules.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// One token, borrowed from its text.
+/// A token that borrows from the SQL text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Token<'a> {
     /// A keyword or an unquoted name, as written.
     Word(&'a str),
-    /// A name in double quotes, without them.
+    /// A double-quoted identifier, without the quotes.
     Quoted(&'a str),
-    /// A literal, without its quotes.
+    /// A string literal, without the quotes.
     Text {
         raw: &'a str,
         escapes: Escapes,
     },
     Number(&'a str),
-    /// `$1`, without the sign.
+    /// A parameter such as `$1`, without the `$`.
     Parameter(&'a str),
     /// An operator, or one of `()[],;:.`.
     Sign(&'a str),
 }
 
-/// What stands for something else in a literal.
+/// The escape sequences that a string literal supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escapes {
-    /// Nothing: it stands between dollar signs.
+    /// None, because the literal is dollar-quoted.
     None,
     /// A doubled quote.
     Quotes,
-    /// A doubled quote, and what follows a backslash.
+    /// A doubled quote and backslash escapes.
     Backslashes,
 }
 
 impl<'a> Token<'a> {
-    /// Whether it is this keyword.
+    /// Returns whether the token is this keyword, ignoring case.
     pub fn is(self, keyword: &str) -> bool {
         matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
 
-    /// Whether it is this sign.
     pub fn is_sign(self, sign: &str) -> bool {
         matches!(self, Self::Sign(written) if written == sign)
     }
 
-    /// A name as the server stores it: what is not quoted is in lower case.
+    /// Returns an identifier as the server stores it. Unquoted identifiers are converted to lower
+    /// case.
     pub fn name(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Word(word) if word.bytes().any(|byte| byte.is_ascii_uppercase()) => {
@@ -59,7 +59,7 @@ impl<'a> Token<'a> {
         }
     }
 
-    /// The content of a literal.
+    /// Returns the unescaped content of a string literal.
     pub fn content(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Text { raw, escapes } => Some(match escapes {
@@ -72,8 +72,7 @@ impl<'a> Token<'a> {
     }
 }
 
-/// `''` and what a backslash begins, of which the octal and hexadecimal forms are left as
-/// they are.
+/// Resolves `''` and backslash escapes. Octal, hexadecimal and Unicode escapes are left unchanged.
 fn unescaped(raw: &str) -> String {
     let mut text = String::with_capacity(raw.len());
     let mut signs = raw.chars();
@@ -97,12 +96,13 @@ fn unescaped(raw: &str) -> String {
     text
 }
 
-/// Reads token after token. Comments and white space are between them. What is not closed
-/// goes to the end of the text.
+/// An iterator over tokens that skips comments and whitespace. An unterminated literal or comment
+/// extends to the end of the text.
 pub struct Lexer<'a> {
     sql: &'a str,
     position: usize,
-    /// A backslash escapes in every literal: `standard_conforming_strings` is off.
+    /// Whether backslash escapes apply in every literal, because `standard_conforming_strings` is
+    /// off.
     backslashes: bool,
 }
 
@@ -123,7 +123,7 @@ impl<'a> Lexer<'a> {
         self.sql.as_bytes()
     }
 
-    /// The byte at `position`, and zero at the end, which no text of SQL contains.
+    /// Returns the byte at `position`, or zero past the end. SQL never contains a zero byte.
     fn byte(&self, position: usize) -> u8 {
         self.bytes().get(position).copied().unwrap_or(0)
     }
@@ -160,7 +160,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The token that begins here, and where it ends. `start` is at no blank.
+    /// Returns the token at `start` and its end offset. `start` must not point at whitespace.
     fn token(&self, start: usize) -> (Token<'a>, usize) {
         let sql = self.sql;
         let byte = self.byte(start);
@@ -194,7 +194,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// A word, or a literal or a name with a letter before its quote.
+    /// Reads a word, or a literal or identifier that has a prefix such as `E'` or `U&"`.
     fn word(&self, start: usize) -> (Token<'a>, usize) {
         let end = self.run(start, |byte| is_word(byte) || byte == b'$');
         let word = &self.sql[start..end];
@@ -220,8 +220,8 @@ impl<'a> Lexer<'a> {
         (Token::Text { raw, escapes }, end)
     }
 
-    /// What stands between the quote at `start` and the one that closes it, and where
-    /// that has ended.
+    /// Returns the text between the quote at `start` and its closing quote, and the offset after
+    /// that.
     fn quoted(&self, start: usize, quote: u8, backslashes: bool) -> (&'a str, usize) {
         let bytes = self.bytes();
         let mut position = start + 1;
@@ -239,7 +239,7 @@ impl<'a> Lexer<'a> {
         (&self.sql[start + 1..], bytes.len())
     }
 
-    /// `$tag$ … $tag$`.
+    /// Reads `$tag$ … $tag$`.
     fn dollar_quoted(&self, start: usize) -> Option<(Token<'a>, usize)> {
         let end = self.run(start + 1, is_word);
         if self.byte(end) != b'$' {
@@ -256,7 +256,8 @@ impl<'a> Lexer<'a> {
         Some((token, end))
     }
 
-    /// As the server cuts operators: before a comment, and before a sign of a number.
+    /// Returns the end of an operator. As in PostgreSQL, it ends before a comment or the sign of a
+    /// number.
     fn operator(&self, start: usize) -> usize {
         let bytes = self.bytes();
         let mut end = self.run(start, is_operator);
@@ -274,7 +275,7 @@ impl<'a> Lexer<'a> {
 }
 
 impl<'a> Iterator for Lexer<'a> {
-    /// The token and where it stands.
+    /// A token and its byte range.
     type Item = (Token<'a>, Range<usize>);
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -289,7 +290,8 @@ impl<'a> Iterator for Lexer<'a> {
     }
 }
 
-/// A byte of a keyword or an unquoted name, which may hold any letter that is not ASCII.
+/// Returns whether a byte can be part of a keyword or an unquoted identifier. All non-ASCII bytes
+/// can.
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
@@ -298,7 +300,7 @@ fn is_operator(byte: u8) -> bool {
     b"+-*/<>=~!@#%^&|`?".contains(&byte)
 }
 
-/// Where the comment that begins here ends, if one does. They nest.
+/// Returns the end of the comment at `start`, if there is one. Block comments can nest.
 fn comment(bytes: &[u8], start: usize) -> Option<usize> {
     let rest = &bytes[start..];
     if rest.starts_with(b"--") {

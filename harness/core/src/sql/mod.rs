@@ -1,5 +1,5 @@
-//! SQL as far as it must be read: where tokens and statements end, what a statement does to
-//! its session, which rows it names, and how a text of the manifest is found in it.
+//! The minimum of SQL parsing that the harness needs. It splits statements into tokens, classifies
+//! them, extracts their rows, and matches them against patterns from the manifest.
 
 mod assigned;
 mod canonical;
@@ -27,19 +27,19 @@ use rows::Rows;
 pub use split::prepared_text;
 pub use split::split;
 
-/// The text of a statement, or of a part of one, shared by all its executions: what is read
-/// in it is read once.
+/// The text of a statement or a pattern. All executions of a statement share one value, so it is
+/// parsed only once.
 #[derive(Clone, Debug)]
 pub struct Sql(Arc<Texts>);
 
 #[derive(Debug)]
 struct Texts {
-    /// Every run of white space folded to one blank.
+    /// The text with each run of whitespace collapsed to one space.
     text: String,
-    /// As written, where that differs: a line's end ends a comment.
+    /// The original text, if it differs. Parsing needs it because a newline ends a comment.
     written: Option<String>,
     canonical: Canonical,
-    /// With the schema that its session looks for tables in, if it has chosen one.
+    /// The canonical form with the session's schema applied, if the session has set one.
     qualified: Option<Canonical>,
     rows: OnceLock<Rows>,
     shape: OnceLock<String>,
@@ -66,19 +66,19 @@ impl Sql {
         }))
     }
 
-    /// As written.
+    /// Returns the original text.
     pub fn written(&self) -> &str {
         self.0.written.as_ref().unwrap_or(&self.0.text)
     }
 
-    /// The statement in a session in which names mean this.
+    /// Returns the statement with its names resolved in the given session.
     #[must_use]
     pub fn in_session(&self, meanings: Meanings<'_>) -> Self {
         Self::new(self.written().to_owned(), meanings)
     }
 
-    /// Where a part is found in it, if anywhere: names as PostgreSQL resolves them, and
-    /// not in what is only said, defined or explained.
+    /// Searches the statement for a pattern. Names are resolved as in PostgreSQL, and SQL that is
+    /// only quoted, defined or explained does not match.
     pub fn find(&self, part: &Self) -> Option<Found> {
         let wanted = &part.0.canonical;
         let Some(qualified) = &self.0.qualified else {
@@ -93,13 +93,13 @@ impl Sql {
         })
     }
 
-    /// Whether it executes a block of code: `DO …`.
+    /// Returns whether this is a `DO` statement.
     pub fn is_block(&self) -> bool {
         let first = self.0.text.get(..3);
         first.is_some_and(|first| first.eq_ignore_ascii_case("do "))
     }
 
-    /// Whether a block of code that it executes contains a part.
+    /// Returns whether this is a `DO` statement whose code contains the pattern.
     pub fn hides(&self, part: &Self) -> bool {
         self.is_block()
             && self
@@ -108,27 +108,27 @@ impl Sql {
                 .any(|code| Self::from(code.as_str()).find(part).is_some())
     }
 
-    /// The rows of its `VALUES`; none when it has no such list.
+    /// Returns the rows of the `VALUES` list, or an empty slice if there is none.
     pub fn values(&self) -> &[Vec<Cell>] {
         &self.rows().values
     }
 
-    /// Its literals, in order.
+    /// Returns the literals in order.
     pub fn literals(&self) -> &[String] {
         &self.rows().literals
     }
 
-    /// Whether rows are made of the elements of a list.
+    /// Returns whether the statement expands an array into rows, for example with `unnest`.
     pub fn takes_lists_apart(&self) -> bool {
         self.rows().takes_lists_apart
     }
 
-    /// Its shape, which is made of what is written the first time that it is asked for.
+    /// Returns the normalized statement. It is computed on first use and then cached.
     pub fn shape(&self, make: fn(&str) -> String) -> &str {
         self.0.shape.get_or_init(|| make(self.written()))
     }
 
-    /// What it makes the columns of a row, where that does not depend on what they were.
+    /// Returns the statement's column assignments, if it is an idempotent update.
     pub fn assigned(&self) -> Option<&Assigned> {
         let read = || Assigned::of(self.written());
         self.0.assigned.get_or_init(read).as_ref()
@@ -169,7 +169,7 @@ impl From<&str> for Sql {
     }
 }
 
-/// The text with every run of white space folded to one blank.
+/// Collapses each run of whitespace to one space.
 fn fold(sql: &str) -> String {
     let mut folded = String::with_capacity(sql.len());
     for word in sql.split_whitespace() {

@@ -1,27 +1,27 @@
-//! The rows that a statement spells out, and its literals.
+//! Extracts the `VALUES` rows and the literals of a statement.
 
 use std::borrow::Cow;
 
 use super::lexer::{Lexer, Token};
 
-/// What stands at one place of a row.
+/// One value in a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cell {
-    /// This parameter, from 1, whatever it is cast to.
+    /// A bind parameter, numbered from 1. Casts are ignored.
     Parameter(usize),
-    /// A literal, whatever it is cast to.
+    /// A literal. Casts are ignored.
     Literal(String),
-    /// Something that is computed, or nothing.
+    /// A computed or empty expression.
     Other,
 }
 
-/// What a statement spells out.
+/// The values that are written out in a statement.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
-    /// The longest list of `VALUES`.
+    /// The longest `VALUES` list.
     pub(super) values: Vec<Vec<Cell>>,
     pub(super) literals: Vec<String>,
-    /// Whether rows are made of the elements of a list: it is no value of one column.
+    /// Whether the statement expands an array into rows instead of storing it in one column.
     pub(super) takes_lists_apart: bool,
 }
 
@@ -69,7 +69,7 @@ fn literal(token: Token<'_>) -> Option<String> {
     }
 }
 
-/// The cells of a list whose parenthesis is open, up to the one that closes it.
+/// Parses the cells of a list, from after its opening parenthesis to the closing one.
 pub(super) fn cells<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Vec<Cell> {
     let mut cells = Vec::new();
     let mut cell = Reading::default();
@@ -95,7 +95,7 @@ pub(super) fn cells<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Vec<Cel
     cells
 }
 
-/// A cell that is being read: one value in it stands for the cell, two do not.
+/// A partly parsed cell. It takes the value of its parameter or literal only if it has exactly one.
 #[derive(Default)]
 struct Reading {
     tokens: usize,

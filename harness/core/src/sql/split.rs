@@ -1,11 +1,11 @@
-//! Where statements end.
+//! Splits a query into statements.
 
 use super::lexer::{Lexer, Token};
 
-/// The statements of a simple query, without those that are empty.
+/// Returns the non-empty statements of a simple query.
 ///
-/// `standard` is the session's `standard_conforming_strings`: when off, a backslash
-/// escapes in every string.
+/// `standard` is the session's `standard_conforming_strings` setting. If it is off, backslash
+/// escapes apply in every string.
 pub fn split(sql: &str, standard: bool) -> Vec<&str> {
     let mut statements = Vec::new();
     let mut statement = Open::default();
@@ -27,20 +27,20 @@ pub fn split(sql: &str, standard: bool) -> Vec<&str> {
     statements
 }
 
-/// The text after `AS` of a `PREPARE name (types) AS text`.
+/// Returns `text` from `PREPARE name (types) AS text`.
 pub fn prepared_text(sql: &str) -> Option<&str> {
     let (_, place) = Lexer::new(sql).find(|(token, _)| token.is("as"))?;
     Some(sql[place.end..].trim())
 }
 
-/// The statement that is being read.
+/// The state of the statement that is being scanned.
 struct Open {
     empty: bool,
     parentheses: usize,
-    /// Words seen, as far as they tell a routine with a body in SQL.
+    /// The number of words so far. The first two show whether the statement defines a routine.
     words: usize,
     routine: bool,
-    /// `BEGIN ATOMIC … END` and `CASE … END` in a routine's body.
+    /// The nesting depth of `BEGIN ATOMIC … END` and `CASE … END` in a routine's body.
     blocks: usize,
 }
 

@@ -1,3 +1,5 @@
+//! Tests for the history writer.
+
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::{Author, CallId, ConnectionId};
@@ -108,7 +110,7 @@ fn what_calls_have_in_common_is_written_once_and_read_back_with_each() {
         history.append_call(call, said);
     }
     let text = fs::read_to_string(history.path()).unwrap();
-    assert_eq!(text.matches("\"shape\"").count(), 2, "{text}");
+    assert_eq!(text.matches("\"normalized\"").count(), 2, "{text}");
     let read = crate::history::read(history.path()).unwrap();
     let told = |entries: &[Entry]| -> Vec<(String, Vec<String>, Option<Shape>)> {
         let calls = entries.iter().filter_map(|entry| match &entry.event {
@@ -128,7 +130,7 @@ fn what_calls_have_in_common_is_written_once_and_read_back_with_each() {
     };
     assert_eq!(told(&read), told(&history.entries()));
     assert_eq!(told(&read)[2].0, "SELECT $1");
-    let orphan = text.replace("\"event\":\"kind\"", "\"event\":\"quiet\"");
+    let orphan = text.replace("\"event\":\"kind\"", "\"event\":\"idle\"");
     fs::write(history.path(), orphan).unwrap();
     let refused = crate::history::read(history.path()).unwrap_err();
     assert!(

@@ -1,6 +1,6 @@
-//! Once everything was quiet and counted, nothing more happens to a finished job while the
-//! deployment is watched: no write that a thread, a timer or a child that was left behind
-//! does later, and no stage.
+//! Rule `activity-after-idle`: nothing happens to a finished job during the observation period.
+//!
+//! This catches late writes and stage hits from a leftover thread, timer or child process.
 
 use rehearsal_core::ids::RoleName;
 
@@ -16,8 +16,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[lingers].seq;
-    // It is late for a job whose subscribers have all ended, and for those that have, whatever
-    // became of the others.
+    // An event is late if all subscribers of the job have finished, or if those that it concerns
+    // have.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_ended = |among: &dyn Fn(&Share<'_>) -> bool| {
             let shares = message.iter().flat_map(|of| ledger.shares_of(of));
@@ -36,8 +36,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 request,
                 ..
             } if *write || *repeated => match message {
-                Some(message) => format!("the outside service got {request} for {message}"),
-                None => format!("the outside service got {request}"),
+                Some(message) => format!("an external service received {request} for {message}"),
+                None => format!("an external service received {request}"),
             },
             Event::Stage {
                 stage,
@@ -45,7 +45,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 message,
                 ..
             } if is_finished(message, &|it| is_deleted_by(it, &incarnation.role)) => {
-                format!("{} passed {stage}", shown(message.as_ref()))
+                format!("{} reached stage `{stage}`", shown(message.as_ref()))
             }
             Event::Sent {
                 queue,
@@ -53,7 +53,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 message,
                 ..
             } if is_finished(message, &|it| it.sent.get(message_id).is_some()) => {
-                format!("{} was sent to {queue}", shown(message.as_ref()))
+                format!("{} was sent to `{queue}`", shown(message.as_ref()))
             }
             _ => return None,
         };
@@ -61,7 +61,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         let after = std::time::Duration::from_micros(at).as_secs_f64();
         Some(Violation {
             rule: Rule::ActivityAfterIdle,
-            text: format!("{what} {after:.1} s after everything was quiet"),
+            text: format!("{what} {after:.1} s after the system became idle"),
             evidence: vec![since, entry.seq],
         })
     };

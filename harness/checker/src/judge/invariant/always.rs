@@ -1,4 +1,5 @@
-//! Figures that the manifest fixes are never anything else, whenever all is quiet.
+//! Rule `fixed-total-violated`: a total with an `always` value has that value whenever the system
+//! is idle.
 
 use std::collections::BTreeSet;
 
@@ -25,13 +26,13 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         if *value != always && convicted.insert((total, label)) {
             let of = label.as_ref().map(|label| format!(" ({label})"));
             let who = match source {
-                CountSource::Witness => "was witnessed to be",
-                CountSource::Claim => "is, says the system,",
+                CountSource::Witness => "the harness observed",
+                CountSource::Claim => "the system reports",
             };
             violations.push(Violation {
                 rule: Rule::FixedTotalViolated,
                 text: format!(
-                    "{total}{} {who} {value}, and must always be {always}",
+                    "`{total}`{} must always be {always}, but {who} {value}",
                     of.unwrap_or_default()
                 ),
                 evidence: vec![entry.seq],
@@ -66,7 +67,7 @@ mod tests {
             .quiet()
             .counted(FIXED, None, CountSource::Claim, 2);
         assert_eq!(wrong.broken_rules(), [Rule::FixedTotalViolated]);
-        insta::assert_snapshot!(wrong.judged().violations[0].text, @"shipped to nobody is, says the system, 2, and must always be 0");
+        insta::assert_snapshot!(wrong.judged().violations[0].text, @"`shipped to nobody` must always be 0, but the system reports 2");
         let mended = wrong.quiet().counted(FIXED, None, CountSource::Claim, 0);
         assert_eq!(mended.broken_rules(), [Rule::FixedTotalViolated]);
     }

@@ -1,4 +1,4 @@
-//! A total's witness and the system's claim agree.
+//! Rule `total-mismatch`: the observed and the reported value of a total are equal.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,10 @@ use crate::history::CountSource;
 use crate::judge::totals::last_counted;
 use crate::judge::{COPIES, Evidence, Rule, Violation};
 
-/// Differences that the violations in `told` do not explain already.
+/// Returns the mismatches that the violations in `earlier` do not already explain.
 pub(in crate::judge) fn check(evidence: Evidence<'_>, told: &[Violation]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    // What is missing was told by name.
+    // `message-lost` has already named the missing queue messages.
     let is_told = |total: &str, at: u64| {
         total == COPIES
             && told
@@ -35,7 +35,7 @@ pub(in crate::judge) fn check(evidence: Evidence<'_>, told: &[Violation]) -> Vec
                 };
                 violations.push(Violation {
                     rule: Rule::TotalMismatch,
-                    text: format!("{total}{of}: witnessed {seen}, the system says {claimed}"),
+                    text: format!("`{total}`{of}: the harness observed {seen}, but the system reports {claimed}"),
                     evidence: [at, by].into_iter().filter(|seq| *seq > 0).collect(),
                 });
             }

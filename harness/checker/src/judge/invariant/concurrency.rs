@@ -1,14 +1,17 @@
-//! A run that ends in normal mode ends at its configured concurrency: what each living
-//! consumer last asked for, together with what it had in hand, allows as many.
+//! Rule `concurrency-not-restored`: if a run ends in normal mode, every live consumer is back at
+//! its configured concurrency.
+//!
+//! A consumer's concurrency is the size of its last poll plus the messages that it had in flight.
 
 use std::collections::BTreeSet;
 
 use rehearsal_core::ids::Incarnation;
+use rehearsal_core::text::plural;
 
 use crate::history::Event;
 use crate::judge::{Evidence, Hands, Ledger, Rule, Violation};
 
-/// The most messages that one receive of SQS may ask for.
+/// The maximum batch size of an SQS receive.
 const LARGEST: u32 = 10;
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
@@ -45,16 +48,16 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 .iter()
                 .rev()
                 .find(|asked| asked.incarnation == *incarnation)?;
-            // A message leaves the hand when its deletion is answered, and the process may
-            // have counted before it knew of that.
+            // A message stops being in flight when its delete is answered, but the process may have
+            // sized its poll before it saw that reply. So use the peak count.
             let most = asked.at_most as usize + asked.had;
             let wrong = asked.at_most > *configured
                 || (most < *configured as usize && asked.at_most < LARGEST);
             wrong.then(|| Violation {
                 rule: Rule::ConcurrencyNotRestored,
                 text: format!(
-                    "{incarnation} takes {} at a time in mode {mode}; {configured} are configured",
-                    asked.at_most
+                    "{incarnation} polls for {} at a time in mode `{mode}`, but its configured concurrency is {configured}",
+                    plural(asked.at_most, "message")
                 ),
                 evidence: vec![asked.at, evidence.entries[last].seq],
             })

@@ -1,9 +1,10 @@
-//! Every accepted job has an end, or is still somewhere: waiting to be sent, or in a
-//! queue, or set aside where a person sees it. So it is for each subscriber.
+//! Rule `message-lost`: every accepted job reaches a terminal state, or is still waiting to be
+//! sent, in a queue, or parked. This applies to each subscriber separately.
 
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::Incarnation;
+use rehearsal_core::text::plural;
 
 use crate::history::{CountSource, DeathCause, Event};
 use crate::judge::account::Account;
@@ -11,7 +12,7 @@ use crate::judge::totals::last_counted;
 use crate::judge::{COPIES, Evidence, Ledger, Rule, Share, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    // Where no end is known, none is missing.
+    // Without terminal states in the manifest, no job can be missing one.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
@@ -27,7 +28,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 violations.push(Violation {
                     rule: Rule::MessageLost,
                     text: format!(
-                        "{share} was accepted, has no end, and all its copies were deleted"
+                        "{share} was accepted, but was deleted from the queue and never reached \
+                         a terminal state"
                     ),
                     evidence: std::iter::once(accepted)
                         .chain(account.deletions.iter().map(|deletion| deletion.at))
@@ -37,7 +39,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         } else if !account.is_sent() && accepted < rest.quiet {
             let mut shown = vec![accepted];
             if share.subscriber.is_some() {
-                // What the others got, and where the job's own copy went.
+                // Also cite the sends to the other subscribers and the deletion of the original
+                // message.
                 let mut shares = ledger.shares_of(share.message);
                 let before = shares
                     .next()
@@ -57,30 +60,31 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Why no queue has it, by what was seen.
+/// Describes a job that was not sent to a queue in its current generation.
 fn never_sent(evidence: Evidence<'_>, ledger: &Ledger, share: Share<'_>) -> String {
     let mut dependencies = evidence.manifest.dependencies.values();
     let has_queues = dependencies.any(|dependency| !dependency.config.queues().is_empty());
     let message = share.message;
     let left_out = share.subscriber.filter(|_| share.account.sent.is_empty());
     if !has_queues {
-        format!("{share} was accepted and has no end, and all is quiet")
+        format!("{share} was accepted, but had not reached a terminal state when the system became idle")
     } else if let Some(subscriber) = left_out {
         format!(
-            "{message} was given to another subscriber, and `{subscriber}` never got it (one that is to get only some jobs has `every_job: false`)"
+            "{message} was sent to another subscriber but never to `{subscriber}`; if this \
+             subscriber gets only some jobs, set `every_job: false`"
         )
     } else if ledger.accounts[message].sent.is_empty() {
-        format!("{message} was accepted and no queue ever got it")
+        format!("{message} was accepted but never sent to a queue")
     } else {
-        format!("{share} was put back, has no end since, and no queue got it again")
+        format!("{share} was replayed, but was never sent to a queue again and did not finish")
     }
 }
 
-/// When nothing more could come of a message that is in no queue.
+/// The points after which a job that is in no queue can no longer finish.
 struct Rest<'e> {
-    /// Where it was quiet last.
+    /// The entry at which the system was last idle.
     quiet: u64,
-    /// Where each process died during the scenario.
+    /// The entry at which each process exited, excluding the shutdown.
     deaths: BTreeMap<&'e Incarnation, u64>,
 }
 
@@ -104,8 +108,8 @@ impl<'e> Rest<'e> {
         rest
     }
 
-    /// Whoever deletes early may work on: the message is lost once it came to rest, or all
-    /// who deleted a copy of it are dead.
+    /// Returns whether a job without queue messages can no longer finish. A process that deleted
+    /// early may still be working on it, until the system is idle or every such process has exited.
     fn is_over_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let dead = account.deletions.iter().all(|deletion| {
@@ -117,8 +121,8 @@ impl<'e> Rest<'e> {
     }
 }
 
-/// Messages whose copies nobody deleted, and that no queue holds any more: they expired,
-/// or were purged.
+/// Reports unfinished jobs whose queue messages disappeared without being deleted, because they
+/// expired or were purged.
 fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let figures = last_counted(evidence);
     let of = |source: CountSource| {
@@ -143,10 +147,12 @@ fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let account = share.account;
             let sent = account.left().into_iter().filter_map(|copy| account.sent.get(copy));
             let text = if held == 0 {
-                format!("{share} has no end, nobody deleted it, and no queue holds it any more")
+                format!("{share} disappeared from the queue without being deleted and never finished; \
+                 it may have expired or been purged")
             } else {
                 format!(
-                    "{share} has no end and nobody deleted it, and of such copies the queues lack {missing}"
+                    "{share} may have expired or been purged: it never finished and was not deleted, but the queues are missing {}",
+                    plural(missing, "message")
                 )
             };
             Violation {
@@ -163,7 +169,7 @@ mod tests {
     use super::*;
     use crate::judge::story::{MANIFEST, Story};
 
-    /// Where jobs that nobody can weigh come to rest.
+    /// Returns the violation texts for a manifest in which the `weighing` stage parks a job.
     fn broken(story: &Story) -> Vec<String> {
         let mut manifest = MANIFEST.clone();
         manifest.resting = vec!["weighing".into()];
@@ -200,7 +206,7 @@ mod tests {
             .accepted("M2")
             .passed("weighing", "M2")
             .quiet();
-        insta::assert_snapshot!(broken(&story).join("\n"), @"M1 was accepted and no queue ever got it");
+        insta::assert_snapshot!(broken(&story).join("\n"), @"M1 was accepted but never sent to a queue");
     }
 
     #[test]
@@ -210,7 +216,7 @@ mod tests {
             .passed("weighing", "M1")
             .passed("tried-again", "M1")
             .quiet();
-        insta::assert_snapshot!(broken(&story).join("\n"), @"M1 was accepted and no queue ever got it");
+        insta::assert_snapshot!(broken(&story).join("\n"), @"M1 was accepted but never sent to a queue");
         let again = Story::new()
             .accepted("M1")
             .passed("weighing", "M1")
@@ -239,7 +245,7 @@ mod tests {
         let died = early.clone().exited(DeathCause::Ordered, &[]);
         assert!(lost(&died));
         let ended = early.clone().exited(DeathCause::Shutdown, &[]);
-        assert!(!lost(&ended), "the end of the rehearsal loses nothing");
+        assert!(!lost(&ended), "the shutdown does not lose messages");
         let late = early
             .wrote("M1")
             .passed("tried", "M1")
@@ -259,6 +265,7 @@ mod tests {
         assert!(kept.broken_rules().is_empty());
         let expired = story.counted(COPIES, None, CountSource::Claim, 0);
         assert_eq!(expired.broken_rules(), [Rule::MessageLost]);
-        insta::assert_snapshot!(expired.judged().violations[0].text, @"M1 has no end, nobody deleted it, and no queue holds it any more");
+        insta::assert_snapshot!(expired.judged().violations[0].text, @"M1 disappeared from the queue without being deleted and never finished; it may have \
+         expired or been purged");
     }
 }

@@ -1,4 +1,4 @@
-//! Stories of consumers, for the tests of the rules about them.
+//! Test helpers for the rules about consumption.
 
 use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_manifest::{Claim, Consumption, Manifest, Template};
@@ -6,8 +6,8 @@ use rehearsal_manifest::{Claim, Consumption, Manifest, Template};
 use crate::history::Event;
 use crate::judge::story::{MANIFEST, Story};
 
-/// The stories' manifest, with consumers that `tried` pauses, `tried-again` lets go on and
-/// `put-aside` stops.
+/// Returns the test manifest with a `consumption` section: `tried` pauses, `tried-again` resumes
+/// and `put-aside` stops.
 pub(super) fn consuming() -> Manifest {
     let mut manifest = MANIFEST.clone();
     manifest.consumption = Some(Consumption {

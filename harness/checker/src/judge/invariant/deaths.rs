@@ -1,9 +1,11 @@
-//! Deaths that nobody ordered or announced.
+//! Rule `unexpected-exit`: a process exits only if the scenario causes or expects it.
 //!
-//! Those of a process that never made a call are no failure of the system's promises: it
-//! never started. Of one that had in hand what nobody can name, where a kind of content kills
-//! its role, nobody knows whether it was announced. All of one instance that ended alike are
-//! told once.
+//! Two cases are errors instead of violations:
+//!
+//! - The process never made a call, so it probably failed to start.
+//! - The process held an unidentified message, which may be one that is expected to crash it.
+//!
+//! Identical exits of one instance are reported together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,30 +15,29 @@ use rustc_hash::FxHashSet;
 use crate::history::{DeathCause, Event};
 use crate::judge::{Evidence, Finding, FindingKind, Ledger, Rule, Violation};
 
-/// What unexpected deaths come to.
+/// The findings for all unexpected exits.
 #[derive(Default)]
 pub(in crate::judge) struct Deaths {
-    /// Of processes that had worked.
+    /// The exits that are the system's fault.
     pub(in crate::judge) violations: Vec<Violation>,
-    /// Of processes that never did, and those that may have been announced.
+    /// The exits that the harness cannot explain.
     pub(in crate::judge) errors: Vec<Finding>,
 }
 
-/// What speaks of a death.
+/// A reason not to blame the system for an exit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Doubt {
-    /// Nothing: the process had worked.
     None,
-    /// It never made a call.
+    /// The process never made a call.
     NeverCalled,
-    /// It had in hand what nobody can name, and messages may kill it.
+    /// The process held an unidentified message, and some messages are expected to crash its role.
     MayBeAnnounced,
 }
 
-/// An instance, what speaks of its death, and how it ended.
+/// The key by which exits are grouped: the instance, the excuse and the exit status.
 type Alike<'a> = ((&'a RoleName, u32), Doubt, String);
 
-/// The deaths of one instance that ended alike.
+/// Identical exits of one instance.
 #[derive(Default)]
 struct Group<'a> {
     incarnations: Vec<&'a Incarnation>,
@@ -71,9 +72,9 @@ pub(in crate::judge) fn unexpected(evidence: Evidence<'_>, ledger: &Ledger) -> D
                 ..
             } => {
                 let how = match (code, signal) {
-                    (_, Some(signal)) => format!("died of {signal}"),
-                    (Some(code), None) => format!("died with exit code {code}"),
-                    (None, None) => "died unseen".to_owned(),
+                    (_, Some(signal)) => format!("terminated with {signal}"),
+                    (Some(code), None) => format!("exited with code {code}"),
+                    (None, None) => "exited with an unknown status".to_owned(),
                 };
                 let of = instance(incarnation);
                 let holds_unnamed = || {
@@ -107,8 +108,8 @@ impl Deaths {
                 deaths.add(doubt, &only.to_string(), &how, told, group.evidence);
                 continue;
             };
-            let who = format!("{first} to {last}");
-            let how = format!("{how}, {} times", group.incarnations.len());
+            let who = format!("{first} through {last}");
+            let how = format!("{how} ({} times)", group.incarnations.len());
             let told = words.get(last).map_or("", String::as_str);
             deaths.add(doubt, &who, &how, told, group.evidence);
         }
@@ -120,16 +121,18 @@ impl Deaths {
             Doubt::None => {
                 self.violations.push(Violation {
                     rule: Rule::UnexpectedExit,
-                    text: format!("{who} {how}; nothing had ordered or announced it{words}"),
+                    text: format!("{who} unexpectedly {how}{words}"),
                     evidence,
                 });
                 return;
             }
             Doubt::NeverCalled => format!(
-                "{who} {how} and never made a call: it does not start, or does not use the addresses that its environment gives it{words}"
+                "{who} {how} without making any call; check that it starts and that it uses the \
+                 addresses in its environment{words}"
             ),
             Doubt::MayBeAnnounced => format!(
-                "{who} {how} with a message in hand that nothing names: nobody can tell whether it is one whose content kills it; say under `messages.recognise` where the id stands{words}"
+                "{who} {how} while holding an unidentified message, so the crash may have been \
+                 expected; add a selector for the job ID under `messages.correlate`{words}"
             ),
         };
         self.errors
@@ -143,9 +146,9 @@ fn instance(incarnation: &Incarnation) -> (&RoleName, u32) {
 
 fn last_words(lines: &[String], log: &str) -> String {
     if lines.is_empty() {
-        return format!("\nit wrote nothing to {log}");
+        return format!("\nits log is empty ({log})");
     }
-    format!("\nthe end of its output ({log}):\n  {}", lines.join("\n  "))
+    format!("\nlast lines of its log ({log}):\n  {}", lines.join("\n  "))
 }
 
 #[cfg(test)]
@@ -191,8 +194,8 @@ mod tests {
         assert_eq!(judgement.errors[0].kind, FindingKind::UnexplainedExit);
         assert_eq!(judgement.errors[0].evidence.len(), 3);
         insta::assert_snapshot!(judgement.errors[0].text, @r"
-    labeller-1#1 to labeller-1#3 died with exit code 1, 3 times and never made a call: it does not start, or does not use the addresses that its environment gives it
-    the end of its output (labeller-1.log):
+    labeller-1#1 through labeller-1#3 exited with code 1 (3 times) without making any call; check that it starts and that it uses the addresses in its environment
+    last lines of its log (labeller-1.log):
       no such option, start 3
     ");
     }
@@ -226,7 +229,8 @@ mod tests {
         let deaths = unexpected(evidence, &Ledger::of(evidence));
         assert!(deaths.violations.is_empty(), "{:?}", deaths.violations);
         assert_eq!(deaths.errors[0].kind, FindingKind::UnexplainedExit);
-        insta::assert_snapshot!(deaths.errors[0].text, @"packer-1#1 died of SIGKILL with a message in hand that nothing names: nobody can tell whether it is one whose content kills it; say under `messages.recognise` where the id stands");
+        insta::assert_snapshot!(deaths.errors[0].text, @"packer-1#1 terminated with SIGKILL while holding an unidentified message, so the crash \
+         may have been expected; add a selector for the job ID under `messages.correlate`");
 
         let named = Story::new().delivered("M1", "copy");
         let entries = named.exited(DeathCause::Unexpected, &["M1"]).entries();

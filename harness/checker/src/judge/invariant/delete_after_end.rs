@@ -1,6 +1,5 @@
-//! A message is deleted only after a terminal state of its job is durable, after the job
-//! came to rest where a person sees it, or after a queue took another copy that carries it on.
-//! For the copy of a subscriber only its own end, rest and copies count.
+//! Rule `early-delete`: a queue message is deleted only after its job has reached a terminal state,
+//! has been parked, or has been forwarded to a queue. This applies to each subscriber separately.
 
 use std::cell::LazyCell;
 
@@ -10,12 +9,12 @@ use crate::judge::sight::Fork;
 use crate::judge::{Evidence, Ledger, Rule, Share, Violation};
 
 pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Violation> {
-    // Where no end is known, none is missing.
+    // Without terminal states in the manifest, no job can be missing one.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
     let hops = LazyCell::new(|| Hops::of(evidence, ledger));
-    // What is no subscriber's yet is carried on by the copies of subscribers too.
+    // Before the fan-out, a send to any subscriber also counts as forwarding.
     let carriers = |share: &Share<'l>| match share.subscriber {
         Some(_) => share.account,
         None => &ledger.accounts[share.message],
@@ -35,7 +34,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     let is_carried_late = |share: &Share<'l>, deletion: &Deletion| {
         hops.carried_on_late(share.message, carriers(share), deletion)
     };
-    // Where it cannot be told whose end is whose, that is a doubt.
+    // If terminal states cannot be assigned to subscribers, that is reported as an ambiguity
+    // instead.
     let is_doubted = |share: &Share<'l>| {
         ledger.unclear(share.message).is_some()
             || (share.subscriber.is_none()
@@ -46,8 +46,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
         deletions.any(|one| is_early(share, one)) && !is_doubted(share)
     };
     let mut shares: Vec<Share<'l>> = ledger.shares().filter(has_early).collect();
-    // Where the order of the two lost a message, that one tells it: the others came
-    // through by luck.
+    // If a delete before the forward actually lost a message, report only that one. The other
+    // messages have the same bug and were lucky.
     let is_lost = |share: &Share<'_>| share.is_unsettled() && share.account.left().is_empty();
     if shares.iter().any(is_lost) {
         shares.retain(|share| {
@@ -61,15 +61,13 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
         let deletions = share.account.deletions.iter();
         for deletion in deletions.filter(|one| is_early(share, one)) {
             let before = if is_carried_late(share, deletion) {
-                "the copy that carries its job on was in any queue"
-            } else if share.subscriber.is_some() {
-                "any end of that subscriber was durable"
+                "it was forwarded; send the new message before you delete the old one"
             } else {
-                "any end of its job was durable"
+                "it reached a terminal state; commit the result before you delete the message"
             };
             violations.push(Violation {
                 rule: Rule::EarlyDelete,
-                text: format!("a copy of {share} was deleted before {before}"),
+                text: format!("{share} was deleted from the queue before {before}"),
                 evidence: vec![deletion.began, deletion.at],
             });
         }
@@ -77,8 +75,10 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     violations
 }
 
-/// What ends and what deletes in one transaction is done at once. A copy belongs to the series it was sent in: an end of an earlier one does not allow
-/// its deletion.
+/// Returns whether the job was finished or parked before the deletion or in the same transaction.
+///
+/// A queue message belongs to the generation in which it was sent, so a terminal state from an
+/// earlier generation does not count.
 fn has_ended(account: &Account, deletion: &Deletion) -> bool {
     if account.ended_at.contains(&deletion.call) {
         return true;
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
     use crate::judge::story::{Story, packer};
 
-    /// M1 is received from `orders`; nothing has become of it.
+    /// Builds a history in which M1 has just been received from `orders`.
     fn received() -> Story {
         Story::new()
             .accepted("M1")
@@ -130,7 +130,7 @@ mod tests {
             .deleted("M1", "first")
             .delivered_from("second", "M1", "onward");
         right(&finished(story.clone(), "onward"));
-        // The job is in the second queue still.
+        // The job is still in the second queue.
         assert!(story.quiet().broken_rules().is_empty());
     }
 
@@ -175,7 +175,8 @@ mod tests {
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
         let told = told(&finished(story, "onward"));
-        insta::assert_snapshot!(told.join("\n"), @"a copy of M1 was deleted before the copy that carries its job on was in any queue");
+        insta::assert_snapshot!(told.join("\n"), @"M1 was deleted from the queue before it was forwarded; send the new message before you \
+         delete the old one");
     }
 
     #[test]
@@ -190,7 +191,8 @@ mod tests {
             .delivered("M2", "other")
             .deleted("M2", "other")
             .quiet();
-        insta::assert_snapshot!(told(&story).join("\n"), @"a copy of M2 was deleted before any end of its job was durable");
+        insta::assert_snapshot!(told(&story).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
+         before you delete the message");
     }
 
     #[test]

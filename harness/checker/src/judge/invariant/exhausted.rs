@@ -1,9 +1,8 @@
-//! A record that says a job ended at the limit of its attempts is true and complete: that
-//! many attempts counted, and no fewer were seen to start; the content is kept byte for
-//! byte, and the last stage is named.
+//! Rule `wrong-exhaustion-record`: the record of a job that exhausted its attempts is correct.
 //!
-//! This holds wherever the message lies: one in a dead-letter queue whose attempts are
-//! below the limit may not be labelled so either.
+//! The recorded count equals the limit, and at least that many attempts were observed. The content
+//! is preserved byte for byte, and the last stage is named. This also applies to messages in a
+//! dead-letter queue.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -42,7 +41,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         else {
             continue;
         };
-        // What was read tells of the record that was there then.
+        // The record refers to the generation that was current when it was read.
         let Some(at) = so_far.exhausted_at(message) else {
             continue;
         };
@@ -50,23 +49,23 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             violations.push(Violation {
                 rule: Rule::WrongExhaustionRecord,
                 text: format!(
-                    "{message} ended at the limit of its attempts, which is {limit}; {text}"
+                    "{message} exhausted its attempts (limit: {limit}), but {text}"
                 ),
                 evidence: vec![at, entry.seq],
             });
         };
         if rule.counted.is_some() && *counted != Some(*limit) {
             convict(match counted {
-                Some(counted) => format!("{counted} counted"),
-                None => "nothing says how many counted".to_owned(),
+                Some(counted) => format!("its record counts {counted}"),
+                None => "its record has no attempt count".to_owned(),
             });
         }
         if let Some((started, unseen)) = so_far.started(message)
             && started + unseen < *limit
         {
             convict(match unseen {
-                0 => format!("{started} were seen to start"),
-                _ => format!("{started} were seen to start, and {unseen} more may have"),
+                0 => format!("the harness observed only {started}"),
+                _ => format!("the harness observed only {started}, plus at most {unseen} unconfirmed"),
             });
         }
         if rule.content.is_some()
@@ -75,10 +74,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         {
             convict(match content {
                 Some(kept) => format!(
-                    "the content that was kept is another: {} bytes, SHA-256 {}, instead of {} bytes, SHA-256 {}",
+                    "its content was altered: the record has {} bytes with SHA-256 {}, and the \
+                     original has {} bytes with SHA-256 {}",
                     kept.len, kept.sha256, carried.len, carried.sha256
                 ),
-                None => "its content was not kept".to_owned(),
+                None => "its record has no content".to_owned(),
             });
         }
         if rule.last_stage.is_some()
@@ -86,7 +86,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 .as_deref()
                 .is_none_or(|stage| stage.trim().is_empty())
         {
-            convict("its last stage was not kept".to_owned());
+            convict("its record has no last stage".to_owned());
         }
     }
     violations
@@ -104,7 +104,7 @@ mod tests {
     use rehearsal_core::boundary::Extent;
     use rehearsal_core::ids::{Author, CallId, ConnectionId};
 
-    /// Put aside at the limit of two, after so many tries.
+    /// Builds a history in which M1 is put aside after `tries` attempts. The limit is two.
     fn put_aside(tries: usize, label: &str) -> Story {
         let mut story = Story::new().accepted("M1").sent("M1", "copy");
         for _ in 0..tries {
@@ -164,17 +164,17 @@ mod tests {
             violation(&story)
         });
         insta::assert_snapshot!(texts.join("\n"), @r"
-    M1 ended at the limit of its attempts, which is 2; 1 counted
-    M1 ended at the limit of its attempts, which is 2; 3 counted
+    M1 exhausted its attempts (limit: 2), but its record counts 1
+    M1 exhausted its attempts (limit: 2), but its record counts 3
     ");
         let record = read(None, Some(b"content"), Some("weighing"));
-        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(record)), @"M1 ended at the limit of its attempts, which is 2; nothing says how many counted");
+        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(record)), @"M1 exhausted its attempts (limit: 2), but its record has no attempt count");
     }
 
     #[test]
     fn a_count_that_says_more_than_was_seen_to_start_is_wrong() {
         let story = put_aside(1, "worn out").then(true_record());
-        insta::assert_snapshot!(violation(&story), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
+        insta::assert_snapshot!(violation(&story), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
     }
 
     #[test]
@@ -224,13 +224,13 @@ mod tests {
             ok: true,
             content: None,
         });
-        insta::assert_snapshot!(violation(&put_aside(answered)), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
+        insta::assert_snapshot!(violation(&put_aside(answered)), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
         let (kept, _) = unseen(&one);
         let kept = kept.then(Event::NotForwarded {
             call,
             extent: Extent::Nothing,
         });
-        insta::assert_snapshot!(violation(&put_aside(kept)), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
+        insta::assert_snapshot!(violation(&put_aside(kept)), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
         let of_nobody = one.passed_by_nobody("tried");
         assert_eq!(told(&put_aside(of_nobody)), Vec::<String>::new());
     }
@@ -238,9 +238,9 @@ mod tests {
     #[test]
     fn content_that_is_cut_or_missing_is_wrong() {
         let cut = read(Some(2), Some(b"conten"), Some("weighing"));
-        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(cut)), @"M1 ended at the limit of its attempts, which is 2; the content that was kept is another: 6 bytes, SHA-256 2af0f99d93bd34c5cc387434301f36e37cd834a5113a084e112861f755aab85c, instead of 7 bytes, SHA-256 ed7002b439e9ac845f22357d822bac1444730fbdb6016d3ec9432297b9ec9f73");
+        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(cut)), @"M1 exhausted its attempts (limit: 2), but its content was altered: the record has 6 bytes with SHA-256 2af0f99d93bd34c5cc387434301f36e37cd834a5113a084e112861f755aab85c, and the original has 7 bytes with SHA-256 ed7002b439e9ac845f22357d822bac1444730fbdb6016d3ec9432297b9ec9f73");
         let none = read(Some(2), None, Some("weighing"));
-        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(none)), @"M1 ended at the limit of its attempts, which is 2; its content was not kept");
+        insta::assert_snapshot!(violation(&put_aside(2, "worn out").then(none)), @"M1 exhausted its attempts (limit: 2), but its record has no content");
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
             violation(&put_aside(2, "worn out").then(record))
         });
         assert_eq!(missing, blank);
-        insta::assert_snapshot!(missing, @"M1 ended at the limit of its attempts, which is 2; its last stage was not kept");
+        insta::assert_snapshot!(missing, @"M1 exhausted its attempts (limit: 2), but its record has no last stage");
     }
 
     #[test]
@@ -285,9 +285,9 @@ mod tests {
             .passed_with("put-aside", "M1", "label", "worn out")
             .deleted("M1", "second")
             .quiet();
-        insta::assert_snapshot!(violation(&again.clone().then(true_record())), @"M1 ended at the limit of its attempts, which is 2; 1 were seen to start");
+        insta::assert_snapshot!(violation(&again.clone().then(true_record())), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
         let story = put_aside(2, "worn out").passed("tried-again", "M1");
-        // What is on record belongs to a series that is over.
+        // This record belongs to an earlier generation.
         assert_eq!(
             told(&story.then(read(Some(0), None, None))),
             Vec::<String>::new()

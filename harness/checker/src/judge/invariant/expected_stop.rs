@@ -1,4 +1,4 @@
-//! Consumption stops only in a scenario that expects it.
+//! Rule `unexpected-stop`: consumption stops only if the scenario expects it.
 
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
@@ -27,7 +27,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 stage, incarnation, ..
             } if stage == stopped => Some(Violation {
                 rule: Rule::UnexpectedStop,
-                text: format!("{incarnation} stopped consumption"),
+                text: format!("{incarnation} stopped consumption unexpectedly"),
                 evidence: vec![entry.seq],
             }),
             _ => None,

@@ -1,16 +1,17 @@
-//! No copy of a job that has its end lies in a dead-letter queue: whoever looks there finds
-//! finished work, and may do it again.
+//! Rule `finished-dead-letter`: a dead-letter queue holds no message of a finished job. An operator
+//! who found one might run the job again.
 //!
-//! A queue's attributes tell how many copies it holds, not which. That some of them are of
-//! finished jobs is certain where there are more of them than copies that may be of others.
+//! A queue reports how many messages it holds, but not which. The rule therefore fires only if
+//! there are more dead letters than the unfinished jobs can account for.
 
+use rehearsal_core::text::plural;
 use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
 
 use super::super::totals::last_counted;
 use crate::history::CountSource;
 use crate::judge::{Evidence, Ledger, Rule, Share, Violation};
 
-/// So many are named.
+/// The maximum number of jobs to name in the violation.
 const NAMED: usize = 5;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
@@ -52,9 +53,13 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         shown = format!("{shown} and {more} more");
     }
     let text = if certain == of_finished {
-        format!("{shown} ended, and a dead-letter queue holds a copy")
+        format!("{shown} finished but ended up in a dead-letter queue; delete messages once their job is done")
     } else {
-        format!("a dead-letter queue holds {certain} copies of jobs that ended: some of {shown}")
+        format!(
+            "a dead-letter queue holds {} for finished jobs (among {shown}); \
+             delete messages once their job is done",
+            plural(certain, "message")
+        )
     };
     let ends = finished
         .iter()
@@ -101,8 +106,8 @@ mod tests {
         let dead = story
             .clone()
             .counted(DEAD_LETTERS, None, CountSource::Claim, 1);
-        insta::assert_snapshot!(told(&dead).join("\n"), @"M1 ended, and a dead-letter queue holds a copy");
-        // It lies in its own queue still, which is another matter.
+        insta::assert_snapshot!(told(&dead).join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
+        // The message is still in its source queue, which this rule does not cover.
         assert!(told(&story.counted(DEAD_LETTERS, None, CountSource::Claim, 0)).is_empty());
     }
 
@@ -122,7 +127,7 @@ mod tests {
             .is_empty()
         );
         let both = told(&story.counted(DEAD_LETTERS, None, CountSource::Claim, 2));
-        insta::assert_snapshot!(both.join("\n"), @"M1 ended, and a dead-letter queue holds a copy");
+        insta::assert_snapshot!(both.join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
     }
 
     #[test]

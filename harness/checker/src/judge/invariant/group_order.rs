@@ -1,8 +1,8 @@
-//! Messages of one group of a FIFO queue end in the order in which the queue has them.
+//! Rule `group-out-of-order`: the messages of a FIFO group finish in queue order.
 //!
-//! The queue hands a later one out with or after an earlier one only; a consumer that got
-//! both at once must not end the later one while the earlier one has no end yet. What was
-//! handed out after the earlier one had left the group (an end, a dead letter) is right.
+//! The queue never delivers a later message before an earlier one, but it can deliver both in one
+//! batch. The consumer must then finish the earlier one first. A message that is delivered after
+//! the earlier one has left the group is not constrained.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use crate::history::{Entry, Event};
 use crate::judge::{Evidence, Ledger, Rule, Violation};
 
-/// A message in its group.
+/// The position of a message in its group.
 struct GroupPosition<'e> {
     sequence: u128,
     copy: &'e str,
@@ -49,7 +49,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let Some(receive) = table.latest_before(later.copy, *ended) else {
                 continue;
             };
-            // Only who came with it can be overtaken: a group may have thousands.
+            // Only messages in the same batch can be overtaken, and a group may have thousands.
             let with_it = batches[&receive.call]
                 .iter()
                 .filter_map(|copy| numbers.get(copy));
@@ -62,7 +62,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                             .get(seq)
                             .is_some_and(|call| calls.get(ended) == Some(call))
                 });
-                // Deleted without an end it is out of the group; that is another rule's.
+                // A deleted message has left the group. If it never finished, another rule reports
+                // that.
                 let account = ledger.accounts.get(earlier.message);
                 let deleted = account.and_then(|account| account.deleted.get(earlier.copy));
                 let gone = deleted.is_some_and(|seq| seq < ended);
@@ -76,8 +77,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 violations.push(Violation {
                     rule: Rule::GroupOutOfOrder,
                     text: format!(
-                        "{} ended ({end}) before {}, which stands before it in the group `{group}` \
-                         of {queue} and was received with it",
+                        "{} finished as `{end}` before {}, which was ahead of it in group \
+                         `{group}` of `{queue}` and in the same batch",
                         later.message, earlier.message
                     ),
                     evidence: vec![receive.at, *ended],
@@ -88,7 +89,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// The messages of each group, in the order that the queue gave them.
+/// Returns the messages of each group in queue order.
 fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> {
     let mut messages: BTreeMap<&str, &MessageName> = BTreeMap::new();
     let mut placed = Vec::new();
@@ -119,7 +120,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     let mut groups: BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (queue, group, copy, sequence) in placed {
-        // Sent again within the window, it is the same message at the same place.
+        // A resend within the deduplication window is the same message at the same position.
         if let Some(message) = messages.get(copy.as_str())
             && let Ok(sequence) = sequence.parse()
             && seen.insert((queue, copy))
@@ -138,7 +139,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     groups
 }
 
-/// The call of each passage.
+/// Returns the call of each stage hit, by sequence number.
 fn calls_of_ends(evidence: Evidence<'_>) -> BTreeMap<u64, CallId> {
     let entries = evidence.entries.iter();
     let passages = entries.filter_map(|entry| match &entry.event {
@@ -155,7 +156,7 @@ mod tests {
     use crate::judge::story::{Story, packer};
     use rehearsal_core::ids::{Author, CallId};
 
-    /// M1 and M2 stand in this order in one group of a queue.
+    /// Builds a history in which M1 and then M2 are sent to the given groups of a FIFO queue.
     fn placed(groups: [&str; 2]) -> Story {
         let mut story = Story::new().accepted("M1").accepted("M2");
         for (number, (message, group)) in ["M1", "M2"].into_iter().zip(groups).enumerate() {

@@ -1,6 +1,8 @@
-//! A message that its owner lost, or gave back as it ended, comes into sight again within
-//! the visibility of its queue. The harness shortens that time to go on at once; what it
-//! would have been without the harness is judged here.
+//! Rule `visibility-too-long`: after its owner exits, a message becomes visible again within the
+//! queue's visibility timeout.
+//!
+//! The harness expires such messages immediately to save time, so this rule computes how long they
+//! would have stayed invisible.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,10 +14,10 @@ use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
-    // By call: what a receive asks for, and what a fault made of any call.
+    // By call: the timeout that a receive requested, and the timeout that a fault substituted.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
     let mut lengthened: FxHashMap<CallId, u64> = FxHashMap::default();
-    // By receipt: when it was asked, and for how long.
+    // By receipt: the time at which the timeout was set, and its length in seconds.
     let mut hides: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut dead: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut violations = Vec::new();
@@ -66,7 +68,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                     violations.push(Violation {
                         rule: Rule::VisibilityTooLong,
                         text: format!(
-                            "{whose} would have stayed hidden for {} s after {owner} was gone; its queue hides for {allowed} s",
+                            "{whose} would have stayed invisible for {} s after {owner} exited, \
+                             but the limit for its queue is {allowed} s",
                             left.as_secs()
                         ),
                         evidence: vec![entry.seq],
@@ -85,7 +88,8 @@ mod tests {
     use crate::history::DeathCause;
     use crate::judge::story::{Story, packer};
 
-    /// M1 is hidden for so long by whoever then dies.
+    /// Builds a history in which the owner of M1 sets this visibility timeout and optionally
+    /// crashes.
     fn hidden(seconds: i64, dies: bool) -> Story {
         let story = Story::new()
             .accepted("M1")
@@ -116,7 +120,8 @@ mod tests {
     fn ten_hours_after_its_owner_is_too_long() {
         let told = hidden(36_000, true).judged().violations;
         assert_eq!(told[0].rule, Rule::VisibilityTooLong);
-        insta::assert_snapshot!(told[0].text, @"M1 would have stayed hidden for 35999 s after packer-1#1 was gone; its queue hides for 30 s");
+        insta::assert_snapshot!(told[0].text, @"M1 would have stayed invisible for 35999 s after packer-1#1 exited, but the limit for \
+         its queue is 30 s");
     }
 
     #[test]
@@ -139,7 +144,7 @@ mod tests {
         let told = asked.delivered("M1", "copy");
         let call = told.last_call();
         let mut events = told.events().to_vec();
-        let delivered = events.pop().expect("it was told");
+        let delivered = events.pop().expect("the last event is the delivery");
         let story = Story::of(events)
             .then(Event::Receiving {
                 call,

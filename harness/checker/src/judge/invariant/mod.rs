@@ -1,7 +1,8 @@
-//! Rules that every history must satisfy, whatever its scenario says.
+//! The rules that every history must satisfy, regardless of its scenario.
 //!
-//! Each rule is a pure function in its own file. To add one, write the file, declare its module,
-//! and add a row to `rules!` below. A test then asks for its row in `docs/rule-ids.md`.
+//! Each rule is a pure function in a file that is named after the rule's ID. To add one, write the
+//! file, declare its module, and add a row to `rules!` below. A test then requires you to describe
+//! the rule in `docs/rules/`.
 
 mod after_quiet;
 mod always;
@@ -36,31 +37,31 @@ use rehearsal_manifest::{Findings, Level};
 
 use super::{Evidence, Ledger, Violation};
 
-/// Returns the violations of one rule.
+/// A function that returns the violations of one rule.
 type Check = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
 
 /// The kind of evidence for a violation.
 #[derive(PartialEq, Eq)]
-enum Ground {
+enum Basis {
     /// An observed event.
-    Seen,
+    Presence,
     /// The absence of an event.
-    Missed,
+    Absence,
 }
 
-/// When a rule is checked.
+/// The conditions under which a rule is checked.
 enum Checked {
-    /// In every history. A violation fails the scenario.
+    /// The rule is always checked, and a violation fails the scenario.
     Always(Check),
-    /// At the level that the manifest's `findings` sets.
+    /// The rule has the severity that the manifest's `findings` section sets.
     Configured(fn(&Findings) -> Level, Check),
-    /// By another rule's check, or by a pass that needs more than the history and the ledger.
+    /// The rule is checked by another rule's function, or by a pass that needs more input.
     Elsewhere,
 }
 
 macro_rules! rules {
-    ($($rule:ident $id:literal $ground:ident $checked:expr;)*) => {
-        /// An invariant that a history can violate. `docs/rule-ids.md` describes each one.
+    ($($rule:ident $id:literal $basis:ident $checked:expr;)*) => {
+        /// An invariant that a history can violate. `docs/rules/` has a page for each ID.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Rule {
             $(#[doc = concat!("`", $id, "`")] $rule,)*
@@ -70,17 +71,18 @@ macro_rules! rules {
             /// All rules, in the order in which their violations are reported.
             pub const ALL: &[Self] = &[$(Self::$rule),*];
 
-            /// The stable ID that is shown in terminal output and JSON.
+            /// Returns the stable ID that is shown in terminal output and JSON.
             pub fn id(self) -> &'static str {
                 match self {
                     $(Self::$rule => $id,)*
                 }
             }
 
-            /// Whether a violation rests on the absence of an event, which the harness may have missed.
+            /// Returns whether a violation rests on the absence of an event, which the harness may
+            /// have missed.
             pub(super) fn rests_on_absence(self) -> bool {
                 match self {
-                    $(Self::$rule => Ground::$ground == Ground::Missed,)*
+                    $(Self::$rule => Basis::$basis == Basis::Absence,)*
                 }
             }
 
@@ -95,32 +97,32 @@ macro_rules! rules {
 }
 
 rules! {
-    EarlyDelete "early-delete" Missed Configured(|levels| levels.early_delete, delete_after_end::check);
-    MessageLost "message-lost" Missed Always(conservation::check);
-    DuplicateTerminalState "duplicate-terminal-state" Seen Always(one_end::check);
-    DuplicateWrite "duplicate-write" Seen Always(write_once::check);
-    MissingWrite "missing-write" Missed Elsewhere;
-    UnattributedWrite "unattributed-write" Seen Always(write_for_nobody::check);
-    StageOutOfOrder "stage-out-of-order" Missed Always(order::check);
-    ReceiveWhilePaused "receive-while-paused" Seen Always(pause::check);
-    ConcurrencyNotRestored "concurrency-not-restored" Seen Always(concurrency::check);
-    OrphanedAttempt "orphaned-attempt" Seen Always(open_attempts::check);
-    UnexpectedStop "unexpected-stop" Seen Always(expected_stop::check);
-    WrongExhaustionRecord "wrong-exhaustion-record" Missed Always(exhausted::check);
-    AttemptWithoutReceive "attempt-without-receive" Missed Always(received::check);
-    WrongJobId "wrong-job-id" Missed Always(told::check);
-    FixedTotalViolated "fixed-total-violated" Seen Always(always::check);
-    GroupOutOfOrder "group-out-of-order" Seen Always(group_order::check);
-    ActivityAfterIdle "activity-after-idle" Seen Always(after_quiet::check);
-    VisibilityTooLong "visibility-too-long" Seen Always(hidden::check);
-    StaleReceiptReused "stale-receipt-reused" Seen Always(receipts::check);
-    TerminalStateMismatch "terminal-state-mismatch" Missed Always(observed::check);
-    TwoOwners "two-owners" Seen Configured(|levels| levels.two_owners, two_owners::check);
-    Redelivery "redelivery" Seen Configured(|levels| levels.redelivery, redelivery::check);
-    FinishedDeadLetter "finished-dead-letter" Seen Configured(|levels| levels.finished_dead_letter, finished_dead_letter::check);
-    UnexpectedExit "unexpected-exit" Seen Elsewhere;
-    TotalMismatch "total-mismatch" Missed Elsewhere;
-    StepFailed "step-failed" Seen Elsewhere;
+    EarlyDelete "early-delete" Absence Configured(|levels| levels.early_delete, delete_after_end::check);
+    MessageLost "message-lost" Absence Always(conservation::check);
+    DuplicateTerminalState "duplicate-terminal-state" Presence Always(one_end::check);
+    DuplicateWrite "duplicate-write" Presence Always(write_once::check);
+    MissingWrite "missing-write" Absence Elsewhere;
+    UnattributedWrite "unattributed-write" Presence Always(write_for_nobody::check);
+    StageOutOfOrder "stage-out-of-order" Absence Always(order::check);
+    ReceiveWhilePaused "receive-while-paused" Presence Always(pause::check);
+    ConcurrencyNotRestored "concurrency-not-restored" Presence Always(concurrency::check);
+    OrphanedAttempt "orphaned-attempt" Presence Always(open_attempts::check);
+    UnexpectedStop "unexpected-stop" Presence Always(expected_stop::check);
+    WrongExhaustionRecord "wrong-exhaustion-record" Absence Always(exhausted::check);
+    AttemptWithoutReceive "attempt-without-receive" Absence Always(received::check);
+    WrongJobId "wrong-job-id" Absence Always(told::check);
+    FixedTotalViolated "fixed-total-violated" Presence Always(always::check);
+    GroupOutOfOrder "group-out-of-order" Presence Always(group_order::check);
+    ActivityAfterIdle "activity-after-idle" Presence Always(after_quiet::check);
+    VisibilityTooLong "visibility-too-long" Presence Always(hidden::check);
+    StaleReceiptReused "stale-receipt-reused" Presence Always(receipts::check);
+    TerminalStateMismatch "terminal-state-mismatch" Absence Always(observed::check);
+    TwoOwners "two-owners" Presence Configured(|levels| levels.two_owners, two_owners::check);
+    Redelivery "redelivery" Presence Configured(|levels| levels.redelivery, redelivery::check);
+    FinishedDeadLetter "finished-dead-letter" Presence Configured(|levels| levels.finished_dead_letter, finished_dead_letter::check);
+    UnexpectedExit "unexpected-exit" Presence Elsewhere;
+    TotalMismatch "total-mismatch" Absence Elsewhere;
+    StepFailed "step-failed" Presence Elsewhere;
 }
 
 impl fmt::Display for Rule {
@@ -129,7 +131,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Runs the checks that have this level under the manifest.
+/// Runs the checks that have the given severity in this manifest.
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Vec<Violation> {
     let findings = &evidence.manifest.findings;
     Rule::ALL

@@ -1,5 +1,8 @@
-//! A message that has its end is known by it where the system keeps it: what a stage showed
-//! may have been another message's row, or may be gone again.
+//! Rule `terminal-state-mismatch`: the system's stored state agrees with the terminal stage that a
+//! message reached.
+//!
+//! The stage alone is not enough, because its call may have changed another message's row, or the
+//! change may have been undone.
 
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
@@ -24,7 +27,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             continue;
         }
         let expected = match &observed.reads {
-            Some(reads) => format!(", not {reads:?}"),
+            Some(reads) => format!(" instead of {reads:?}"),
             None => String::new(),
         };
         let account = ledger.accounts.get(message);
@@ -38,10 +41,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             rule: Rule::TerminalStateMismatch,
             text: match value {
                 Some(value) => format!(
-                    "{message} ended as `{end}`, and its `{observation}` reads {value:?}{expected}"
+                    "{message} finished as `{end}`, but its `{observation}` is {value:?}{expected}"
                 ),
                 None => {
-                    format!("{message} ended as `{end}`, and there is no `{observation}` of it")
+                    format!("{message} finished as `{end}`, but its `{observation}` has no value")
                 }
             },
             evidence: ended
@@ -67,7 +70,7 @@ mod tests {
             reads: reads.map(str::to_owned),
         };
         let end = manifest.terminal.get_mut("shipped");
-        end.expect("there is such an end").observed = Some(observed);
+        end.expect("the test manifest has this terminal state").observed = Some(observed);
         let story = Story::new().shipped("M1").quiet().then(Event::Observed {
             message: "M1".into(),
             end: "shipped".to_owned(),
@@ -87,8 +90,8 @@ mod tests {
     fn what_the_system_reads_of_a_finished_message_is_held_against_its_end() {
         assert!(told(Some("gone"), Some(" gone\n")).is_empty());
         assert!(told(None, Some("1")).is_empty());
-        insta::assert_snapshot!(told(Some("gone"), Some("open")).join("\n"), @r#"M1 ended as `shipped`, and its `state` reads "open", not "gone""#);
-        insta::assert_snapshot!(told(None, None).join("\n"), @"M1 ended as `shipped`, and there is no `state` of it");
+        insta::assert_snapshot!(told(Some("gone"), Some("open")).join("\n"), @r#"M1 finished as `shipped`, but its `state` is "open" instead of "gone""#);
+        insta::assert_snapshot!(told(None, None).join("\n"), @"M1 finished as `shipped`, but its `state` has no value");
         assert_eq!(told(None, Some("  ")).len(), 1);
     }
 }

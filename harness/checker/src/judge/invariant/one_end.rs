@@ -1,5 +1,5 @@
-//! A job has exactly one terminal state per series, and one for each subscriber where it has
-//! such; late writers are refused.
+//! Rule `duplicate-terminal-state`: a job reaches at most one terminal state per generation. This
+//! applies to each subscriber separately.
 
 use std::cell::LazyCell;
 
@@ -12,7 +12,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let mut violations = Vec::new();
     for share in ledger.shares().filter(|it| it.account.ends.len() > 1) {
         let account = share.account;
-        // Ends of subscribers that the manifest does not tell apart are a doubt.
+        // Terminal states that may belong to undeclared subscribers are reported as an ambiguity
+        // instead.
         let is_doubted = || {
             share.subscriber.is_none()
                 && account.sent.len() > 1
@@ -23,10 +24,15 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let ends = account.ends_in(series);
             if ends.len() > 1 && !is_doubted() {
                 let names: Vec<&str> = ends.iter().map(|(_, end)| end.as_str()).collect();
-                let mut text = format!("{share} ended {} times: {}", ends.len(), names.join(", "));
+                let mut text = format!(
+                    "{share} reached a terminal state {} times: {}",
+                    ends.len(),
+                    names.join(", ")
+                );
                 let differ = names.iter().any(|name| *name != names[0]);
                 if differ && share.subscriber.is_none() && hops.has_several_queues(share.message) {
-                    text += " (where each queue has work of its own, `of` gives each an end: docs/queues.md)";
+                    text += "; if each queue has its own work, give each a terminal state with \
+                     `subscriber` (see docs/reference/queues.md)";
                 }
                 violations.push(Violation {
                     rule: Rule::DuplicateTerminalState,

@@ -1,4 +1,6 @@
-//! Once things are quiet no attempt is open without a living owner.
+//! Rule `orphaned-attempt`: when the system is idle, every open attempt has a live owner.
+
+use rehearsal_core::text::plural;
 
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, OWNERLESS, Rule, Violation};
@@ -15,7 +17,10 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     match last {
         Some((seq, count)) if count > 0 => vec![Violation {
             rule: Rule::OrphanedAttempt,
-            text: format!("{count} attempts are open and nobody alive works on them"),
+            text: format!(
+                "the system became idle with {} that no live process owns",
+                plural(count, "open attempt")
+            ),
             evidence: vec![seq],
         }],
         _ => Vec::new(),

@@ -1,5 +1,5 @@
-//! Stages that the manifest puts in an order are passed in that order, for each
-//! message.
+//! Rule `stage-out-of-order`: each message reaches its stages in the order that the manifest
+//! requires.
 
 use rehearsal_core::ids::{MessageName, StageName};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -23,7 +23,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             .filter(|order| order.stage == *stage)
         {
             let count = |stage| counts.get(stage).copied().unwrap_or_default();
-            // A passage of nobody known needs an earlier one that no other has used up.
+            // An unattributed hit needs an earlier hit of the required stage that no other hit has
+            // used.
             let kept = match message {
                 Some(message) => passed.contains(&(&order.after, message)),
                 None => count(stage) <= count(&order.after),
@@ -31,10 +32,10 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             if !kept {
                 let who = message
                     .as_ref()
-                    .map_or("something unknown", MessageName::as_str);
+                    .map_or("an unknown message", MessageName::as_str);
                 violations.push(Violation {
                     rule: Rule::StageOutOfOrder,
-                    text: format!("{who} passed {stage} without {}", order.after),
+                    text: format!("{who} reached stage `{stage}` without first reaching `{}`", order.after),
                     evidence: vec![entry.seq],
                 });
             }

@@ -1,10 +1,13 @@
-//! While consumption is paused or stopped, consumers begin no receive, but for the probes
-//! that the manifest allows. One that was about to begin when that became durable counts
-//! for nobody; a consumer that was started later has none.
+//! Rule `receive-while-paused`: while consumption is paused or stopped, consumers do not poll,
+//! except for the probes that the manifest allows.
+//!
+//! A consumer that was already running gets one extra poll, because it may have been about to start
+//! one when the pause was committed.
 
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::Incarnation;
+use rehearsal_core::text::plural;
 
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
@@ -39,7 +42,10 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 if so_far.len() == allowed + 1 {
                     violations.push(Violation {
                         rule: Rule::ReceiveWhilePaused,
-                        text: format!("{incarnation} began {} receives while consumption was paused or stopped", so_far.len()),
+                        text: format!(
+                            "{incarnation} polled {} while consumption was paused or stopped",
+                            plural(so_far.len(), "time")
+                        ),
                         evidence: std::iter::once(begun)
                             .chain(so_far.iter().copied())
                             .collect(),

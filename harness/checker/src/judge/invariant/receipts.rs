@@ -1,7 +1,7 @@
-//! No receipt is touched after it was deleted or given back, not in vain either: whoever
-//! goes on asking for more time has forgotten that its work is over.
+//! Rule `stale-receipt-reused`: a receipt is not used after its message was deleted or released,
+//! even if the queue rejects the call.
 //!
-//! One call may have been on its way when the end was answered; the second was not.
+//! This typically catches a heartbeat that keeps running after the work is done.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use rustc_hash::FxHashMap;
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
 
-/// How many calls may have been on their way.
+/// The number of late calls to tolerate, because one may race with the delete or release.
 const ON_THEIR_WAY: usize = 1;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let unheard = unheard(evidence);
     let table = ledger.deliveries();
-    // By receipt: the entry that settled it, and its owner's later calls with it.
+    // By receipt: the entry that settled it, and the owner's later calls with it.
     let mut touched: FxHashMap<&str, (u64, Vec<u64>)> = FxHashMap::default();
     for entry in evidence.entries {
         let Event::Called {
@@ -44,7 +44,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .map(|(ended, places)| Violation {
             rule: Rule::StaleReceiptReused,
             text: format!(
-                "a receipt was touched {} times after it was deleted or given back",
+                "a receipt was used {} times after its message was deleted or released; stop \
+                 extending the visibility timeout once the work is done",
                 places.len()
             ),
             evidence: std::iter::once(ended)
@@ -56,7 +57,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Calls whose caller never heard the answer: it does right to ask again.
+/// Returns the calls whose reply never reached the caller. Retrying them is correct.
 fn unheard(evidence: Evidence<'_>) -> BTreeSet<CallId> {
     let entries = evidence.entries.iter();
     entries
@@ -80,7 +81,8 @@ mod tests {
     use rehearsal_core::boundary::Side;
     use rehearsal_core::ids::{Author, Incarnation};
 
-    /// M1 was received and deleted; by which receipt.
+    /// Builds a history in which M1 is received and deleted. Also returns the delete call and the
+    /// receipt.
     fn ended() -> (Story, CallId, String) {
         let story = Story::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
@@ -97,7 +99,7 @@ mod tests {
         (story, call, receipt)
     }
 
-    /// More time is asked for by a receipt.
+    /// Appends a call that extends the visibility timeout with this receipt.
     fn touched(story: Story, by: &Incarnation, receipt: &str) -> Story {
         let told = story.called(by, "ChangeMessageVisibility orders");
         let mut events = told.events().to_vec();
@@ -119,7 +121,7 @@ mod tests {
     fn asking_again_and_again_for_what_is_over_is_wrong_even_if_it_is_refused() {
         let (story, _, receipt) = ended();
         let once = touched(story, &packer(1), &receipt);
-        assert!(!broken(&once), "it may have been on its way");
+        assert!(!broken(&once), "one call may race with the delete");
         assert!(broken(&touched(once, &packer(1), &receipt)));
     }
 

@@ -1,8 +1,9 @@
-//! No attempt starts without a receive of its message.
+//! Rule `attempt-without-receive`: every attempt is preceded by its own receive of the message.
 
 use std::collections::BTreeSet;
 
 use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_core::text::plural;
 
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
@@ -24,7 +25,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             .and_then(|it| it.receiver.incarnation());
         by.is_some_and(|by| roles.contains(&by.role))
     };
-    // With the place of its account first, the starts of a message come to stand together.
+    // Sorting by account index groups the starts of each message.
     let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
     for entry in evidence.entries {
         if let Event::Stage {
@@ -50,7 +51,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         Some(Violation {
             rule: Rule::AttemptWithoutReceive,
             text: format!(
-                "{message} was received {count} times, and {started} attempts were started"
+                "{message} was attempted {} after being received {}",
+                plural(started, "time"),
+                plural(count, "time")
             ),
             evidence: receives()
                 .take(count)
@@ -86,7 +89,7 @@ mod tests {
     fn two_attempts_on_one_receive_are_wrong() {
         let story = received().passed("tried", "M1");
         assert_eq!(story.broken_rules(), [Rule::AttemptWithoutReceive]);
-        // Once for each message, however often.
+        // Each message is reported only once.
         assert_eq!(
             story.passed("tried", "M1").broken_rules(),
             [Rule::AttemptWithoutReceive]

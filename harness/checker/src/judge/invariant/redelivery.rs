@@ -1,10 +1,13 @@
-//! A message is not delivered again while its owner has it in hand, unless a fault struck:
-//! else it stays hidden for less time than the work takes, and nobody asks for more.
+//! Rule `redelivery`: a message is not delivered again while it is in flight, unless a fault
+//! explains it. A violation means that the work takes longer than the visibility timeout.
 //!
-//! An owner that asks for more messages and touches the one in its hand no more has let go
-//! of it: letting its time run out is how many consumers try again. So has one that said for
-//! how long it stays hidden, and did nothing about it since. Whoever then uses the receipt of
-//! old had not let go.
+//! Many consumers retry by letting the timeout expire, so an owner counts as having abandoned a
+//! message in two cases:
+//!
+//! - It polled again and has not used the message since.
+//! - Its last action on the message was to set the visibility timeout.
+//!
+//! If the owner later uses the old receipt, it had not abandoned the message after all.
 
 use std::time::Duration;
 
@@ -21,29 +24,29 @@ struct Hold<'e> {
     delivery: &'e DeliveryRecord,
     owner: &'e Incarnation,
     at_us: u64,
-    /// Where its call began.
+    /// The entry at which the receive call started.
     asked: u64,
-    /// Where its owner last did something about it.
+    /// The entry at which the owner last used the message.
     used: u64,
-    /// Whether that was to say how long it stays hidden: it may be given back so, or kept.
+    /// Whether the last use set the visibility timeout. That can be an extension or a release.
     hidden: bool,
 }
 
 impl Hold<'_> {
-    fn used(&mut self, at: u64, hidden: bool) {
+    fn mark_used(&mut self, at: u64, hidden: bool) {
         self.used = at;
         self.hidden = hidden;
     }
 }
 
-/// A delivery that another one followed.
+/// A delivery that was followed by another delivery of the same queue message.
 struct Followed<'e> {
     name: &'e str,
-    /// Each delivery: where, and to whom.
+    /// The sequence number and the receiver of the first delivery.
     earlier: (u64, &'e Incarnation),
     later: (u64, &'e Incarnation),
     gone: Duration,
-    /// Whether its owner seemed to have let go.
+    /// Whether the first owner appeared to have abandoned the message.
     let_go: bool,
 }
 
@@ -52,7 +55,8 @@ impl Followed<'_> {
         Violation {
             rule: Rule::Redelivery,
             text: format!(
-                "{} was delivered to {} {:.1} s after {} had received it, which had it in hand still, and no fault had struck",
+                "{} was redelivered to {} after {:.1} s while {} still held it; raise or extend \
+                 the visibility timeout",
                 self.name,
                 self.later.1,
                 self.gone.as_secs_f64(),
@@ -63,22 +67,22 @@ impl Followed<'_> {
     }
 }
 
-/// Who has what in hand, entry by entry.
+/// Tracks which process holds which message, one entry at a time.
 #[derive(Default)]
 struct Watch<'e> {
-    /// The message of each delivery, by its entry.
+    /// The message of each delivery, by sequence number.
     whose: FxHashMap<u64, &'e str>,
     /// The state as of the current entry. It ignores releases by a process other than the owner.
     table: Deliveries,
     /// The latest delivery of each queue message. `table` says whether it is still in flight.
     holds: FxHashMap<&'e str, Hold<'e>>,
-    /// By receipt.
+    /// The redeliveries, by the receipt of the earlier delivery.
     followed: FxHashMap<&'e str, Followed<'e>>,
     callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
-    /// The copies of each message that were ever held. One owner may hold thousands, so nothing
-    /// looks through all holds.
+    /// The queue messages that were ever held for each message. This avoids scanning `holds`, which
+    /// can have thousands of entries.
     of_message: FxHashMap<&'e str, Vec<&'e str>>,
-    /// Where each owner asked for more messages last.
+    /// The entry of each owner's latest poll.
     asked_for_more: FxHashMap<&'e Incarnation, u64>,
     disturbance: Disturbance,
     found: Vec<Violation>,
@@ -151,7 +155,7 @@ impl<'e> Watch<'e> {
         };
         self.callers.insert(*call, (entry.seq, by));
         for receipt in receipts {
-            // By a receipt that is over: its owner had not let go.
+            // The owner used the old receipt, so it had not abandoned the message.
             if let Some(late) = self.followed.remove(receipt.as_str())
                 && late.let_go
             {
@@ -168,7 +172,7 @@ impl<'e> Watch<'e> {
             let copy = self.table.get(receipt).map(|it| it.message_id.as_str());
             let hold = copy.and_then(|copy| self.holds.get_mut(copy));
             if let Some(hold) = hold.filter(|hold| hold.owner == by) {
-                hold.used(entry.seq, hides);
+                hold.mark_used(entry.seq, hides);
             }
         }
         for message in messages {
@@ -176,14 +180,15 @@ impl<'e> Watch<'e> {
         }
     }
 
-    /// Somebody did something about a message: so about each copy of it that it holds.
+    /// Records that a process used a message. This counts for each of its queue messages that the
+    /// process holds.
     fn used_for(&mut self, message: &MessageName, by: &Incarnation, at: u64, hides: bool) {
         for copy in self.of_message.get(message.as_str()).into_iter().flatten() {
             if let Some(hold) = self.holds.get_mut(copy)
                 && hold.owner == by
                 && self.whose.get(&hold.delivery.at) == Some(&message.as_str())
             {
-                hold.used(at, hides);
+                hold.mark_used(at, hides);
             }
         }
     }
@@ -198,7 +203,7 @@ impl<'e> Watch<'e> {
             && earlier.delivery.queue == delivery.queue
             && !self.disturbance.is_since(earlier.asked)
         {
-            // Who gets it again itself was asking for more.
+            // An owner that gets the message again must have been polling.
             let asked = self.asked_for_more.get(earlier.owner);
             let let_go = earlier.owner == owner || earlier.hidden || asked > Some(&earlier.used);
             let followed = Followed {
@@ -260,7 +265,7 @@ mod tests {
         })
     }
 
-    /// M1 is delivered to another process.
+    /// Appends a delivery of M1 to another process.
     fn to_another(story: &Story) -> Story {
         let other = Incarnation {
             instance: 2,
@@ -289,7 +294,8 @@ mod tests {
         let story = to_another(&received().passed("tried", "M1"));
         let told = told(&story);
         assert_eq!(told.len(), 1, "{told:?}");
-        insta::assert_snapshot!(told[0], @"M1 was delivered to packer-2#1 0.0 s after packer-1#1 had received it, which had it in hand still, and no fault had struck");
+        insta::assert_snapshot!(told[0], @"M1 was redelivered to packer-2#1 after 0.0 s while packer-1#1 still held it; raise or \
+         extend the visibility timeout");
         assert!(!story.broken_rules().contains(&Rule::Redelivery));
     }
 

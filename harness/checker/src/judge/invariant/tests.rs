@@ -1,4 +1,4 @@
-//! Each rule with histories that it must reject, beside those that it must accept.
+//! Tests the core rules with histories that they must accept and reject.
 
 use rehearsal_manifest::Submit;
 
@@ -13,7 +13,7 @@ fn rejects(story: &Story, rule: Rule) {
     assert!(story.broken_rules().contains(&rule), "{story:#?}");
 }
 
-/// A message that was put aside, then replayed and sent again as `second`.
+/// Builds a history in which M1 is put aside, replayed and sent again as `second`.
 fn replayed() -> Story {
     Story::new()
         .accepted("M1")
@@ -344,7 +344,7 @@ mod telling {
         })
     }
 
-    /// A stage that captured the job's id.
+    /// Appends a stage hit that captures the job ID.
     fn made(story: Story, message: &str) -> Story {
         story.passed_with("tried", message, "job", &job(message))
     }
@@ -366,7 +366,7 @@ mod telling {
     #[test]
     fn of_a_job_that_is_nobodys_is_wrong_where_ids_are_seen() {
         let story = made(Story::new(), "M1");
-        rejects(&told(story, "M1", "nobody's".to_owned()), Rule::WrongJobId);
+        rejects(&told(story, "M1", "unknown".to_owned()), Rule::WrongJobId);
     }
 
     #[test]
@@ -379,7 +379,7 @@ mod telling {
     fn before_the_job_is_durable_is_wrong() {
         let mut manifest = MANIFEST.clone();
         let Submit::Request(request) = &mut manifest.messages.submit else {
-            panic!("a process takes submissions here");
+            panic!("the test manifest submits by request");
         };
         request.durable = Some("tried".into());
         let judged = |story: &Story| -> Vec<Violation> {
@@ -394,11 +394,11 @@ mod telling {
         assert_eq!(judged(&early).len(), 1);
         let late = told(Story::new().passed("tried", "M1"), "M1", job("M1"));
         assert_eq!(judged(&late).len(), 0);
-        // A passage of nobody known may have been this one's.
+        // An unattributed stage hit may have belonged to this message.
         let open = Story::new().passed_by_nobody("tried");
         let open = told(open, "M1", job("M1")).passed("tried", "M1");
         assert_eq!(judged(&open).len(), 0);
-        // The answer to the commit may have been lost.
+        // The reply to the commit may have been lost.
         let unseen = told(Story::new(), "M1", job("M1"));
         assert_eq!(judged(&unseen).len(), 0);
     }

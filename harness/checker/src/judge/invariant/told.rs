@@ -1,4 +1,5 @@
-//! A client is told of its own job, and of nothing that is not durable.
+//! Rule `wrong-job-id`: a client receives the ID of its own job, and only after that job is
+//! durable.
 
 use rehearsal_core::boundary::JOB;
 use rehearsal_core::ids::MessageName;
@@ -10,7 +11,7 @@ use crate::judge::{Evidence, Ledger, Rule, Violation};
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     let made = jobs_made(evidence);
     let with_jobs: FxHashSet<&MessageName> = made.values().flatten().copied().collect();
-    let durable = Durable::of(evidence);
+    let durable = Durable::new(evidence);
     let mut told: FxHashMap<&str, &MessageName> = FxHashMap::default();
     let mut violations = Vec::new();
     for entry in evidence.entries {
@@ -21,15 +22,16 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         let owners = made.get(job.as_str());
         let wrong = if owners.is_some_and(|owners| !owners.contains(&message)) {
             Some(format!(
-                "the client of {message} was told job {job}, which was made for another message"
+                "the client of {message} received job ID {job}, which belongs to another message"
             ))
         } else if first != message {
             Some(format!(
-                "the clients of {first} and {message} were told the same job {job}"
+                "the clients of {first} and {message} received the same job ID {job}"
             ))
         } else if owners.is_none() && with_jobs.contains(message) {
             Some(format!(
-                "the client of {message} was told job {job}, and another was made for it"
+                "the client of {message} received job ID {job}, but its job was created with a \
+                 different ID"
             ))
         } else {
             None
@@ -46,7 +48,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         }
         if let Some(later) = durable.only_after(message, entry.seq) {
             violate(
-                format!("the client of {message} was told job {job} before it was durable"),
+                format!("the client of {message} received job ID {job} before the job was durable; \
+                 commit before you reply"),
                 vec![entry.seq, later],
             );
         }
@@ -54,19 +57,19 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// When jobs became durable, by the stage that the manifest names for it.
+/// The entries at which jobs became durable, according to the manifest's `durable` stage.
 ///
-/// A job that never passes the stage convicts nobody here: the answer to its commit may
-/// have been lost, and what was never durable at all is lost, which is another rule's.
+/// A job that never reaches the stage does not violate this rule, because the reply to its commit
+/// may have been lost. If it really was never stored, `message-lost` reports it.
 struct Durable<'e> {
     of: FxHashMap<&'e MessageName, u64>,
-    /// Passages whose message was not known: where ids mean nothing before a client knows
-    /// them, any of these may be anybody's.
+    /// The first unattributed hit. An ID may be unknown until a client receives it, so this hit
+    /// could belong to any message.
     of_nobody: Option<u64>,
 }
 
 impl<'e> Durable<'e> {
-    fn of(evidence: Evidence<'e>) -> Self {
+    fn new(evidence: Evidence<'e>) -> Self {
         let wanted = evidence.manifest.messages.submit.durable();
         let (mut of, mut of_nobody) = (FxHashMap::default(), None);
         for entry in evidence.entries {
@@ -85,7 +88,7 @@ impl<'e> Durable<'e> {
         Self { of, of_nobody }
     }
 
-    /// The first passage, if all that may be this message's come after this entry.
+    /// Returns the message's first hit, if every hit that could belong to it comes after `seq`.
     fn only_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
         let own = *self.of.get(message)?;
         let earlier_of_nobody = self.of_nobody.is_some_and(|passage| passage < seq);
@@ -93,7 +96,7 @@ impl<'e> Durable<'e> {
     }
 }
 
-/// For whom jobs were made, as far as stages capture their ids.
+/// Returns the messages that each job was created for, as far as stages capture job IDs.
 fn jobs_made(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
     let mut made: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
     for entry in evidence.entries {

@@ -1,8 +1,8 @@
-//! At most one living owner works on a job: two processes that received it from one queue
-//! do not both go on changing something for it.
+//! Rule `two-owners`: two live processes that received a job from the same queue do not both make
+//! changes for it at the same time.
 //!
-//! A system that is idempotent comes out right all the same, and a queue may deliver a
-//! message twice at any time: so this is told, and fails only where a manifest says so.
+//! A queue may deliver a message twice at any time, and an idempotent system still gets the right
+//! result. The rule is therefore a warning by default.
 
 use rehearsal_core::boundary::Side;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
@@ -13,7 +13,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::history::Event;
 use crate::judge::{Evidence, Ledger, Rule, Violation};
 
-/// From a delivery of a job to the last change that its owner made for it since.
+/// The period from the delivery of a job to its owner's last change for it.
 struct Tenure<'e> {
     owner: &'e Incarnation,
     queue: &'e str,
@@ -49,7 +49,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             violations.push(Violation {
                 rule: Rule::TwoOwners,
                 text: format!(
-                    "{} and {} worked on {message} at once: the second received it while the first had not done with it",
+                    "{} and {} processed {message} at the same time; lock the job or make the \
+                     work idempotent",
                     one.owner, other.owner
                 ),
                 evidence: [Some(one.from), Some(other.from), one.last, other.last]
@@ -62,7 +63,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// The tenures of each job, in the order in which they began.
+/// Returns the ownership periods of each job, ordered by their start.
 fn tenures<'e>(
     evidence: Evidence<'e>,
     ledger: &'e Ledger,
@@ -108,7 +109,7 @@ fn tenures<'e>(
                 Some(made) => *made,
                 None => continue,
             },
-            // An attempt that is taken back was none.
+            // An attempt that was undone does not count as work.
             Event::Stage {
                 stage,
                 incarnation,
@@ -140,7 +141,7 @@ fn tenures<'e>(
     tenures
 }
 
-/// The latest tenure of this owner that began before the entry `seq`.
+/// Returns this owner's latest ownership period that started before the entry `seq`.
 fn latest<'t, 'e>(
     tenures: &'t mut FxHashMap<&'e MessageName, Vec<Tenure<'e>>>,
     message: &MessageName,
@@ -152,7 +153,7 @@ fn latest<'t, 'e>(
     of_message[..begun].iter_mut().rfind(|one| one.owner == by)
 }
 
-/// Calls by which messages come and go: they are no work.
+/// Returns the calls that send, receive, delete or extend messages. These do not count as work.
 fn calls_of_queues(evidence: Evidence<'_>) -> FxHashSet<CallId> {
     let entries = evidence.entries.iter();
     entries
@@ -166,8 +167,8 @@ fn calls_of_queues(evidence: Evidence<'_>) -> FxHashSet<CallId> {
         .collect()
 }
 
-/// What counts as work. Where the manifest says what an attempt is, that, an outside write
-/// and an end do; else whatever changes something.
+/// Decides what counts as work. If the manifest defines attempts, then attempts, checkpoints,
+/// external writes and terminal states count. Otherwise every change does.
 struct Work<'e> {
     manifest: &'e Manifest,
     attempts: Option<&'e Witness>,
@@ -194,7 +195,8 @@ impl<'e> Work<'e> {
         self.attempts.is_none() || outside()
     }
 
-    /// Whether whoever passes a stage has changed something, or says that it is at work.
+    /// Returns whether reaching a stage shows that the process changed something or is working on
+    /// the job.
     fn is_passing(&self, stage: &StageName) -> bool {
         if self.manifest.is_end(stage) {
             return true;
@@ -238,7 +240,7 @@ mod tests {
         }
     }
 
-    /// M1 is received and tried by the first, whose time is over; the second receives it.
+    /// Builds a history in which the first packer attempts M1 and the second one then receives it.
     fn received_twice() -> Story {
         let story = Story::new()
             .accepted("M1")
@@ -248,7 +250,7 @@ mod tests {
         by_second(&story.delivered("M1", "copy"))
     }
 
-    /// The last entry told of the first, and is of the second.
+    /// Reassigns the last event from the first packer to the second.
     fn by_second(story: &Story) -> Story {
         let call = story.last_call().0;
         let mut events = story.events().to_vec();
@@ -257,7 +259,7 @@ mod tests {
                 *author = rehearsal_core::ids::Author::Process(second());
             }
             Some(Event::Stage { incarnation, .. }) => *incarnation = second(),
-            _ => panic!("nobody does that"),
+            _ => panic!("the last event is not a delivery or a stage hit"),
         }
         Story::of(events).calling_from(call)
     }
@@ -275,7 +277,8 @@ mod tests {
         let story = by_second(&received_twice().passed("tried", "M1")).passed("shipped", "M1");
         let told = told(&story);
         assert_eq!(told.len(), 1, "{told:?}");
-        insta::assert_snapshot!(told[0], @"packer-1#1 and packer-2#1 worked on M1 at once: the second received it while the first had not done with it");
+        insta::assert_snapshot!(told[0], @"packer-1#1 and packer-2#1 processed M1 at the same time; lock the job or make the work \
+         idempotent");
         assert!(!story.broken_rules().contains(&Rule::TwoOwners));
     }
 
@@ -300,7 +303,7 @@ mod tests {
         let tries = manifest.totals.get_mut("tries");
         let witness = tries.and_then(|tries| tries.witness.as_mut());
         let back = vec!["weighing".into()];
-        witness.expect("it is counted").subtract = back;
+        witness.expect("the total is observed").subtract = back;
         let story = by_second(&received_twice().passed("tried", "M1"));
         let back = by_second(&story.passed("weighing", "M1")).passed("shipped", "M1");
         let entries = back.entries();

@@ -1,6 +1,8 @@
-//! Every outside write is some job's. One that carries nothing at all, where the writes of
-//! jobs name them, is nobody's: no manifest could tell whose it is, and none could be wrong
-//! about it. (What carries something that cannot be named is a doubt, and no verdict.)
+//! Rule `unattributed-write`: every external write belongs to a job.
+//!
+//! It fires for a request without any data on a route where other writes name their job. No
+//! manifest could attribute such a request. A request with unrecognized data is reported as an
+//! ambiguity instead.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +39,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         } if named.contains(&(dependency, route.as_str())) => Some(Violation {
             rule: Rule::UnattributedWrite,
             text: format!(
-                "`{dependency}` performed `{route}` for a request that carries nothing: it is no job's"
+                "`{dependency}` performed `{route}` for an empty request that belongs to no job"
             ),
             evidence: vec![entry.seq],
         }),
@@ -51,7 +53,7 @@ mod tests {
     use super::*;
     use crate::judge::story::{MANIFEST, Story};
 
-    /// A write for a job, and one that names none.
+    /// Counts the violations for one write with a job and one without.
     fn broken(is_bare: bool) -> usize {
         let mut entries = Story::new().wrote("M1").wrote("M1").entries();
         if let Some(entry) = entries.last_mut()

@@ -1,5 +1,6 @@
-//! The outside write of a job is performed at most once per series, and exactly once
-//! where the job's end requires it. Writes at different routes are different writes.
+//! Rules `duplicate-write` and `missing-write`: a job's external write is performed at most once
+//! per generation, and exactly once if its terminal state requires it. Each route counts
+//! separately.
 
 use std::collections::BTreeMap;
 
@@ -26,12 +27,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 let at = if route.is_empty() {
                     String::new()
                 } else {
-                    format!(" at {route}")
+                    format!(" to `{route}`")
                 };
                 violations.push(Violation {
                     rule: Rule::DuplicateWrite,
                     text: format!(
-                        "the outside write of {message}{at} was performed {} times",
+                        "the external write{at} for {message} was performed {} times",
                         writes.len()
                     ),
                     evidence: writes,
@@ -41,11 +42,11 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         violations.extend(never(evidence, (message, account), &routes));
     }
     for (at, job) in &ledger.strange_writes {
-        // Where the job cannot be told at all it is the harness that does not see.
+        // A write without any job ID is a gap in the harness's observations, not a violation.
         let Some(job) = job else { continue };
         violations.push(Violation {
             rule: Rule::DuplicateWrite,
-            text: format!("an outside write was performed for {job:?}, which is no message's"),
+            text: format!("an external write was performed for job {job:?}, which matches no message"),
             evidence: vec![*at],
         });
     }
@@ -53,7 +54,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Ends without a write that they require. A later series may rest on the write of an earlier one.
+/// Reports terminal states that lack a required write. A later generation may rely on the write of
+/// an earlier one.
 fn never(
     evidence: Evidence<'_>,
     (message, account): (&MessageName, &Account),
@@ -67,20 +69,20 @@ fn never(
         let before = || account.writes.iter().filter(move |write| *write < ended);
         let lacks = |route: &&String| !before().any(|at| routes.get(at) == Some(&route.as_str()));
         let lacking = terminal.writes.iter().filter(lacks);
-        let mut places: Vec<String> = lacking.map(|route| format!(" at {route}")).collect();
+        let mut places: Vec<String> = lacking.map(|route| format!(" to `{route}`")).collect();
         if places.is_empty() && terminal.requires_write && before().next().is_none() {
             places.push(String::new());
         }
         violations.extend(places.into_iter().map(|at| Violation {
             rule: Rule::MissingWrite,
-            text: format!("{message} ended as {end} and its outside write{at} was not performed"),
+            text: format!("{message} finished as `{end}` without performing its external write{at}"),
             evidence: vec![*ended],
         }));
     }
     violations
 }
 
-/// Writes for a group of jobs: one for each.
+/// Reports groups of jobs whose write was performed more than once.
 fn groups(evidence: Evidence<'_>) -> Vec<Violation> {
     let mut writes: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for entry in evidence.entries {
@@ -100,7 +102,7 @@ fn groups(evidence: Evidence<'_>) -> Vec<Violation> {
         .map(|((route, group), writes)| Violation {
             rule: Rule::DuplicateWrite,
             text: format!(
-                "the outside write for the group {group:?} at {route} was performed {} times",
+                "the external write to `{route}` for group {group:?} was performed {} times",
                 writes.len()
             ),
             evidence: writes,
@@ -108,7 +110,7 @@ fn groups(evidence: Evidence<'_>) -> Vec<Violation> {
         .collect()
 }
 
-/// Where each write was performed.
+/// Returns the route of each external request, by sequence number.
 fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
     evidence
         .entries
@@ -143,6 +145,6 @@ mod tests {
         let found = check(evidence, &Ledger::of(evidence));
         let rules: Vec<Rule> = found.iter().map(|one| one.rule).collect();
         assert_eq!(rules, [Rule::MissingWrite]);
-        insta::assert_snapshot!(found[0].text, @"M1 ended as shipped and its outside write at POST /charges was not performed");
+        insta::assert_snapshot!(found[0].text, @"M1 finished as `shipped` without performing its external write to `POST /charges`");
     }
 }

@@ -1,9 +1,10 @@
-//! What the ledger keeps where the manifest names subscribers, and nowhere else: where each copy
-//! came from, and the account of each job divided among them.
+//! Splits the account of each job among its subscribers. It does nothing unless the manifest
+//! declares subscribers.
 //!
-//! A copy is the subscriber's in whose queue it was, and an end the one's that `of` names. Any
-//! other copy, end or rest goes with the copy that its author had received: so a retry, a relay
-//! and a dead letter stay with the subscriber that they came from.
+//! A queue message belongs to the subscriber whose queue it was in, and a terminal state to the one
+//! that its `subscriber` key names. Any other send, terminal state or parking belongs to the
+//! subscriber whose message the caller had received. Retries, relays and dead letters therefore
+//! stay with their original subscriber.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
@@ -18,24 +19,24 @@ use crate::model::{Deliveries, DeliveryRecord};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscribers {
-    /// Their names, as the manifest has them in order.
+    /// The subscriber names, in manifest order.
     names: Vec<String>,
-    /// Whose each queue is, by its name at the server.
+    /// The subscriber of each queue, by the queue's name on the server.
     queues: FxHashMap<(Option<DependencyName>, Text), Option<usize>>,
-    /// By copy.
+    /// The origin of each queue message, by the queue's message ID.
     origins: FxHashMap<Text, Origin>,
-    /// Where each job passed an end or came to rest.
+    /// The entries at which each job reached a terminal state or was parked.
     passages: FxHashMap<MessageName, Vec<u64>>,
-    /// Jobs whose account has changed since it was divided.
+    /// The jobs whose account has changed since it was last split.
     changed: FxHashSet<MessageName>,
-    /// The jobs of which a subscriber has something.
+    /// The jobs that reached at least one subscriber.
     divided: FxHashMap<MessageName, Division>,
 }
 
-/// Where a copy came from.
+/// The origin of a queue message.
 #[derive(Clone, Debug, Default)]
 struct Origin {
-    /// The subscriber in whose queue it was first.
+    /// The first subscriber whose queue held the message.
     subscriber: Option<usize>,
     sender: Option<(Incarnation, CallId)>,
 }
@@ -151,16 +152,16 @@ impl Subscribers {
 
 #[derive(Clone, Debug)]
 struct Division {
-    /// What is no subscriber's: the way of the job before they got it.
+    /// The part of the job that belongs to no subscriber, such as the steps before the fan-out.
     rest: Account,
     is_handed_on: bool,
-    /// Each with the place of its subscriber.
+    /// The account of each subscriber, with the subscriber's index.
     shares: Vec<(usize, Account)>,
-    /// The first entry of which nobody can tell whose it is.
+    /// The first entry that cannot be assigned to a subscriber.
     unclear: Option<u64>,
 }
 
-/// The place of a subscriber; none: no subscriber.
+/// The index of a subscriber, or `None` for the part that belongs to no subscriber.
 type Whose = Option<usize>;
 
 enum Step<'a> {
@@ -170,7 +171,7 @@ enum Step<'a> {
     Passed(&'a Event),
 }
 
-/// A copy that a process received.
+/// A queue message that a process received.
 struct Held<'a> {
     copy: &'a Text,
     whose: Whose,
@@ -186,7 +187,7 @@ struct Divider<'a> {
     hands: FxHashMap<&'a Incarnation, Vec<Held<'a>>>,
 }
 
-/// None where no subscriber has anything of the job.
+/// Splits the account of one job. Returns `None` if the job reached no subscriber.
 fn divide(
     evidence: Evidence<'_>,
     known: &Subscribers,
@@ -208,7 +209,8 @@ fn divide(
         .chain(delivered)
         .chain(passages)
         .collect();
-    // Stable: a copy that was first seen at its delivery is taken before it is delivered.
+    // The sort is stable, so a message that is first seen at its delivery is sent before it is
+    // delivered.
     steps.sort_by_key(|(at, _)| *at);
     let mut divider = Divider {
         evidence,
@@ -323,14 +325,18 @@ impl<'a> Divider<'a> {
             account.rests = Some(at);
         }
         if let Some((end, _)) = end {
-            // What it makes again may have been made for another subscriber.
+            // The repeated write may have been made for another subscriber, so the first one here
+            // counts.
             let repeats = *repeats && !account.ends.is_empty();
             account.enter_end((at, *call), end, repeats);
         }
     }
 
-    /// For whom a process makes a call, by the copies that it received: those that the call
-    /// deletes, else those in its hand, else those without an end, else any.
+    /// Returns the subscriber for which a process makes a call, based on the messages that it
+    /// received.
+    ///
+    /// It prefers messages that this call deletes, then in-flight ones, then unfinished ones, and
+    /// then any.
     fn at_work_for(&mut self, at: u64, by: &Incarnation, call: CallId) -> Whose {
         let hand = self.hands.get(by)?;
         let is_open = |held: &Held<'_>| {
@@ -362,7 +368,7 @@ impl<'a> Divider<'a> {
         };
         for (_, account) in &mut self.division.shares {
             self.division.is_handed_on |= has_part_in(account, whole.latest());
-            // A job that is put back for one subscriber begins anew for no other.
+            // A replay for one subscriber does not start a new generation for the others.
             let all = whole.series.iter().enumerate();
             let own = all.filter(|(series, _)| *series == 0 || has_part_in(account, *series));
             account.series = own.map(|(_, start)| *start).collect();
@@ -376,8 +382,9 @@ impl<'a> Divider<'a> {
         self.division
     }
 
-    /// Whether a subscriber may rightly lack the job: whoever gives it to them has ended it halfway,
-    /// or has not done with its own copy. An end before the first of them got it stopped nothing.
+    /// Returns whether it is acceptable that a subscriber never got the job. That is the case if
+    /// the sender finished the job partway through the fan-out, or still holds its own queue
+    /// message. A terminal state before the first send does not count.
     fn may_go_no_further(&self) -> bool {
         let (rest, whole) = (&self.division.rest, self.whole);
         let shares = self.division.shares.iter();

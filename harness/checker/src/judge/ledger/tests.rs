@@ -1,5 +1,5 @@
-//! A ledger that is fed as a history grows is the one that is read from it as a whole, and
-//! judging reads each entry as often whatever stands before it.
+//! Tests for the ledger, including that incremental updates match a full read and that checking
+//! takes linear time.
 
 use super::*;
 use crate::judge::judge;
@@ -12,7 +12,7 @@ fn evidence(entries: &[Entry]) -> Evidence<'_> {
     }
 }
 
-/// What is entered, in words.
+/// Formats the ledger's state for comparison.
 fn told(ledger: &Ledger) -> String {
     format!(
         "{:?} {:?} {:?}",
@@ -22,7 +22,7 @@ fn told(ledger: &Ledger) -> String {
     )
 }
 
-/// Fed entry by entry, looked at after each.
+/// Builds a ledger one entry at a time, and compares it with a full read after each entry.
 fn grown(entries: &[Entry]) -> Ledger {
     let mut ledger = Ledger::default();
     for end in 1..=entries.len() {
@@ -33,7 +33,8 @@ fn grown(entries: &[Entry]) -> Ledger {
     ledger
 }
 
-/// The same story, told by somebody who learns of no message until its client does.
+/// Rewrites a history so that no message is attributed until the clients get their job IDs at the
+/// end.
 fn unnamed(story: &Story) -> Story {
     let events = story.events().iter().cloned();
     let mut accepted = Vec::new();
@@ -113,12 +114,12 @@ fn an_id_that_is_said_to_mean_two_messages_means_the_last_one_everywhere() {
     let ledger = grown(&twice(story.clone()).entries());
     assert_eq!(account(&ledger, "M2").writes.len(), 1);
     assert!(account(&ledger, "M1").writes.is_empty());
-    // And what is appended later finds its way too.
+    // Later entries are still attributed correctly.
     let later = twice(story).sent("M3", "another").quiet();
     assert_eq!(account(&grown(&later.entries()), "M3").sent.len(), 1);
 }
 
-/// So many messages that end at the limit of two attempts, and what is on record of each.
+/// Builds a history in which every message exhausts its two attempts and has a matching record.
 fn at_the_limit(messages: usize) -> Vec<Entry> {
     let mut story = Story::new();
     for number in 0..messages {
@@ -172,7 +173,7 @@ fn a_ledger_that_catches_up_reads_nothing_twice() {
     assert_eq!(read, entries.len());
 }
 
-/// M1 is received twice; the first receiver deletes it by its receipt at last.
+/// Builds a history in which M1 is received twice, and returns it with the first receipt.
 fn deleted_late() -> (Story, String) {
     let first = Story::new()
         .accepted("M1")
@@ -186,7 +187,7 @@ fn deletes(story: Story, receipt: &str) -> Story {
     asks_to_delete(story, receipt, None)
 }
 
-/// A deletion by a receipt, and what the queue tells of it.
+/// Appends a delete with this receipt. `kept` says whether the queue kept the message.
 fn asks_to_delete(story: Story, receipt: &str, kept: Option<bool>) -> Story {
     let asked = story.called(&crate::judge::story::packer(1), "DeleteMessage orders");
     let call = asked.last_call();
@@ -202,7 +203,7 @@ fn asks_to_delete(story: Story, receipt: &str, kept: Option<bool>) -> Story {
 
 #[test]
 fn what_the_queue_kept_was_not_deleted_and_what_it_deleted_was() {
-    // The receipt is the latest, and its message lies among the dead letters.
+    // The receipt is current, but the message has moved to the dead-letter queue.
     let received = Story::new()
         .accepted("M1")
         .sent("M1", "copy")
@@ -211,7 +212,7 @@ fn what_the_queue_kept_was_not_deleted_and_what_it_deleted_was() {
     let kept = grown(&asks_to_delete(received, &receipt, Some(true)).entries());
     assert_eq!(kept.copies_left(), (1, 1));
     assert!(account(&kept, "M1").deletions.is_empty());
-    // The harness ended its time, and nobody received it since.
+    // The receipt is stale, but the queue deleted the message anyway.
     let (story, outdated) = deleted_late();
     let deleted = grown(&asks_to_delete(story, &outdated, Some(false)).entries());
     assert_eq!(deleted.copies_left(), (0, 0));
@@ -240,7 +241,8 @@ fn a_copy_that_comes_back_was_not_deleted() {
     assert_eq!(account(&ledger, "M1").left().len(), 1);
 }
 
-/// One copy for M1 and M2 is sent before the client of M2 knows its job.
+/// Builds a history in which one queue message carries M1 and M2, and is sent before M2's client
+/// has its job ID.
 fn in_one_envelope() -> Story {
     let sending = Story::new()
         .accepted("M1")
@@ -268,7 +270,8 @@ fn a_copy_with_several_jobs_is_a_copy_of_each() {
     assert!(right.broken_rules().is_empty());
     let early = ship(first.deleted("M1", "both"), "M2").quiet();
     assert_eq!(early.broken_rules(), [crate::judge::Rule::EarlyDelete]);
-    insta::assert_snapshot!(early.judged().violations[0].text, @"a copy of M2 was deleted before any end of its job was durable");
+    insta::assert_snapshot!(early.judged().violations[0].text, @"M2 was deleted from the queue before it reached a terminal state; commit the result before \
+     you delete the message");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A job that is packed and audited side by side.
+//! Tests for a job with two subscribers, a packer and an auditor.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -45,7 +45,8 @@ fn one(role: &str) -> Incarnation {
     }
 }
 
-/// All of it is about M1. A copy is called as its first queue, and what follows a blank.
+/// Helpers for events about M1. A queue message's ID is the name of its first queue, optionally
+/// followed by a space and a suffix.
 impl Story {
     fn sends(self, role: &str, copies: &[&str]) -> Self {
         let told = self.called(&one(role), "SendMessage");
@@ -139,7 +140,7 @@ fn by_two_calls() -> Story {
     first.sends("shop", &["audit"])
 }
 
-/// Also holds a ledger that grows with the story against one that reads it as a whole.
+/// Checks the history. Also asserts that an incrementally built ledger matches a full read.
 fn judged(altered: Altered<'_>, story: &Story) -> Judgement {
     let (manifest, entries) = (manifest(altered).unwrap(), story.entries());
     let up_to = |end: usize| Evidence {
@@ -155,7 +156,7 @@ fn judged(altered: Altered<'_>, story: &Story) -> Judgement {
     judge(up_to(entries.len()))
 }
 
-/// The IDs of all violations, warnings and errors once the system is idle.
+/// Returns the IDs of all violations, warnings and errors once the system is idle.
 fn ids(altered: Altered<'_>, story: Story) -> Vec<&'static str> {
     let judged = judged(altered, &story.quiet());
     let found = judged.violations.iter().chain(&judged.warnings);
@@ -163,7 +164,7 @@ fn ids(altered: Altered<'_>, story: Story) -> Vec<&'static str> {
     found.map(|it| it.rule.id()).chain(errors).collect()
 }
 
-/// The same findings as [`ids`], with their texts. Only the text names the subscriber.
+/// Like [`ids`], but includes the texts, because only they name the subscriber.
 fn report(altered: Altered<'_>, story: Story) -> String {
     let judged = judged(altered, &story.quiet());
     let found = judged.violations.iter().chain(&judged.warnings);
@@ -177,7 +178,7 @@ fn right(altered: Altered<'_>, story: Story) {
     assert_eq!(report(altered, story), "");
 }
 
-/// Asserts that the verdict is an error with a doubt of this kind first, and returns that doubt.
+/// Asserts that the verdict is `error` and that the first ambiguity has this kind, and returns it.
 #[track_caller]
 fn doubted(altered: Altered<'_>, story: Story, kind: FindingKind) -> Finding {
     let mut judged = judged(altered, &story.quiet());
@@ -188,7 +189,7 @@ fn doubted(altered: Altered<'_>, story: Story, kind: FindingKind) -> Finding {
     judged.doubts.remove(0)
 }
 
-/// Returns the queue that has no declared subscriber, from the first entry that the doubt cites.
+/// Returns the queue without a declared subscriber, from the first entry that the finding cites.
 #[track_caller]
 fn undeclared(altered: Altered<'_>, story: Story) -> String {
     let entries = story.entries();
@@ -200,7 +201,7 @@ fn undeclared(altered: Altered<'_>, story: Story) -> String {
     message_id.to_string()
 }
 
-/// Asserts that the findings are those of an auditor that deletes its copy without an end.
+/// Asserts that the findings match those for an auditor that deletes its message without finishing.
 #[track_caller]
 fn audit_lost(story: Story) {
     let dropped = by_one_call().packs().drops("auditor", "audit");
@@ -220,8 +221,8 @@ fn each_subscriber_ends_a_job_for_itself_in_any_order() {
 fn the_end_of_one_does_not_answer_for_another() {
     let dropped = by_one_call().packs().drops("auditor", "audit");
     insta::assert_snapshot!(report(&[], dropped), @r"
-    early-delete: a copy of M1 for `queue/audit` was deleted before any end of that subscriber was durable
-    message-lost: M1 for `queue/audit` was accepted, has no end, and all its copies were deleted
+    early-delete: M1 (subscriber `queue/audit`) was deleted from the queue before it reached a terminal state; commit the result before you delete the message
+    message-lost: M1 (subscriber `queue/audit`) was accepted, but was deleted from the queue and never reached a terminal state
     ");
     for given in [by_one_call, by_two_calls] {
         let story = given().packs().drops("auditor", "audit");
@@ -247,16 +248,18 @@ fn neither_do_its_rest_and_its_retry() {
 #[test]
 fn a_subscriber_ends_a_job_once() {
     let story = by_one_call().packs().audits().passes("auditor", "audited");
-    insta::assert_snapshot!(report(&[], story), @"duplicate-terminal-state: M1 for `queue/audit` ended 2 times: audited, audited");
+    insta::assert_snapshot!(report(&[], story), @"duplicate-terminal-state: M1 (subscriber `queue/audit`) reached a terminal state 2 times: \
+     audited, audited");
 }
 
 #[test]
 fn a_job_that_one_subscriber_never_got_is_lost_unless_it_gets_only_some() {
     let story = accepted().sends("shop", &["orders"]).packs();
-    insta::assert_snapshot!(report(&[], story.clone()), @"message-lost: M1 was given to another subscriber, and `queue/audit` never got it (one that is to get only some jobs has `every_job: false`)");
+    insta::assert_snapshot!(report(&[], story.clone()), @"message-lost: M1 was sent to another subscriber but never to `queue/audit`; if this \
+     subscriber gets only some jobs, set `every_job: false`");
     let some = [("of: queue/audit", "of: queue/audit, every_job: false")];
     right(&some, story);
-    insta::assert_snapshot!(report(&some, accepted().called(&one("shop"), "Ask")), @"message-lost: M1 was accepted and no queue ever got it");
+    insta::assert_snapshot!(report(&some, accepted().called(&one("shop"), "Ask")), @"message-lost: M1 was accepted but never sent to a queue");
 }
 
 #[test]
@@ -298,13 +301,15 @@ fn what_may_be_for_either_subscriber_is_a_doubt() {
     let aside = both.clone().passes("clerk", "put-aside");
     let ambiguous = |story| doubted(&[], story, FindingKind::AmbiguousSubscriber).text;
     let of_both = ambiguous(aside.deletes("clerk", "audit"));
-    insta::assert_snapshot!(of_both, @"clerk-1#1 passed `put-aside` with M1, and had the copies of several subscribers or of none, so nothing tells for which: give each subscriber a stage of its own, under `terminal` with `of`");
+    insta::assert_snapshot!(of_both, @"cannot determine the subscriber for which clerk-1#1 reached stage `put-aside` with M1; \
+     give each subscriber its own stage under `terminal`, and set its `subscriber`");
     assert_eq!(
         ambiguous(by_one_call().passes("clerk", "put-aside")),
         of_both
     );
     let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
-    insta::assert_snapshot!(ambiguous(later.clone()), @"M1 was sent to `queue/later` by somebody who had the copies of several subscribers, so nothing tells for which: add that queue to `of` of the ends of its subscriber");
+    insta::assert_snapshot!(ambiguous(later.clone()), @"cannot determine the subscriber for which M1 was sent to `queue/later`, because the sender \
+     held messages of several; add this queue to the right `subscriber` under `terminal`");
     let said = [("of: queue/audit", "of: [queue/audit, queue/later]")];
     right(&said, later);
 }
@@ -371,7 +376,10 @@ fn a_subscriber_without_an_end_is_neither_innocent_nor_guilty() {
         );
     }
     assert_eq!(undeclared(ONE_END, by_one_call().audits()), "audit");
-    insta::assert_snapshot!(report(ONE_END, by_one_call().audits()), @"undeclared-subscriber: M1 was given to `queue/audit` and to `queue/orders`, and no end is said to be that of `queue/audit`, whose copy was deleted: name a stage for each subscriber under `terminal`, like `NAME: { stage: STAGE, of: queue/audit }` (docs/queues.md)");
+    insta::assert_snapshot!(report(ONE_END, by_one_call().audits()), @"undeclared-subscriber: M1 was sent to both `queue/audit` and `queue/orders` and deleted \
+     from `queue/audit`, which has no terminal state; add one for each subscriber under \
+     `terminal`, such as `NAME: { stage: STAGE, subscriber: queue/audit }` (see \
+     docs/reference/queues.md)");
     let both = by_one_call().packs().audits();
     undeclared(NO_SUBSCRIBERS, both.clone());
     undeclared(NO_SUBSCRIBERS, both.packs());
@@ -394,7 +402,9 @@ fn a_doubt_about_subscribers_undoes_no_second_end_of_one() {
 #[test]
 fn without_subscribers_a_job_in_two_queues_is_one_line_of_work() {
     let astray = by_two_calls().packs().audits();
-    insta::assert_snapshot!(report(NO_SUBSCRIBERS, astray), @"duplicate-terminal-state: M1 ended 2 times: shipped, audited (where each queue has work of its own, `of` gives each an end: docs/queues.md)");
+    insta::assert_snapshot!(report(NO_SUBSCRIBERS, astray), @"duplicate-terminal-state: M1 reached a terminal state 2 times: shipped, audited; if each \
+     queue has its own work, give each a terminal state with `subscriber` (see \
+     docs/reference/queues.md)");
     let in_steps = accepted()
         .sends("shop", &["audit"])
         .takes("auditor", "audit")
@@ -441,15 +451,16 @@ fn an_end_of_a_queue_that_its_process_does_not_consume_is_remarked() {
     ");
 }
 
-/// The shop has received the job from a queue and will relay it to the subscribers.
+/// Builds a history in which the shop has received the job from a queue and will relay it to the
+/// subscribers.
 fn taken() -> Story {
-    let sent = accepted().sent_by(&one("door"), "intake", "M1", "intake");
+    let sent = accepted().sent_by(&one("gateway"), "intake", "M1", "intake");
     sent.takes("shop", "intake")
 }
 
 #[test]
 fn a_relay_hands_a_job_on_to_subscribers_or_ends_it_before_them() {
-    let taken = accepted().sent_by(&one("door"), "intake", "M1", "intake");
+    let taken = accepted().sent_by(&one("gateway"), "intake", "M1", "intake");
     right(&[], taken.clone().does("shop", "intake", "put-aside"));
     let half = taken.takes("shop", "intake").sends("shop", &["orders"]);
     right(&[], half.clone().packs());
@@ -458,7 +469,7 @@ fn a_relay_hands_a_job_on_to_subscribers_or_ends_it_before_them() {
     let done = whole.packs().audits();
     right(
         &[],
-        done.sends("door", &["intake 2"]).drops("shop", "intake 2"),
+        done.sends("gateway", &["intake 2"]).drops("shop", "intake 2"),
     );
 }
 
@@ -476,8 +487,9 @@ fn its_end_answers_for_who_lacks_the_job_only_if_it_gave_up_halfway() {
         panic!("{judged:?}");
     };
     assert_eq!(lost.rule, Rule::MessageLost);
-    insta::assert_snapshot!(lost.text, @"M1 was given to another subscriber, and `queue/audit` never got it (one that is to get only some jobs has `every_job: false`)");
-    // The submission, the other's copy, and the deletion.
+    insta::assert_snapshot!(lost.text, @"M1 was sent to another subscriber but never to `queue/audit`; if this subscriber gets only \
+     some jobs, set `every_job: false`");
+    // The submission, the send to the other subscriber, and the deletion.
     assert_eq!(lost.evidence.len(), 3);
 }
 
@@ -485,7 +497,8 @@ fn its_end_answers_for_who_lacks_the_job_only_if_it_gave_up_halfway() {
 fn it_deletes_its_copy_only_after_the_last_of_its_sends() {
     let half = || taken().sends("shop", &["orders"]).deletes("shop", "intake");
     let late = half().sends("shop", &["audit"]).packs().audits();
-    insta::assert_snapshot!(report(&[], late), @"early-delete: a copy of M1 was deleted before the copy that carries its job on was in any queue");
+    insta::assert_snapshot!(report(&[], late), @"early-delete: M1 was deleted from the queue before it was forwarded; send the new message \
+     before you delete the old one");
     let packed = || half().takes("packer", "orders").passes("packer", "shipped");
     let chain = packed()
         .sends("packer", &["audit"])

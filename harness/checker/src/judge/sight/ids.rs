@@ -1,8 +1,9 @@
-//! Doubts about ids: what was sent, written or passed for nobody, or for the wrong message.
+//! Finds sends, writes and stage hits that belong to no message or to the wrong one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+use rehearsal_core::text::plural;
 use rehearsal_manifest::{Binding, Pattern};
 use rustc_hash::FxHashSet;
 
@@ -17,8 +18,8 @@ pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     doubts
 }
 
-/// Job ids that clients were told and that no call of the system ever named, while it sent,
-/// received or ended what belongs to nobody: they are not the ids that it works with.
+/// Detects that clients got job IDs that no call of the system contains, while the system handled
+/// unattributed queue messages. The system probably works with different IDs.
 fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let is_nobodys = |event: &Event| {
         matches!(
@@ -59,7 +60,7 @@ fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
             _ => {}
         }
     }
-    // Copies that became known later are somebody's.
+    // Ignore the queue messages that were attributed later.
     let known: FxHashSet<u64> = ledger
         .accounts
         .values()
@@ -80,14 +81,16 @@ fn strange_jobs(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
         .map(|(message, job)| format!("{message} is {job:?}"))
         .collect();
     let text = format!(
-        "clients were told job ids that the system never used again ({}), and it sent or received what belongs to nobody (history: {}): is `messages.submit.job` the id's place?",
+        "the job IDs that clients received ({}) never appear in the system's calls, and some \
+         queue messages match no job (history: {}); check that `messages.submit.job` selects \
+         the right ID",
         told.join(", "),
         listed(&of_nobody)
     );
     vec![Finding::new(FindingKind::JobIdNotObserved, text, of_nobody)]
 }
 
-/// Outside writes for nobody: where no job can be told nobody can be held to *once*.
+/// Detects external writes without a job ID. Duplicates among them cannot be found.
 fn nameless_writes(ledger: &Ledger) -> Option<Finding> {
     let writes = ledger.strange_writes.iter();
     let places: Vec<u64> = writes
@@ -96,15 +99,15 @@ fn nameless_writes(ledger: &Ledger) -> Option<Finding> {
         .collect();
     (!places.is_empty()).then(|| {
         let text = format!(
-            "{} outside writes were performed and nobody can tell for which job (history: {}): say `job` or `group` at their route, count them by a stage with `fleet: true`, or say `write: false`",
-            places.len(),
+            "cannot determine the job of {} (history: {}); set `job` or `group` on the route, count the writes with a `global: true` stage, or set `write: false`",
+            plural(places.len(), "external write"),
             listed(&places)
         );
         Finding::new(FindingKind::WriteWithoutJob, text, places)
     })
 }
 
-/// Passages with messages that were never received.
+/// The hits of one stage for messages that the role never received.
 struct Strange<'e> {
     dependency: &'e DependencyName,
     places: Vec<u64>,
@@ -121,9 +124,8 @@ impl<'e> Strange<'e> {
     }
 }
 
-/// Passages with messages that the role never received, while it received others, at a
-/// database of which nothing says where ids stand: a value that is a known id may be something
-/// else there.
+/// Detects stage hits for messages that a role never received, although it received others. This
+/// applies to databases without selectors, where an unrelated value can be mistaken for a known ID.
 fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
     let inferred = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.binding) {
@@ -183,7 +185,9 @@ fn strange_passages(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
         } = strange;
         let messages: Vec<&MessageName> = messages.into_iter().collect();
         let text = format!(
-            "the {role} passed `{stage}` with {}, which it never received, and received others (history: {}): nothing says where ids stand in `{dependency}`, and every known one counted; say it under `recognise`",
+            "`{role}` reached stage `{stage}` for {} without having received it (history: {}); \
+             an unrelated value may have matched a job ID, so add a selector under \
+             `messages.correlate.{dependency}`",
             named(&messages),
             listed(&places)
         );

@@ -1,10 +1,11 @@
-//! Doubts about stages: ends and totals that the manifest describes, and that were not seen
-//! although something shows that they happened.
+//! Finds terminal stages and totals that were never observed although there is evidence that they
+//! happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{Author, CallId, DependencyName, MessageName, RoleName, StageName};
 use rehearsal_core::shape::Shape;
+use rehearsal_core::text::plural;
 use rehearsal_manifest::instead;
 use rehearsal_manifest::protocol::Wanted;
 use rehearsal_manifest::protocol::redis::KeyPattern;
@@ -25,7 +26,7 @@ pub(super) fn doubts(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     doubts
 }
 
-/// How often stages were passed.
+/// The stages that were reached, and their unattributed hits.
 struct Stages<'e> {
     passed: BTreeSet<&'e StageName>,
     of_nobody: BTreeMap<&'e StageName, Vec<u64>>,
@@ -49,7 +50,7 @@ impl<'e> Stages<'e> {
     }
 }
 
-/// Ends that were passed by nobody known, while messages have none.
+/// Detects terminal stage hits for unknown messages while known messages are unfinished.
 fn ends_of_nobody(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -> Vec<Finding> {
     let unsettled = ledger.unsettled(None);
     if unsettled.is_empty() {
@@ -61,8 +62,8 @@ fn ends_of_nobody(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) 
         .filter_map(|stage| {
             let places = stages.of_nobody.get(stage)?;
             let text = format!(
-                "`{stage}` ends a message and was passed {} times by nobody known (history: {}), while {} have no end: {}",
-                places.len(),
+                "terminal stage `{stage}` was reached {} for an unknown message (history: {}), and {} never finished; {}",
+                plural(places.len(), "time"),
                 listed(places),
                 named(&unsettled),
                 evidence.manifest.how_to_recognise_at(stage),
@@ -72,7 +73,8 @@ fn ends_of_nobody(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) 
         .collect()
 }
 
-/// Totals that the system says it reached, and whose stages were never seen at all.
+/// Detects totals for which the system reports a positive value although none of their stages was
+/// observed.
 fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
     let figures = last_counted(evidence);
     evidence
@@ -96,7 +98,8 @@ fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
             }
             let bound: Vec<String> = witness.add.iter().map(|stage| bound(evidence, stage)).collect();
             let text = format!(
-                "the system says `{name}` is {claimed}, and nothing that counts for it was ever seen: {}; is that call written right?",
+                "the system reports {claimed} for `{name}`, but none of its stages was reached: \
+                 {}; check the call patterns in the manifest",
                 bound.join(", ")
             );
             Some(Finding::new(FindingKind::TotalNotObserved, text, claims(name)))
@@ -104,8 +107,8 @@ fn unseen_totals(evidence: Evidence<'_>, stages: &Stages<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// Totals of an end of which the system has exactly as many more than were seen as messages
-/// have no end: some call that no stage names ends messages too.
+/// Detects a total of a terminal stage whose reported value exceeds the observed one by exactly the
+/// number of unfinished messages. A call without a stage probably finishes messages too.
 fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let unsettled = ledger.unsettled(None);
     let figures = last_counted(evidence);
@@ -120,7 +123,9 @@ fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> 
         let is_explained = usize::try_from(claimed - seen) == Ok(unsettled.len());
         (seen > 0 && claimed > seen && is_explained).then(|| {
             let text = format!(
-                "the system says `{name}` is {claimed}, {seen} were seen, and {} have no end: does another call than {} end messages? Give it a stage, and name that under `terminal`",
+                "the system reports {claimed} for `{name}`, but the harness observed {seen} and \
+                 never saw {} finish; if a call other than {} finishes messages, give it a \
+                 stage and list that under `terminal`",
                 named(&unsettled),
                 bound(evidence, end)
             );
@@ -130,7 +135,7 @@ fn ends_made_otherwise(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> 
     doubts.collect()
 }
 
-/// A stage with the call that it is bound to, and the calls that were seen there instead.
+/// Describes a stage by its call pattern and by the most similar calls that were observed.
 fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
     let Some(stage) = evidence.manifest.stages.get(name) else {
         return format!("`{name}`");
@@ -151,7 +156,7 @@ fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
     };
     let mut described = pattern.describe();
     if !stage.when.is_empty() {
-        described.push_str(", only where its `when` holds");
+        described.push_str(", if its `when` condition holds");
     }
     match instead(stage, made) {
         Some(seen) => format!("`{name}` ({described}; {seen})"),
@@ -159,12 +164,12 @@ fn bound(evidence: Evidence<'_>, name: &StageName) -> String {
     }
 }
 
-/// Ends that were never passed by anybody, while somebody who could have passed them
-/// wrote for a message without an end, in a call of the same kind that no stage names.
+/// Detects a terminal stage that was never reached, although one of its roles wrote for an
+/// unfinished message with a similar call that matches no stage.
 fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -> Vec<Finding> {
     let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
     let terminal = &evidence.manifest.terminal;
-    // That one subscriber's ends are seen says nothing of another's.
+    // Observing the terminal stages of one subscriber does not validate those of another.
     let is_unseen = |end: &&Terminal| {
         let all = terminal.values();
         let mut alike =
@@ -216,7 +221,8 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
         .into_iter()
         .map(|(stage, places)| {
             let text = format!(
-                "no message ever passed {}, which ends one, and something was written for messages without an end that no stage names (history: {}): is that call written right?",
+                "terminal stage {} was never reached, but a similar call wrote data for an \
+                 unfinished message (history: {}); check the stage's call pattern",
                 bound(evidence, stage),
                 listed(&places)
             );
@@ -225,7 +231,8 @@ fn nameless_ends(evidence: Evidence<'_>, ledger: &Ledger, stages: &Stages<'_>) -
         .collect()
 }
 
-/// Those of these ends that a call of this author would be, were its text another.
+/// Returns the terminal stages that this call could have reached if its text were slightly
+/// different.
 fn could_have_passed<'e>(
     evidence: Evidence<'_>,
     ends: &[&'e StageName],
@@ -254,22 +261,22 @@ fn could_have_passed<'e>(
         .collect()
 }
 
-/// Words that are so much alike may be one word, misspelt.
+/// The Jaro-Winkler similarity from which two words count as a possible typo.
 const MISSPELT: f64 = 0.85;
 
-/// Whether calls that do this are what a pattern may have meant: the same method or action,
-/// or a statement that begins with the same words, but for their spelling.
+/// Returns whether a pattern may have been meant for a call with these actions. That requires the
+/// same method or action, or a statement whose first words differ only in spelling.
 fn is_alike(pattern: &Pattern, actions: &[String]) -> bool {
     let wanted = match pattern {
         Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
         Pattern::Action { action, .. } => return actions.contains(action),
         Pattern::Request { method, .. } => return actions.contains(method),
-        // Nobody has to spell it.
+        // A row pattern has no call text that could be misspelled.
         Pattern::Row { .. } => return false,
         Pattern::Command { command, key } => {
             return actions.iter().any(|action| {
                 let (name, done) = action.split_once(' ').unwrap_or((action, ""));
-                // The key itself was seen, and nothing was done to it.
+                // If the key matches exactly, the pattern is right and the call had no effect.
                 let near = |key: &KeyPattern| {
                     key.matches(done).is_none()
                         && strsim::jaro_winkler(&key.to_string(), done) >= MISSPELT
@@ -279,7 +286,7 @@ fn is_alike(pattern: &Pattern, actions: &[String]) -> bool {
         }
     };
     let is_meant = |action: &String| {
-        // Spelt as in the manifest, it was seen, and wrote nothing that lasts.
+        // If the spelling matches, the pattern is right and the call made no durable change.
         if action.starts_with(&wanted) {
             return false;
         }
@@ -289,10 +296,11 @@ fn is_alike(pattern: &Pattern, actions: &[String]) -> bool {
     actions.iter().any(is_meant)
 }
 
-/// Finds stages that were never passed although a call differs from theirs by one misspelled word.
+/// Detects stages that were never reached although a call differs from their pattern by one
+/// misspelled word.
 pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut passed: BTreeSet<&StageName> = BTreeSet::new();
-    // The first call of each shape.
+    // The first call of each normalized form.
     let mut made: BTreeMap<(&RoleName, &Shape), u64> = BTreeMap::new();
     for entry in evidence.entries {
         match &entry.event {
@@ -313,7 +321,7 @@ pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
         }
     }
     let manifest = evidence.manifest;
-    // An end that is misspelt leaves messages without one, and is doubted for that.
+    // A misspelled terminal stage leaves messages unfinished, which is reported separately.
     let unpassed = manifest
         .stages
         .iter()
@@ -338,7 +346,7 @@ pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
             .filter(|((_, shape), _)| meant.is(shape))
             .map(|(_, first)| *first)
             .collect();
-        // Who wrote a stage for each of the two means two calls.
+        // If the similar call has its own stage, the difference is intentional.
         let is_meant = |other: &Stage| match &other.binding {
             Binding::Boundary {
                 side: at, pattern, ..
@@ -349,7 +357,8 @@ pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
             return None;
         }
         let text = format!(
-            "nobody passed `{name}` ({}), and \"{meant}\" was called: spell it so, or give that call a stage of its own if they are two",
+            "stage `{name}` ({}) was never reached, but the system called \"{meant}\"; fix the \
+             spelling, or give that call its own stage if it is a different one",
             pattern.describe()
         );
         Some(Finding::new(FindingKind::MisspelledStage, text, calls))

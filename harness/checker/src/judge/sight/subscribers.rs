@@ -1,6 +1,8 @@
-//! Doubts about whose end it is: a job was given to several queues, and the manifest does not say
-//! which end answers for which. What one of them lost would not be seen, and who is done first
-//! would seem to have deleted early.
+//! Finds jobs that were sent to several queues when the manifest does not say which terminal state
+//! belongs to which queue.
+//!
+//! In that case a loss in one queue would go unnoticed, and the first consumer to finish would
+//! appear to delete early.
 
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_manifest::{Level, Manifest};
@@ -24,12 +26,14 @@ fn unclear(evidence: Evidence<'_>, ledger: &Ledger, message: &MessageName) -> Op
         Event::Stage {
             stage, incarnation, ..
         } => format!(
-            "{incarnation} passed `{stage}` with {message}, and had the copies of several subscribers or of none, \
-             so nothing tells for which: give each subscriber a stage of its own, under `terminal` with `of`"
+            "cannot determine the subscriber for which {incarnation} reached stage `{stage}` \
+             with {message}; give each subscriber its own stage under `terminal`, and set its \
+             `subscriber`"
         ),
         Event::Sent { queue, .. } | Event::Delivered { queue, .. } => format!(
-            "{message} was sent to `{}` by somebody who had the copies of several subscribers, so nothing tells \
-             for which: add that queue to `of` of the ends of its subscriber",
+            "cannot determine the subscriber for which {message} was sent to `{}`, because the \
+             sender held messages of several; add this queue to the right `subscriber` under \
+             `terminal`",
             named(evidence.manifest, queue)
         ),
         _ => return None,
@@ -41,7 +45,7 @@ fn unclear(evidence: Evidence<'_>, ledger: &Ledger, message: &MessageName) -> Op
     ))
 }
 
-/// Tells of the first job that has a subscriber without an end.
+/// Reports the first job that has a subscriber without a terminal state.
 fn unnamed(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
     let manifest = evidence.manifest;
     let mut accounts = ledger.accounts.iter();
@@ -51,16 +55,17 @@ fn unnamed(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
     let hops = Hops::of(evidence, ledger);
     let (message, fork) = ledger.accounts.keys().find_map(|message| {
         let fork = Fork::of(evidence, ledger, &hops, message)?;
-        // Who lets one end answer for all has said so; that is no reason for several ends.
+        // `early_delete: off` lets one terminal state cover all queues, but it does not allow
+        // several.
         let is_meant = manifest.findings.early_delete == Level::Off
             && !fork.explains(ledger.shares_of(message).next()?.account);
         (!is_meant).then_some((message, fork))
     })?;
     let [own, other] = fork.sends.map(|send| named(manifest, send.queue));
     let text = format!(
-        "{message} was given to `{own}` and to `{other}`, and no end is said to be that of `{own}`, whose copy was \
-         deleted: name a stage for each subscriber under `terminal`, like `NAME: {{ stage: STAGE, of: {own} }}` \
-         (docs/queues.md)"
+        "{message} was sent to both `{own}` and `{other}` and deleted from `{own}`, which has \
+         no terminal state; add one for each subscriber under `terminal`, such as `NAME: {{ \
+         stage: STAGE, subscriber: {own} }}` (see docs/reference/queues.md)"
     );
     Some(Finding::new(
         FindingKind::UndeclaredSubscriber,
@@ -83,11 +88,13 @@ fn may_have_forks(manifest: &Manifest) -> bool {
     !manifest.terminal.is_empty() && queues.nth(1).is_some()
 }
 
-/// A job that was given to several queues side by side, of which one is no subscriber's.
+/// A job that was sent to several queues in parallel, at least one of which has no declared
+/// subscriber.
 pub(in crate::judge) struct Fork<'h> {
-    /// A copy that is no subscriber's and was deleted, and one beside it.
+    /// The deleted queue message without a subscriber, and one that was sent in parallel to it.
     sends: [&'h Send<'h>; 2],
-    /// Whether the receivers of more than one of the queues can end it, or passed it on.
+    /// Whether the receivers of more than one of the queues can finish the job or have forwarded
+    /// it.
     several_may_end: bool,
 }
 
@@ -129,8 +136,9 @@ impl<'h> Fork<'h> {
         })
     }
 
-    /// Whether several ends of one series may be one for each subscriber. Their number tells
-    /// nothing: an end that is only made again counts once more where another came between.
+    /// Returns whether several terminal states in one generation could be one per subscriber. Their
+    /// exact number is not reliable, because a repeated write counts again if another write came in
+    /// between.
     pub(in crate::judge) fn explains(&self, account: &Account) -> bool {
         let mut series = 0..account.series.len().max(1);
         self.several_may_end && series.any(|series| account.ends_in(series).len() > 1)
@@ -142,13 +150,13 @@ struct Job<'h> {
     hops: &'h Hops<'h>,
     message: &'h MessageName,
     whole: &'h Account,
-    /// What of it is no subscriber's.
+    /// The part of the job that belongs to no subscriber.
     rest: &'h Account,
 }
 
 impl Job<'_> {
-    /// Whether one call made two copies of one sender, or a process that did not receive the job
-    /// in between.
+    /// Returns whether two sends are a fan-out. They must be in one call, or come from a process
+    /// that did not receive the job in between.
     fn are_side_by_side(&self, one: &Send<'_>, other: &Send<'_>) -> bool {
         let in_a_row = || {
             let between = one.at.min(other.at)..one.at.max(other.at);
@@ -172,8 +180,9 @@ impl Job<'_> {
             && is_for_work(other)
     }
 
-    /// Whether a deleted copy needs an end of its own, with this one beside it. Two calls may as
-    /// well be two steps of one line of work, so that more must speak for it there.
+    /// Returns whether the deleted message `own` needs its own terminal state, given the parallel
+    /// message `other`. Two separate calls could also be consecutive steps of a pipeline, so they
+    /// need more evidence.
     fn lacks_an_end(&self, own: &Send<'_>, deletion: &Deletion, other: &Send<'_>) -> bool {
         if self.receivers(own).next().is_none() {
             return false;
@@ -205,7 +214,7 @@ impl Job<'_> {
         receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
     }
 
-    /// Whether somebody who received a copy has a stage that ends a job, or sent this one on.
+    /// Returns whether a receiver of this message has a terminal stage or has forwarded the job.
     fn may_end(&self, send: &Send<'_>) -> bool {
         let manifest = self.evidence.manifest;
         self.receivers(send).any(|role| {

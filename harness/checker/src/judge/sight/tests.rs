@@ -1,4 +1,4 @@
-//! Each doubt, beside a history that gives no reason for it.
+//! Tests each ambiguity with a history that triggers it and one that does not.
 
 use rehearsal_core::ids::{Author, ConnectionId};
 use rehearsal_core::shape::{Asked, Shape};
@@ -7,7 +7,7 @@ use crate::history::{Attribution, CountSource, Event, Shared, Text};
 use crate::judge::story::{Story, packer};
 use crate::judge::{Finding, FindingKind, Verdict};
 
-/// Received, and nothing that is named became of it.
+/// Builds a history in which M1 is received and attempted but reaches no terminal stage.
 fn received() -> Story {
     Story::new()
         .accepted("M1")
@@ -21,7 +21,7 @@ fn doubts(story: &Story) -> Vec<Finding> {
     story.judged().doubts
 }
 
-/// Asserts that the verdict is an error and returns the texts of its doubts of this kind.
+/// Asserts that the verdict is `error`, and returns the texts of the ambiguities of this kind.
 #[track_caller]
 fn doubted(story: &Story, kind: FindingKind) -> String {
     let judged = story.judged();
@@ -31,7 +31,7 @@ fn doubted(story: &Story, kind: FindingKind) -> String {
     texts.join("\n")
 }
 
-/// A write of the packer for M1 that no stage names.
+/// Appends a write for M1 that matches no stage.
 fn wrote_unnamed(story: Story, actions: &[&str]) -> Story {
     let called = story.called(&packer(1), "");
     let call = called.last_call();
@@ -71,8 +71,10 @@ fn an_end_that_nobody_known_passed_is_no_loss() {
         .passed_by_nobody("shipped")
         .deleted("M1", "copy")
         .quiet();
-    insta::assert_snapshot!(doubted(&story, FindingKind::TerminalStageWithoutMessage), @"`shipped` ends a message and was passed 1 times by nobody known (history: 10), while M1 have no end: what `messages.recognise.database` names held no known id there: name the place in that call that does, or have the call carry the id");
-    // Where every message has its end, another one more is nobody's.
+    insta::assert_snapshot!(doubted(&story, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
+     never finished; what `messages.recognise.database` names held no known id there: name the \
+     place in that call that does, or have the call carry the id");
+    // If every message has finished, an extra unattributed hit is harmless.
     let all = Story::new()
         .shipped("M1")
         .passed_by_nobody("shipped")
@@ -94,14 +96,15 @@ fn a_total_that_is_claimed_and_whose_stage_was_never_seen_is_written_wrong() {
         .quiet()
         .counted("shipments", None, CountSource::Witness, 0)
         .counted("shipments", None, CountSource::Claim, 1);
-    insta::assert_snapshot!(doubted(&story, FindingKind::TotalNotObserved), @"the system says `shipments` is 1, and nothing that counts for it was ever seen: `shipped` (a transaction with `insert into shipments`); is that call written right?");
+    insta::assert_snapshot!(doubted(&story, FindingKind::TotalNotObserved), @"the system reports 1 for `shipments`, but none of its stages was reached: `shipped` (a \
+     transaction with `insert into shipments`); check the call patterns in the manifest");
     let none = received()
         .deleted("M1", "copy")
         .quiet()
         .counted("shipments", None, CountSource::Witness, 0)
         .counted("shipments", None, CountSource::Claim, 0);
     assert_eq!(none.judged().verdict, Verdict::Failed);
-    // Once it was seen the manifest is right, and the figures speak.
+    // Once the stage was observed, its pattern is right and a mismatch is a violation.
     let seen = Story::new()
         .shipped("M1")
         .quiet()
@@ -116,8 +119,8 @@ fn an_end_that_was_never_passed_is_doubted_where_something_like_it_was_written()
         .deleted("M1", "copy")
         .quiet();
     insta::assert_snapshot!(doubted(&written, FindingKind::TerminalStageNotMatched), @r"
-    no message ever passed `put-aside` (a transaction with `insert into put_aside`), which ends one, and something was written for messages without an end that no stage names (history: 10): is that call written right?
-    no message ever passed `shipped` (a transaction with `insert into shipments`), which ends one, and something was written for messages without an end that no stage names (history: 10): is that call written right?
+    terminal stage `put-aside` (a transaction with `insert into put_aside`) was never reached, but a similar call wrote data for an unfinished message (history: 10); check the stage's call pattern
+    terminal stage `shipped` (a transaction with `insert into shipments`) was never reached, but a similar call wrote data for an unfinished message (history: 10); check the stage's call pattern
     ");
     let another = wrote_unnamed(received(), &["update"])
         .deleted("M1", "copy")
@@ -143,8 +146,8 @@ fn job_ids_that_the_system_never_uses_are_no_job_ids() {
         message: None,
         ids: vec!["another".to_owned()],
     });
-    insta::assert_snapshot!(doubted(&nobodys.quiet(), FindingKind::JobIdNotObserved), @r#"clients were told job ids that the system never used again (M1 is "job-of-M1"), and it sent or received what belongs to nobody (history: 6): is `messages.submit.job` the id's place?"#);
-    // A system that does nothing at all has lost it.
+    insta::assert_snapshot!(doubted(&nobodys.quiet(), FindingKind::JobIdNotObserved), @r#"the job IDs that clients received (M1 is "job-of-M1") never appear in the system's calls, and some queue messages match no job (history: 6); check that `messages.submit.job` selects the right ID"#);
+    // If the system does nothing at all, the message is lost.
     assert_eq!(told.quiet().judged().verdict, Verdict::Failed);
 }
 
@@ -165,7 +168,8 @@ fn a_write_whose_job_cannot_be_told_is_asked_for() {
             status: 202,
         })
     };
-    insta::assert_snapshot!(doubted(&nameless(None), FindingKind::WriteWithoutJob), @"1 outside writes were performed and nobody can tell for which job (history: 14): say `job` or `group` at their route, count them by a stage with `fleet: true`, or say `write: false`");
+    insta::assert_snapshot!(doubted(&nameless(None), FindingKind::WriteWithoutJob), @"cannot determine the job of 1 external write (history: 14); set `job` or `group` on the \
+     route, count the writes with a `global: true` stage, or set `write: false`");
     assert_eq!(nameless(Some("another")).judged().verdict, Verdict::Failed);
 }
 
@@ -179,7 +183,7 @@ fn what_was_seen_outweighs_any_doubt() {
     assert_eq!(story.judged().verdict, Verdict::Failed);
 }
 
-/// M1 is received by the packer, and a stage of it is passed with M2, which it never saw.
+/// Builds a history in which the packer receives M1 but reaches a stage for M2.
 fn passed_with_another() -> Story {
     Story::new()
         .accepted("M2")
@@ -215,13 +219,13 @@ fn an_inferred_id_of_a_message_that_was_never_received_is_doubted() {
     assert_eq!(
         told(&strange, true),
         0,
-        "the manifest says where the id stands"
+        "the manifest has a selector for the ID"
     );
     let received = strange.sent("M2", "other").delivered("M2", "other");
     assert_eq!(told(&received, false), 0);
 }
 
-/// A statement of the packer, after which its message ends well.
+/// Builds a history in which the packer runs `statement` and then finishes its message.
 fn shipped_after(statement: &str) -> Story {
     let called = Story::new().called(&packer(1), "");
     let mut events = called.events().to_vec();
@@ -251,7 +255,7 @@ fn a_stage_that_is_one_slip_from_a_call_that_was_made_counts_nothing_truly() {
     let doubt = found
         .iter()
         .find(|it| it.kind == FindingKind::MisspelledStage);
-    insta::assert_snapshot!(doubt.unwrap().text, @r#"nobody passed `tried` (a transaction with `insert into tries`), and "insert into trie" was called: spell it so, or give that call a stage of its own if they are two"#);
+    insta::assert_snapshot!(doubt.unwrap().text, @r#"stage `tried` (a transaction with `insert into tries`) was never reached, but the system called "insert into trie"; fix the spelling, or give that call its own stage if it is a different one"#);
     for other in ["insert into tries (job)", "insert into labels (job)"] {
         assert!(doubts(&shipped_after(other)).is_empty(), "{other}");
     }
@@ -265,7 +269,9 @@ fn an_end_more_in_the_system_for_each_message_without_one_was_made_by_another_ca
         let seen = gone.counted("shipments", None, CountSource::Witness, 1);
         seen.counted("shipments", None, CountSource::Claim, claimed)
     };
-    insta::assert_snapshot!(doubted(&claiming(2), FindingKind::UndeclaredTerminalCall), @"the system says `shipments` is 2, 1 were seen, and M1 have no end: does another call than `shipped` (a transaction with `insert into shipments`) end messages? Give it a stage, and name that under `terminal`");
+    insta::assert_snapshot!(doubted(&claiming(2), FindingKind::UndeclaredTerminalCall), @"the system reports 2 for `shipments`, but the harness observed 1 and never saw M1 finish; \
+     if a call other than `shipped` (a transaction with `insert into shipments`) finishes \
+     messages, give it a stage and list that under `terminal`");
     assert_eq!(claiming(1).judged().verdict, Verdict::Failed);
     assert_eq!(claiming(3).judged().verdict, Verdict::Failed);
 }

@@ -1,4 +1,4 @@
-//! Each ground of a verdict, beside a history without it.
+//! Tests each reason for a verdict with a history that has it and one that does not.
 
 use rehearsal_core::ids::FaultId;
 
@@ -61,7 +61,7 @@ fn a_clean_exit_that_nothing_asked_for_is_a_death_too() {
     let judgement = story.judged();
     assert_eq!(judgement.verdict, Verdict::Failed);
     assert_eq!(story.broken_rules(), [Rule::UnexpectedExit]);
-    insta::assert_snapshot!(judgement.violations[0].text, @"packer-1#1 died with exit code 0; nothing had ordered or announced it");
+    insta::assert_snapshot!(judgement.violations[0].text, @"packer-1#1 unexpectedly exited with code 0");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_claim_that_differs_from_what_was_witnessed_is_a_violation() {
         .counted("tries", None, CountSource::Claim, 2);
     assert_eq!(verdict(&differs), Verdict::Failed);
     assert_eq!(differs.broken_rules(), [Rule::TotalMismatch]);
-    insta::assert_snapshot!(differs.judged().violations[0].text, @"tries: witnessed 1, the system says 2");
+    insta::assert_snapshot!(differs.judged().violations[0].text, @"`tries`: the harness observed 1, but the system reports 2");
 }
 
 #[test]
@@ -134,12 +134,12 @@ fn a_fault_must_land_as_often_as_it_was_to() {
 fn a_fault_that_missed_once_is_unproven_although_it_landed_often_enough() {
     let story = unlanded(good()).landed(1).then(Event::Missed {
         fault: FaultId(1),
-        reason: "it was gone already".to_owned(),
+        reason: "the process had already exited".to_owned(),
     });
     let judgement = story.judged();
     assert_eq!(judgement.verdict, Verdict::Unproven);
     assert_eq!(kinds(&judgement.unproven), [FindingKind::FaultNotConfirmed]);
-    insta::assert_snapshot!(judgement.unproven[0].text, @"`fault 1` landed 1 of 1 times; it was gone already");
+    insta::assert_snapshot!(judgement.unproven[0].text, @"fault `fault 1` was confirmed 1 of 1 times; the process had already exited");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_message_that_never_came_in_proves_nothing() {
     let one = submitted(nobody.declared("M2", None)).quiet();
     let unproven = one.judged().unproven;
     assert_eq!(kinds(&unproven), [FindingKind::MessageNotSubmitted]);
-    insta::assert_snapshot!(unproven[0].text, @"M2 was never submitted");
+    insta::assert_snapshot!(unproven[0].text, @"M2 was declared but never submitted");
     assert_eq!(verdict(&one), Verdict::Unproven);
 }
 
@@ -203,7 +203,7 @@ fn submitted(story: Story) -> Story {
 fn doubt_and_trouble_are_errors() {
     assert_eq!(verdict(&trouble(good())), Verdict::Error);
     let doubt = good().then(Event::Doubt {
-        reason: "whose message was it".to_owned(),
+        reason: "the call matches two messages".to_owned(),
     });
     assert_eq!(verdict(&doubt), Verdict::Error);
     assert_eq!(

@@ -1,3 +1,5 @@
+//! Tests for matching patterns against canonical SQL.
+
 use proptest::prelude::*;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests for statement classification.
+
 use super::*;
 
 #[test]
