@@ -1,7 +1,8 @@
-//! The TLS of one run: its authority, and the dependencies that are reached over TLS.
+//! TLS state of a run: its certificate authority and the dependencies that require TLS.
 //!
-//! The harness's own clients speak in the clear. They reach such a dependency through a *relay*:
-//! a tap on loopback that nobody watches. So verifying, logging in and signing exist once.
+//! The harness's own clients use plaintext. They reach a TLS dependency through a *relay*, a
+//! loopback proxy that records nothing. This keeps certificate checks, authentication and request
+//! signing in one place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,12 +25,12 @@ use crate::protocols::runtime;
 #[derive(Default)]
 pub(crate) struct Encryption {
     authority: OnceLock<Arc<Authority>>,
-    /// The dependencies whose taps offer TLS to the system.
+    /// The dependencies whose proxies offer TLS to the system under test.
     offered: BTreeSet<DependencyName>,
     secured: BTreeMap<DependencyName, Secured>,
 }
 
-/// A dependency that is reached over TLS.
+/// A dependency that requires TLS.
 struct Secured {
     remote: Arc<Remote>,
     relay: Tap,
@@ -38,7 +39,7 @@ struct Secured {
 }
 
 impl Encryption {
-    /// Verifies each dependency that is reached over TLS, and opens its relay.
+    /// Verifies the certificate of each TLS dependency and opens a relay to it.
     pub(crate) async fn open(
         manifest: &Manifest,
         registry: &Registry,
@@ -55,7 +56,7 @@ impl Encryption {
         Ok(encryption)
     }
 
-    /// Makes the run's authority, if any tap needs one.
+    /// Creates the run's certificate authority if any proxy offers TLS.
     pub(crate) fn certify(&self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
         if !self.offered.is_empty() {
             let authority = Authority::new(near_side, &registry.create_certificates()?)?;
@@ -64,7 +65,7 @@ impl Encryption {
         Ok(())
     }
 
-    /// What the taps before a dependency speak.
+    /// Returns the TLS configuration for the proxies of a dependency.
     pub(crate) fn of(&self, name: &DependencyName) -> Tls {
         Tls {
             authority: self
@@ -76,7 +77,7 @@ impl Encryption {
         }
     }
 
-    /// Where the harness itself reaches an external dependency.
+    /// Returns the address that the harness uses to reach an external dependency.
     pub(crate) fn address(
         &self,
         name: &DependencyName,
@@ -88,7 +89,7 @@ impl Encryption {
         }
     }
 
-    /// The addresses of the relays, for providers.
+    /// Returns the addresses of all relays.
     pub(crate) fn relays(&self) -> Relays {
         let mut relays = Relays::default();
         for (name, secured) in &self.secured {
@@ -102,7 +103,7 @@ impl Encryption {
         relays
     }
 
-    /// A relay that offers TLS to the commands of `prepare`, if the database's taps do.
+    /// Opens a TLS relay for the `prepare` commands if the database's proxies offer TLS.
     pub(crate) async fn for_prepare(
         &self,
         name: &DependencyName,
@@ -116,7 +117,7 @@ impl Encryption {
         runtime(protocol).open(context).await.map(Some)
     }
 
-    /// The placeholders of a dependency as they read where its taps offer TLS.
+    /// Adjusts a dependency's placeholders for TLS: switches URL schemes and adds the `ca` path.
     pub(crate) fn values(
         &self,
         name: &DependencyName,
@@ -136,7 +137,7 @@ impl Encryption {
         values
     }
 
-    /// The variables that make processes trust the taps.
+    /// Returns the environment variables that make a process trust the proxies' certificates.
     pub(crate) fn variables(&self) -> Variables {
         let variables = self
             .authority
@@ -184,7 +185,7 @@ impl Secured {
     }
 }
 
-/// A relay to an HTTPS service at another port of the host of `url`.
+/// Opens a relay to an HTTPS service on another port of the host in `url`.
 async fn https_relay(
     name: &DependencyName,
     url: &str,
@@ -196,7 +197,7 @@ async fn https_relay(
     relay.map_err(ProvideError::Encryption)
 }
 
-/// A remote end that was verified once, and what a relay to it needs.
+/// Verifies a remote server with one handshake, and returns it with the context for a relay.
 async fn probed(
     name: &DependencyName,
     url: &str,

@@ -19,7 +19,7 @@ static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());
 /// Adds a protocol to this process. Call it before you read a manifest.
 ///
 /// # Errors
-/// If another protocol has the same key.
+/// Fails if another protocol has the same key.
 pub fn register(runtime: &'static dyn ProtocolRuntime) -> Result<(), KeyTaken> {
     let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
     protocol::register(runtime.protocol())?;

@@ -1,8 +1,7 @@
-//! Stages: which calls pass which named points, and with which messages.
+//! Matches calls against the stages of the manifest.
 //!
-//! A stage is bound in the manifest to a boundary of the calls that match a pattern.
-//! This file answers, for one call (and its reply), which stages it passes and which
-//! ids and captured values stand in it. It knows protocols, not systems.
+//! A stage is bound to one side of the calls that match a pattern. This module finds the stages
+//! that a call or its reply reaches, along with the IDs and captured values in it.
 
 pub use rehearsal_core::boundary::JOB;
 use rehearsal_core::boundary::Side;
@@ -13,17 +12,16 @@ use rehearsal_manifest::{
 use rehearsal_proxy::call::{QueueNames, Subject};
 use rehearsal_proxy::tap::{Call, Reply};
 
-/// One passage of a stage, not yet attributed to messages.
+/// A call that reached a stage, before it is correlated with messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageHit {
     pub stage: StageName,
-    /// What stands in the part of the call that matched, one element for each message
-    /// it may be about: a batch has several.
+    /// The IDs and captured values of the matching part of the call. A batch has one per entry.
     pub subjects: Vec<Subject>,
 }
 
-/// The hits of a call at the wanted stages, at whichever boundary they are bound: before it
-/// reaches its dependency, or with its reply.
+/// Returns the selected stages that a call matches, regardless of the side that they are bound to.
+/// Matches the request alone if `reply` is `None`.
 pub fn hits(
     manifest: &Manifest,
     call: &Call,
@@ -52,10 +50,10 @@ pub fn hits(
         .collect()
 }
 
-/// The subjects whose captured values read as `when` says; nothing if it leaves none.
+/// Keeps the subjects whose captured values satisfy `when`. Returns `None` if `when` rejects all.
 fn chosen(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
     for (name, wanted) in &stage.when {
-        // PostgreSQL writes its booleans as one letter.
+        // PostgreSQL formats booleans as `t` and `f`.
         let fits = |seen: &String| {
             seen == wanted
                 || matches!(
@@ -68,7 +66,7 @@ fn chosen(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
     (stage.when.is_empty() || !subjects.is_empty()).then_some(subjects)
 }
 
-/// Whether a stage captures a column of what this database returns.
+/// Returns whether any stage captures a result column from this database.
 pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> bool {
     manifest.stages.values().any(|stage| {
         stage.columns().next().is_some()
@@ -76,7 +74,7 @@ pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> b
     })
 }
 
-/// The checkpoint stages that this role announces under this name.
+/// Returns the stage of this role that is bound to a checkpoint name.
 pub fn announced<'m>(
     manifest: &'m Manifest,
     incarnation: &Incarnation,
@@ -95,8 +93,8 @@ pub fn announced<'m>(
         })
 }
 
-/// The stages of what a block of code names that a call made durable: it may have passed
-/// them, which no wire tells.
+/// Returns the stages whose statement appears inside a committed `DO` block. The protocol does not
+/// show whether the block ran that statement.
 pub fn hidden(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
     if !reply.durable_statements().any(|it| it.sql().is_block()) {
         return Vec::new();
@@ -108,7 +106,7 @@ pub fn hidden(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName>
         .collect()
 }
 
-/// Why an announcement of this role is none that [`announced`] knows.
+/// Explains why [`announced`] found no stage for a checkpoint.
 pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> String {
     let checkpoints = || {
         manifest
@@ -119,12 +117,12 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
                 Binding::Boundary { .. } => None,
             })
     };
-    let told = format!("the {role} announced the stage `{announcement}`");
+    let told = format!("the {role} sent the checkpoint `{announcement}`");
     let others = checkpoints().find(|(_, _, checkpoint)| *checkpoint == announcement);
     if let Some((name, stage, _)) = others {
         let roles: Vec<&str> = stage.roles.iter().map(RoleName::as_str).collect();
         return format!(
-            "{told}, which only the {} may announce: add {role} to `process` of stage `{name}`",
+            "{told}, which only the {} may send; add `{role}` to the `process` key of stage `{name}`",
             roles.join(" and the ")
         );
     }
@@ -135,11 +133,12 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
     match bound {
         Some(Binding::Boundary { .. }) => {
             return format!(
-                "{told}, which is passed by a call: announce it under another name, or bind it to `checkpoint`"
+                "{told}, but that stage is bound to a call; use another name, or bind the stage \
+                 to a `checkpoint`"
             );
         }
         Some(Binding::Checkpoint(checkpoint)) => {
-            return format!("{told}, which the manifest expects as `{checkpoint}`");
+            return format!("{told}, but the checkpoint of that stage is named `{checkpoint}`");
         }
         None => {}
     }
@@ -149,13 +148,13 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
         .collect();
     match nearest(announcement, own.iter().copied()) {
         Some(nearest) => {
-            format!("{told}, which the manifest does not know: did you mean `{nearest}`?")
+            format!("{told}, which is not in the manifest; did you mean `{nearest}`?")
         }
         None if own.is_empty() => {
-            format!("{told}; the manifest has no stage that it announces")
+            format!("{told}, but the manifest has no checkpoints for that process")
         }
         None => format!(
-            "{told}, which the manifest does not know; it announces {}",
+            "{told}, which is not in the manifest; expected one of: {}",
             own.join(", ")
         ),
     }
@@ -163,7 +162,7 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
 
 type Bound<'m> = (&'m StageName, &'m Stage, &'m Pattern);
 
-/// The stages of the call's author on this wire, bound to one side or to any.
+/// Returns the stages of the caller's role on the call's dependency, optionally for one side.
 fn bound<'m>(
     manifest: &'m Manifest,
     call: &'m Call,
@@ -193,7 +192,7 @@ fn bound<'m>(
         })
 }
 
-/// Whether something that is looked for in calls to this dependency stands in their bodies.
+/// Returns whether any selector or capture reads the request bodies sent to this dependency.
 pub fn reads_bodies(manifest: &Manifest, dependency: &DependencyName) -> bool {
     let is_body = |place: &Place| matches!(place, Place::Body(_));
     let recognised = match manifest.messages.recognise.get(dependency) {

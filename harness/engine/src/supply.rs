@@ -1,4 +1,4 @@
-//! The servers of one run, and which of them a rehearsal gets.
+//! Starts the servers of a run and assigns them to rehearsals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,26 +20,26 @@ use rehearsal_proxy::dependency::{Lease, Visitors};
 use super::encryption::Encryption;
 use crate::protocols::runtime;
 
-/// The servers that all rehearsals of a run share, and the means to start others.
+/// The servers that all rehearsals of a run share, and the providers that start dedicated ones.
 pub(crate) struct Supply {
     pub(crate) means: Means,
     pub(crate) encryption: Arc<Encryption>,
-    /// Of every server in a container of this run.
+    /// The password of every server that this run starts in a container.
     password: String,
     providers: BTreeMap<DependencyName, Box<dyn Provider>>,
     shared: BTreeMap<DependencyName, Arc<dyn Server>>,
-    /// Those of the shared servers that the run started, each once.
+    /// The shared servers that the run started itself, without duplicates.
     started: Vec<Arc<dyn ManagedServer>>,
-    /// The template databases that the run made on shared servers.
+    /// The template databases that the run created on shared servers.
     templates: Vec<Box<dyn DatabaseTemplate>>,
 }
 
-/// The rehearsal that asks for its dependencies.
+/// A rehearsal's request for its dependencies.
 pub(crate) struct Tenant {
     pub(crate) number: u32,
-    /// Values for `${setting.…}`, and the addresses of processes.
+    /// The values of `${setting.…}` and the addresses of processes.
     pub(crate) settings: BTreeMap<String, String>,
-    /// The dependencies whose server it wants for itself.
+    /// The dependencies that need a dedicated server.
     pub(crate) own: BTreeSet<DependencyName>,
     pub(crate) stubs: BTreeMap<DependencyName, Arc<Stub>>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Tenant {
 /// One dependency of one rehearsal.
 pub(crate) struct Provided {
     pub(crate) server: Arc<dyn Server>,
-    /// The same server, if it was started for this rehearsal alone.
+    /// The same server, if it is dedicated to this rehearsal.
     pub(crate) own: Option<Arc<dyn ManagedServer>>,
     shared: bool,
     pub(crate) lease: Box<dyn Lease>,
@@ -71,8 +71,8 @@ impl Supply {
         }
     }
 
-    /// Starts the shared servers and makes their template databases, empty. If it fails,
-    /// [`Supply::close`] removes what there is by then.
+    /// Starts the shared servers and creates their empty template databases. After an error, call
+    /// [`Supply::close`] to clean up.
     pub(crate) async fn open(&mut self, tell: &Tell) -> Result<(), ProvideError> {
         let manifest = Arc::clone(&self.means.manifest);
         for (name, dependency) in &manifest.dependencies {
@@ -98,7 +98,8 @@ impl Supply {
         Ok(())
     }
 
-    /// Dependencies of one protocol use one embedded server.
+    /// Returns the embedded server of another dependency with the same protocol, so they can share
+    /// it.
     fn embedded_like(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
         let kind = |name: &DependencyName| {
             let dependency = &self.means.manifest.dependencies[name];
@@ -142,14 +143,14 @@ impl Supply {
         }
     }
 
-    /// The server of a dependency for a rehearsal, as yet without a lease.
+    /// Returns the server that a rehearsal uses for a dependency. Call [`Self::lease`] next.
     pub(crate) async fn server_for(
         &self,
         name: &DependencyName,
         tenant: &Tenant,
     ) -> Result<Provided, ProvideError> {
         let site = self.site(name, Some(tenant.number));
-        // An embedded server stands in for an external one, which must never be killed.
+        // Use an embedded server instead of an external one, which must never be killed.
         let wants_own =
             tenant.own.contains(name) && self.providers[name].shares(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !wants_own);
@@ -159,7 +160,7 @@ impl Supply {
             (Provide::Stub, None) => Arc::clone(&tenant.stubs[name]) as _,
             (Provide::Process { process }, None) => {
                 let door = tenant.settings[&format!("process.{process}.address")].parse();
-                Arc::new(External::at(door.expect("a door has an address")))
+                Arc::new(External::at(door.expect("a forwarder has a valid address")))
             }
             (_, None) => Arc::clone(own.insert(self.start(&site).await?)) as _,
         };
@@ -171,7 +172,7 @@ impl Supply {
         })
     }
 
-    /// Makes the rehearsal's part of its server.
+    /// Creates the rehearsal's own resources on its server, such as a database or queues.
     pub(crate) async fn lease(
         &self,
         name: &DependencyName,
@@ -189,7 +190,7 @@ impl Supply {
         Ok(())
     }
 
-    /// What the template database of a dependency is on a server, if it has one.
+    /// Returns a handle to a dependency's template database on a server, if the protocol has one.
     pub(crate) fn template(
         &self,
         name: &DependencyName,
@@ -206,8 +207,8 @@ impl Supply {
         self.started.iter().filter_map(|server| server.version())
     }
 
-    /// Removes the templates and ends the servers that the run started. What stays of
-    /// those, the end of the run removes and tells.
+    /// Removes the templates and stops the servers that the run started. Errors are ignored,
+    /// because the run's final cleanup removes and reports any leftovers.
     pub(crate) async fn close(&self) {
         for template in &self.templates {
             let _ = template.remove().await;
@@ -217,7 +218,7 @@ impl Supply {
 }
 
 impl Provided {
-    /// The values of its placeholders for one who reaches it at `at`.
+    /// Returns the placeholder values for a client that connects to `at`.
     pub(crate) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
         placeholders(name, at, self.lease.values(at))
     }
@@ -226,8 +227,7 @@ impl Provided {
         self.lease.visitors(&*self.server).await
     }
 
-    /// Removes the lease, and the server unless others use it; tells what could not be
-    /// removed.
+    /// Releases the lease and stops the server unless it is shared. Returns the cleanup errors.
     pub(crate) async fn withdraw(&self, name: &DependencyName) -> Vec<String> {
         let mut troubles = self.lease.release(name).await;
         if let Some(own) = &self.own {
@@ -236,13 +236,13 @@ impl Provided {
         if !self.shared
             && let Err(reason) = self.server.stop().await
         {
-            troubles.push(format!("`{name}`: cannot end its own server: {reason}"));
+            troubles.push(format!("cannot stop the dedicated server of `{name}`: {reason}"));
         }
         troubles
     }
 }
 
-/// A dependency's placeholders by their whole names, with its host and its port.
+/// Prefixes placeholders with the dependency's name, and adds `host` and `port`.
 pub(crate) fn placeholders(
     name: &DependencyName,
     at: SocketAddr,

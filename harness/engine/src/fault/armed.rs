@@ -1,5 +1,6 @@
-//! The faults of a rehearsal and how far each has come. How often each was triggered and has
-//! landed the history tells: see [`rehearsal_checker::model`].
+//! The armed faults of a rehearsal and their phases.
+//!
+//! Trigger and confirmation counts come from the history: see [`rehearsal_checker::model`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,29 +13,30 @@ use rustc_hash::FxHashSet;
 
 use super::{Calls, Effect, Fault, Point, Trigger};
 
-/// All faults that were armed, in that order.
+/// All faults, in the order in which they were armed.
 #[derive(Default)]
 pub(crate) struct Faults {
     armed: Vec<Armed>,
-    /// Whether the system is ready, so that the timers of faults run.
+    /// Whether fault timers are running. They start when the system is ready.
     clocks_run: bool,
 }
 
 pub(crate) struct Armed {
     pub(crate) id: FaultId,
     pub(crate) fault: Fault,
-    /// At which boundary it acts; none: where its stage is bound.
+    /// The side of the call that the fault acts on. `None` means the side that its stage is bound
+    /// to.
     pub(crate) side: Option<Side>,
     pub(crate) phase: Phase,
-    /// The phase whose time is being counted.
+    /// The phase for which a timer has been started.
     pub(crate) clock: Option<Phase>,
-    /// The messages that its scope names: a range may have thousands.
+    /// The targeted messages, as a set because a range can contain thousands.
     named: FxHashSet<MessageName>,
-    /// Stage hits toward its next trigger.
+    /// The number of stage hits counted toward the next trigger.
     toward_next: u32,
-    /// Hits in its scope: of each message for itself, where the fault counts so.
+    /// The number of hits in scope, per message unless the fault targets any message.
     hits: BTreeMap<Option<MessageName>, u32>,
-    /// What was decided for the first wire attempt of a call holds for all of them.
+    /// The decision for each SDK invocation, so that its retries get the same treatment.
     invocations: BTreeMap<(String, Option<MessageName>), bool>,
 }
 
@@ -42,12 +44,12 @@ pub(crate) struct Armed {
 pub(crate) enum Phase {
     Waiting,
     On,
-    /// Over, but the server that it killed does not run again yet.
+    /// The fault has ended, but the server that it killed is still restarting.
     Restarting,
     Over,
 }
 
-/// A trigger that a stage hit has met, or may have met if it is a total.
+/// A trigger that a stage hit has met. For a total, the caller must still check the value.
 pub(crate) struct Due {
     pub(crate) fault: FaultId,
     /// The phase that the trigger ends.
@@ -84,31 +86,31 @@ impl Faults {
     pub(crate) fn get(&mut self, id: FaultId) -> &mut Armed {
         let place = usize::try_from(id.0 - 1).ok();
         let armed = place.and_then(|place| self.armed.get_mut(place));
-        armed.expect("an id is given out by arming its fault")
+        armed.expect("fault IDs are only issued by `arm`")
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Armed> {
         self.armed.iter()
     }
 
-    /// Those that each hit triggers anew, also if they are over.
+    /// Returns the faults that trigger on each hit, including those that have ended.
     pub(crate) fn at_hits(&self) -> impl Iterator<Item = &Armed> {
         self.all().filter(|armed| !armed.fault.lasts())
     }
 
-    /// Those that a hit may trigger now.
+    /// Returns the faults that a hit can trigger now.
     pub(crate) fn waiting_for_hits(&mut self) -> impl Iterator<Item = &mut Armed> {
         let all = self.armed.iter_mut();
         all.filter(|armed| armed.is_on() && !armed.fault.lasts())
     }
 
-    /// Outages, in whichever phase.
+    /// Returns all outages, in any phase.
     pub(crate) fn outages(&self) -> impl Iterator<Item = (&Armed, &Calls)> {
         self.all()
             .filter_map(|armed| Some((armed, armed.fault.outage()?)))
     }
 
-    /// The outage that decides over a call: the first whose scope holds it.
+    /// Returns the first active outage that matches a call.
     pub(crate) fn outage_of(
         &self,
         call: &Call,
@@ -134,13 +136,13 @@ impl Faults {
         found.map(|(armed, _)| armed)
     }
 
-    /// Whether the line from a process to a dependency is to refuse connections.
+    /// Returns whether connections from a process to a dependency must be refused.
     pub(crate) fn refuses(&self, from: &Incarnation, to: &DependencyName) -> bool {
         self.outages()
             .any(|(armed, calls)| armed.closes_lines() && calls.are_on(from, to))
     }
 
-    /// Whether a dependency cannot be asked now, not even by the harness.
+    /// Returns whether a dependency's server is down, so that even the harness cannot query it.
     pub(crate) fn keeps_down(&self, dependency: &DependencyName) -> bool {
         self.outages().any(|(armed, calls)| {
             let is_down = matches!(armed.phase, Phase::On | Phase::Restarting);
@@ -148,7 +150,7 @@ impl Faults {
         })
     }
 
-    /// Outages that end by themselves before long, in words: nothing is quiet before.
+    /// Describes the outages that will end on their own. The system is not idle until they do.
     pub(crate) fn passing(&self) -> Vec<String> {
         let is_timed = |armed: &Armed| armed.next().iter().any(|next| next.time().is_some());
         let passing = self.outages().filter(|(armed, _)| {
@@ -159,7 +161,7 @@ impl Faults {
         passing.map(|(armed, _)| armed.fault.to_string()).collect()
     }
 
-    /// Dependencies that are ill until a step says otherwise: for this role, or for any.
+    /// Returns the dependencies with an outage that only a step can end, optionally for one role.
     pub(crate) fn ill_for_good(&self, role: Option<&RoleName>) -> Vec<&DependencyName> {
         let lasting = self.outages().filter(|(armed, calls)| {
             let of = calls.of.as_ref().zip(role);
@@ -170,8 +172,10 @@ impl Faults {
         lasting.map(|(_, calls)| &calls.dependency).collect()
     }
 
-    /// Counts a stage hit toward every trigger. `late`: it was counted without its message
-    /// before, by the triggers that ask for none.
+    /// Counts a stage hit toward every trigger and returns the triggers that are due.
+    ///
+    /// `late` means that the hit was counted earlier without its message. Triggers that accept any
+    /// message do not count it again.
     pub(crate) fn count_stage(
         &mut self,
         stage: &StageName,
@@ -206,7 +210,7 @@ impl Faults {
                 }
             }
         }
-        // What is met for sure goes before what has to be counted first.
+        // Totals go last, because they still have to be counted.
         due.sort_by_key(|due| matches!(due.trigger, Trigger::Total { .. }));
         due
     }
@@ -217,7 +221,7 @@ impl Armed {
         self.phase == Phase::On
     }
 
-    /// Whether its scope names this message.
+    /// Returns whether the fault targets this message by name.
     pub(crate) fn names(&self, message: &MessageName) -> bool {
         self.named.contains(message)
     }
@@ -226,7 +230,7 @@ impl Armed {
         self.phase > Phase::On
     }
 
-    /// The triggers that end its present phase.
+    /// Returns the triggers that end the current phase.
     pub(crate) fn next(&self) -> &[Trigger] {
         match self.phase {
             Phase::Waiting => self.fault.trigger.as_slice(),
@@ -235,7 +239,7 @@ impl Armed {
         }
     }
 
-    /// Switches it on; false unless it was waiting.
+    /// Activates the fault. Returns false if it was not waiting.
     pub(crate) fn begin(&mut self) -> bool {
         let begins = self.phase == Phase::Waiting;
         if begins {
@@ -244,7 +248,7 @@ impl Armed {
         begins
     }
 
-    /// Whether the operating system refuses connections for it now.
+    /// Returns whether the fault currently makes the kernel refuse connections.
     pub(crate) fn closes_lines(&self) -> bool {
         self.is_on()
             && self.fault.effect == Effect::Refuse
@@ -260,7 +264,7 @@ impl Armed {
         }
     }
 
-    /// Whether it has struck each of its messages as often as it was to.
+    /// Returns whether the fault has acted on each targeted message as often as requested.
     pub(crate) fn is_spent(&self) -> bool {
         let scope = &self.fault.scope;
         let is_past = |message: &MessageName| {
@@ -271,22 +275,21 @@ impl Armed {
         !named.is_empty() && named.iter().all(is_past)
     }
 
-    /// Counts a hit in its scope and gives its number, from 1.
+    /// Counts a hit in scope and returns its 1-based number.
     fn count(&mut self, of: Option<MessageName>) -> u32 {
         let hits = self.hits.entry(of).or_default();
         *hits += 1;
         *hits
     }
 
-    /// Counts a call that it treated as an outage; says whether that was its last.
+    /// Counts a call that this outage affected. Returns whether the outage must now end.
     pub(crate) fn count_call(&mut self) -> bool {
         let calls = self.count(None);
         let mut ends = self.next().iter();
         ends.any(|end| matches!(end, Trigger::Calls(last) if calls >= *last))
     }
 
-    /// Counts a hit that could not be attributed in time; says whether the fault would have
-    /// acted on it.
+    /// Counts a hit that was correlated too late. Returns whether the fault would have acted on it.
     pub(crate) fn count_unseen(&mut self, message: &MessageName) -> bool {
         let whose = &self.fault.scope.whose;
         if !self.is_on() || !(*whose == Whose::Each || self.names(message)) {
@@ -296,7 +299,7 @@ impl Armed {
         self.fault.scope.times.includes(number)
     }
 
-    /// Counts a hit in its scope; says whether the fault acts on it.
+    /// Counts a hit in scope and returns whether the fault acts on it.
     pub(crate) fn acts_on(
         &mut self,
         invocation: Option<&str>,

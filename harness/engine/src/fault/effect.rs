@@ -1,4 +1,4 @@
-//! What a fault does.
+//! The kinds of fault that can be injected.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,87 +7,86 @@ use nix::sys::signal::Signal;
 use rehearsal_core::boundary::Side;
 use rehearsal_core::ids::{MessageName, StageName};
 
-/// What a fault does.
+/// The action that a fault takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The process that passes the stage gets a signal. For KILL the call is held
-    /// until the process is seen dead and dropped then; for STOP until it continues;
-    /// otherwise the signal is delivered first and the call goes on.
+    /// Sends a signal to the process that reaches the stage.
+    ///
+    /// For SIGKILL, the call is held until the process has exited and is then dropped. For SIGSTOP,
+    /// it is held until the process resumes. Any other signal is delivered before the call
+    /// continues.
     Signal(Signal),
-    /// SIGKILL hits only the child of the process that made the call. The call is held until
-    /// the child is seen dead, and dropped then.
+    /// Sends SIGKILL only to the child process that made the call. The call is held until the child
+    /// has exited and is then dropped.
     KillChild,
-    /// The process waits at the stage until this came true, or until it is let go.
+    /// Holds the process at the stage until the condition is met or a step releases it.
     Hold(Option<Until>),
-    /// The queue hands the message out again although its receiver still has it: the
-    /// receipt's visibility ends now.
+    /// Ends the visibility timeout, so that the queue redelivers a message that is still in flight.
     Reappear,
-    /// The dependency never gets the call; its caller loses the connection.
+    /// Drops the request and closes the caller's connection.
     LoseRequest,
-    /// The call takes effect; its caller loses the connection before the reply.
+    /// Forwards the request, then closes the caller's connection instead of replying.
     LoseReply,
-    /// The dependency never gets the call; its caller gets an error with this code: a
-    /// status code over HTTP, an error's name from SQS, an SQLSTATE from PostgreSQL.
+    /// Replies with an error instead of forwarding the request. The code is an HTTP status, an SQS
+    /// error name or a PostgreSQL SQLSTATE.
     Answer(String),
-    /// The call waits so long before it reaches the dependency; a receive, whose message
-    /// is known with the reply only, waits before the reply is delivered.
+    /// Delays the request. For a receive it delays the reply, because only the reply identifies the
+    /// message.
     Delay(Duration),
-    /// The process stands still for so long (SIGSTOP, then SIGCONT), and goes on with the call.
+    /// Suspends the process for this long (SIGSTOP, then SIGCONT) before the call continues.
     Pause(Duration),
-    /// The dependency gets the call twice; its caller gets the second reply.
+    /// Forwards the request twice. The caller gets the second reply.
     Duplicate,
-    /// The dependency never gets the call; its caller is told that all is done.
+    /// Replies with a fake success. The call has no effect on the dependency.
     Pretend,
-    /// A commit is answered at once, and the dependency gets it so much later.
+    /// Acknowledges a commit immediately and forwards it after this delay.
     AnswerFirst(Duration),
-    /// The dependency gets the call with one letter of what it stores changed.
+    /// Changes one character of the data that the request stores.
     Spoil,
-    /// Once it was told to end, or is in a pause, the process asks for messages all the same,
-    /// and again and again.
+    /// Repeats the process's last receive after it was asked to stop or while it is paused.
     AskOn,
-    /// What the call hides stays hidden for twelve hours.
+    /// Raises the visibility timeout that the call sets to twelve hours.
     Lengthen,
-    /// The dependency gets the call again so much later, and nobody the second reply. Over
-    /// HTTP and to a queue of SQS.
+    /// Replays the request after this delay and discards the second reply. HTTP and SQS only.
     Again(Duration),
-    /// One entry of a batch never reaches the queue, and is reported as failed with
-    /// this code; the others take effect.
+    /// Removes one entry from a batch and reports it as failed with this code. The other entries
+    /// take effect.
     RefuseEntry(String),
-    /// The call takes effect; its caller gets an error with this code.
+    /// Forwards the request and replaces its reply with an error that has this code.
     ReplaceReply(String),
-    /// The call takes effect; its reply comes when the outage is over.
+    /// Forwards the request and holds its reply until the outage ends.
     HoldReply,
-    /// Connections are refused. A connection that was there carries on the call it has
-    /// and is reset at its next one; one without any call yet carries one.
+    /// Refuses new connections. An open connection finishes its current call and is reset on the
+    /// next one. A connection that has not been used yet can still make one call.
     Refuse,
-    /// Connections are reset, those that are there at once.
+    /// Resets open connections immediately, and new ones when they are used.
     Reset,
-    /// Nothing gets through and nothing comes back until the outage is over; then all goes on.
+    /// Holds all traffic until the outage ends, then forwards it.
     Hang,
-    /// Nothing gets through, and no answer ever comes.
+    /// Drops all traffic. The dropped calls never get a reply.
     Swallow,
-    /// What writes is refused (SQLSTATE 25006); what reads is answered.
+    /// Rejects writes with SQLSTATE 25006 and forwards reads.
     ReadOnly,
-    /// The dependency's processes are stopped (SIGSTOP): connections are made, nothing is answered.
+    /// Suspends the dependency's server with SIGSTOP. Connections succeed but get no reply.
     Freeze,
-    /// The dependency's processes are killed (SIGKILL), and started again when it is over.
+    /// Kills the dependency's server with SIGKILL, and restarts it when the outage ends.
     Die,
-    /// The process is in no network.
+    /// Disconnects the process from the network.
     CutOff,
 }
 
-/// What a held process waits for: a message passed a stage.
+/// The stage hit that releases a held process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Until {
     pub message: MessageName,
     pub stage: StageName,
-    /// Whether a passage before the hold began counts too.
+    /// Whether a hit from before the hold also counts.
     pub ever: bool,
 }
 
 impl Effect {
-    /// At which boundary of its call it acts; none: where the stage is bound. (What
-    /// becomes visible again does so before the stage's call, where there is one.)
+    /// Returns the side of the call that the effect acts on, or `None` for the side that its stage
+    /// is bound to. The schedule overrides this for a redelivery, which precedes the stage's call.
     pub fn side(&self) -> Option<Side> {
         match self {
             Self::Signal(_)
@@ -118,16 +117,16 @@ impl Effect {
         }
     }
 
-    /// Whether it needs a server that no other rehearsal uses.
+    /// Returns whether the effect acts on the server itself, and so needs a dedicated server.
     pub fn is_real(&self) -> bool {
         matches!(self, Self::Freeze | Self::Die)
     }
 
-    /// In words, as what a dependency does: `answers 503`.
+    /// Describes the effect with a dependency as the subject, such as `responds with 503`.
     pub fn as_outage(&self) -> String {
         match self {
-            Self::Answer(code) => format!("answers {code}"),
-            Self::LoseReply => "performs and closes".to_owned(),
+            Self::Answer(code) => format!("responds with {code}"),
+            Self::LoseReply => "applies requests but drops the connection".to_owned(),
             other => other.to_string(),
         }
     }
@@ -137,35 +136,35 @@ impl fmt::Display for Effect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Signal(signal) => write!(f, "{signal}"),
-            Self::KillChild => write!(f, "SIGKILL of a child"),
+            Self::KillChild => write!(f, "SIGKILL of a child process"),
             Self::Hold(None) => write!(f, "hold"),
             Self::Hold(Some(Until { message, stage, .. })) => {
-                write!(f, "hold until {message} has passed {stage}")
+                write!(f, "hold until {message} has reached {stage}")
             }
-            Self::Reappear => write!(f, "reappearance"),
+            Self::Reappear => write!(f, "redelivery"),
             Self::LoseRequest => write!(f, "lost request"),
             Self::LoseReply => write!(f, "lost reply"),
-            Self::Answer(code) => write!(f, "answer {code}"),
+            Self::Answer(code) => write!(f, "error reply {code}"),
             Self::Delay(delay) => write!(f, "delay of {delay:?}"),
             Self::Pause(pause) => write!(f, "pause of {pause:?}"),
-            Self::Duplicate => write!(f, "duplicate"),
-            Self::Pretend => write!(f, "pretence"),
-            Self::AnswerFirst(later) => write!(f, "answer {later:?} before its commit"),
-            Self::Spoil => write!(f, "altered byte"),
-            Self::AskOn => write!(f, "receive that nobody asked for"),
-            Self::Lengthen => write!(f, "lengthened visibility"),
-            Self::Again(later) => write!(f, "repetition {later:?} later"),
-            Self::RefuseEntry(code) => write!(f, "entry refused with {code}"),
-            Self::ReplaceReply(code) => write!(f, "performs and answers {code}"),
-            Self::HoldReply => write!(f, "performs and hangs"),
+            Self::Duplicate => write!(f, "duplicate request"),
+            Self::Pretend => write!(f, "fake success reply"),
+            Self::AnswerFirst(later) => write!(f, "reply {later:?} before the commit"),
+            Self::Spoil => write!(f, "corrupted request"),
+            Self::AskOn => write!(f, "forced receive"),
+            Self::Lengthen => write!(f, "excessive visibility timeout"),
+            Self::Again(later) => write!(f, "replay after {later:?}"),
+            Self::RefuseEntry(code) => write!(f, "batch entry rejected with {code}"),
+            Self::ReplaceReply(code) => write!(f, "applies requests but responds with {code}"),
+            Self::HoldReply => write!(f, "applies requests but does not respond"),
             Self::Refuse => write!(f, "refuses connections"),
             Self::Reset => write!(f, "resets connections"),
             Self::Hang => write!(f, "hangs"),
-            Self::Swallow => write!(f, "swallows everything"),
+            Self::Swallow => write!(f, "drops all traffic"),
             Self::ReadOnly => write!(f, "is read-only"),
             Self::Freeze => write!(f, "freezes"),
-            Self::Die => write!(f, "dies"),
-            Self::CutOff => write!(f, "is cut off from everything"),
+            Self::Die => write!(f, "crashes"),
+            Self::CutOff => write!(f, "is partitioned"),
         }
     }
 }

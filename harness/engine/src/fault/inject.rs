@@ -1,30 +1,30 @@
-//! Injectors: what an effect makes of one call, in the words of its tap.
+//! Translates a fault's effect into an instruction for the proxy.
 
 use rehearsal_proxy::call::Repeater;
 use rehearsal_proxy::tap::{After, Before, Call, Discard};
 
 use super::Effect;
 
-/// The SQLSTATE of a write to a server that only reads.
+/// The SQLSTATE for a write to a read-only server.
 const READ_ONLY: &str = "25006";
 
 /// The visibility timeout that [`Effect::Lengthen`] sets. It is the maximum that SQS allows.
 pub(crate) const MAX_VISIBILITY_SECONDS: u64 = 43_200;
 
-/// What a tap is to do with a call.
+/// An instruction for the proxy, and the way to confirm that it took effect.
 pub(crate) struct Injection {
     pub(crate) verdict: Before,
     pub(crate) landing: Landing,
 }
 
-/// When the effect of an injection is seen.
+/// The point at which an injection counts as confirmed.
 #[derive(Clone)]
 pub(crate) enum Landing {
-    /// With the verdict itself; this is what was done.
+    /// Immediately, with this evidence.
     Now(String),
-    /// Once both copies of the call were answered.
+    /// When both copies of a duplicated call have a reply.
     BothCopies,
-    /// Once the tap reports that it has done it.
+    /// When the proxy reports that it has applied the fault.
     ByTap,
 }
 
@@ -40,25 +40,25 @@ impl Injection {
     }
 }
 
-/// Whether a call is one that this effect has made itself, and so does not trigger it again.
+/// Returns whether this effect made the call. Such a call must not trigger it again.
 pub(crate) fn is_its_own(effect: &Effect, call: &Call) -> bool {
     matches!(effect, Effect::Again(_)) && call.request.asks().is_repetition()
 }
 
-/// What an effect makes of a call, or why it cannot happen to this one.
+/// Returns the injection for an effect, or the reason why it cannot apply to this call.
 pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, String> {
     let asks = call.request.asks();
     let dropped = Before::Discard(Discard::Close);
     let refused = |code: &str| {
-        let evidence = format!("was answered {code} in the dependency's place");
+        let evidence = format!("replied {code} instead of forwarding the request");
         let reply = asks.refusal(code);
         reply.map(|reply| Injection::now(Before::Answer(reply), evidence))
     };
     Ok(match effect {
-        Effect::LoseRequest => Injection::now(dropped, "was dropped before the dependency"),
-        Effect::LoseReply => Injection::now(dropped, "took effect and its reply was dropped"),
+        Effect::LoseRequest => Injection::now(dropped, "dropped the request"),
+        Effect::LoseReply => Injection::now(dropped, "forwarded the request and dropped the reply"),
         Effect::Refuse | Effect::Reset => {
-            Injection::now(Before::Discard(Discard::Reset), "was reset")
+            Injection::now(Before::Discard(Discard::Reset), "reset the connection")
         }
         Effect::Answer(code) | Effect::ReplaceReply(code) => refused(code)?,
         Effect::ReadOnly => refused(READ_ONLY)?,
@@ -71,7 +71,7 @@ pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, Strin
         }
         Effect::Pretend if asks.is_altered_by_proxy() => Injection::by_tap(Before::TakeBack),
         Effect::Pretend => {
-            Injection::now(Before::Answer(asks.pretended()?), "was answered as if done")
+            Injection::now(Before::Answer(asks.pretended()?), "sent a fake success reply")
         }
         Effect::AnswerFirst(later) => Injection::by_tap(Before::AnswerFirst(*later)),
         Effect::Spoil if asks.is_altered_by_proxy() => Injection::by_tap(Before::Spoil),
@@ -80,19 +80,18 @@ pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, Strin
                 Effect::Spoil => asks.spoilt(),
                 _ => asks.lengthened(MAX_VISIBILITY_SECONDS),
             };
-            let body = body.ok_or_else(|| format!("no {effect} of such a call"))??;
-            Injection::now(Before::ForwardInstead(body), "got there altered")
+            let body = body.ok_or_else(|| format!("the fault `{effect}` does not apply to this kind of call"))??;
+            Injection::now(Before::ForwardInstead(body), "forwarded a modified request")
         }
         Effect::Again(later) if asks.repeater() == Some(Repeater::Proxy) => {
             Injection::by_tap(Before::ForwardAgain(Some(*later)))
         }
-        Effect::Again(_) => return Err("no such call is made again later".to_owned()),
-        _ => return Err(format!("no {effect} of such a call")),
+        Effect::Again(_) => return Err("this kind of call cannot be replayed".to_owned()),
+        _ => return Err(format!("the fault `{effect}` does not apply to this kind of call")),
     })
 }
 
-/// The same verdict for a call that has taken effect already: it is its reply that is lost
-/// or replaced.
+/// Converts a decision about a request into the same decision about its reply.
 pub(crate) fn at_reply(verdict: Before) -> After {
     match verdict {
         Before::Discard(how) => After::Discard(how),
@@ -101,18 +100,18 @@ pub(crate) fn at_reply(verdict: Before) -> After {
     }
 }
 
-/// What is done to a call, for its history.
+/// Describes a decision for the history.
 pub(crate) fn describe(verdict: &Before) -> String {
     let what = match verdict {
         Before::Answer(reply) => return format!("answered {}", reply.describe()),
         Before::Discard(_) => "dropped",
-        Before::Forward => "passed on",
-        Before::ForwardTwice => "passed on twice",
-        Before::ForwardInstead(_) => "passed on with another body",
-        Before::TakeBack => "to be taken back",
-        Before::AnswerFirst(_) => "to be answered first",
-        Before::ForwardAgain(_) => "to be made again",
-        Before::Spoil => "to get there altered",
+        Before::Forward => "forwarded",
+        Before::ForwardTwice => "forwarded twice",
+        Before::ForwardInstead(_) => "forwarded with a modified body",
+        Before::TakeBack => "marked for rollback",
+        Before::AnswerFirst(_) => "marked for an early reply",
+        Before::ForwardAgain(_) => "marked for replay",
+        Before::Spoil => "marked for corruption",
     };
     what.to_owned()
 }

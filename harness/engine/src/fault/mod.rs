@@ -1,13 +1,13 @@
-//! Everything that is done to a deployment is a [`Fault`]: a signal at a stage, a call that
-//! is lost or altered, an outage of a dependency, a partition. Faults are values that can be
-//! printed, compared and repeated.
+//! Faults that a scenario can inject: signals, lost or modified calls, outages and partitions.
+//!
+//! A [`Fault`] is a plain value that can be printed, compared and repeated. It has three phases:
 //!
 //! ```text
-//! armed ── trigger ──▶ on: its effect hits what is in its scope ── until ──▶ over
+//! armed ── trigger ──▶ active: the effect applies to its scope ── until ──▶ ended
 //! ```
 //!
-//! `armed` keeps how far each fault has come, and `inject` turns an effect into what a tap
-//! does. The coordinator of a rehearsal drives both.
+//! `armed` tracks the phase of each fault, and `inject` translates an effect into an instruction
+//! for the proxy. The rehearsal's coordinator drives both.
 
 pub(crate) mod armed;
 mod effect;
@@ -24,21 +24,21 @@ pub use scope::{Calls, Point, Scope};
 pub use times::Times;
 pub use trigger::{Trigger, TriggerError, TriggerNames};
 
-/// Something done to the deployment.
+/// A failure to inject into the deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub scope: Scope,
-    /// What switches it on; none for at once.
+    /// The event that activates the fault. `None` activates it immediately.
     pub trigger: Option<Trigger>,
-    /// What ends it, whichever comes first; none for when a step says so.
+    /// The events that end the fault, whichever comes first. If empty, only a step ends it.
     pub until: Vec<Trigger>,
     pub effect: Effect,
-    /// Whether the scenario is proven also where it never strikes.
+    /// Whether the scenario can pass even if the fault never triggers.
     pub may: bool,
 }
 
 impl Fault {
-    /// A fault that is on until it is taken back, and has to land.
+    /// Creates a required fault that stays active until it is disarmed.
     pub fn new(effect: Effect, point: Point, whose: Whose, times: Times) -> Self {
         Self {
             scope: Scope {
@@ -53,13 +53,13 @@ impl Fault {
         }
     }
 
-    /// The same, where `may` says whether it need not land.
+    /// Sets whether the scenario can pass even if the fault never triggers.
     #[must_use]
     pub fn optional(self, may: bool) -> Self {
         Self { may, ..self }
     }
 
-    /// The calls to a dependency that it hits, if it is an outage.
+    /// Returns the affected calls if the fault is an outage.
     pub fn outage(&self) -> Option<&Calls> {
         match &self.scope.point {
             Point::Dependency(calls) => Some(calls),
@@ -67,14 +67,14 @@ impl Fault {
         }
     }
 
-    /// Whether it is a state that lasts (an outage, a partition), which is triggered once, when
-    /// it begins. Any other fault is triggered anew by each hit in its scope.
+    /// Returns whether the fault is an outage or a partition. These trigger once, when they begin.
+    /// Any other fault triggers on each hit in its scope.
     pub fn lasts(&self) -> bool {
         matches!(self.scope.point, Point::Dependency(_) | Point::Network(_))
     }
 
-    /// How many times it must have landed for a scenario to be proven, if so many
-    /// messages were declared.
+    /// Returns the number of confirmations needed for a conclusive result, given the number of
+    /// declared messages.
     pub fn expected(&self, declared: usize) -> u32 {
         if self.may || self.lasts() {
             return u32::from(!self.may);
@@ -114,7 +114,7 @@ impl fmt::Display for Fault {
             write!(f, ", until {until}")?;
         }
         if self.may {
-            write!(f, ", if it gets there")?;
+            write!(f, ", if reached")?;
         }
         Ok(())
     }
@@ -133,14 +133,15 @@ mod tests {
         let fault = Fault::new(kill, point, Whose::These(third), Times::Every);
         assert_eq!(fault.to_string(), "SIGKILL at processing of M3, every time");
         let point = Point::Stage {
-            stage: "outside-sent".into(),
+            stage: "external-sent".into(),
             instance: Some(2),
         };
         let answer = Effect::Answer("503".to_owned());
         let fault = Fault::new(answer, point, Whose::Each, Times::First(2)).optional(true);
         assert_eq!(
             fault.to_string(),
-            "answer 503 at outside-sent by instance 2 of each message, the first 2 times, if it gets there"
+            "error reply 503 at external-sent by instance 2 of each message, the first 2 times, \
+             if reached"
         );
     }
 
@@ -149,7 +150,7 @@ mod tests {
         let point = Point::Dependency(Calls {
             only: Some("POST /parcels".to_owned()),
             one_in: Some(3),
-            ..Calls::to("outside")
+            ..Calls::to("external")
         });
         let answer = Effect::Answer("503".to_owned());
         let outage = Fault {
@@ -163,7 +164,7 @@ mod tests {
         };
         assert_eq!(
             outage.to_string(),
-            "outside answers 503 for `POST /parcels` for one message in 3, from 20 completed, until 5 calls"
+            "external responds with 503 for `POST /parcels` for one message in 3, from 20 completed, until 5 calls"
         );
     }
 
@@ -176,6 +177,6 @@ mod tests {
         let these = Whose::These(vec!["M1".into(), "M2".into()]);
         assert_eq!(fault(these).expected(10), 4);
         let may = fault(Whose::Each).optional(true);
-        assert_eq!(may.expected(10), 0, "it need not come to it");
+        assert_eq!(may.expected(10), 0, "an optional fault needs no confirmation");
     }
 }

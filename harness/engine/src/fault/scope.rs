@@ -1,4 +1,4 @@
-//! What a fault hits: where, with which messages, how often.
+//! The scope of a fault: where it acts, on which messages, and how often.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use rehearsal_manifest::protocol::Wanted;
 
 use super::Times;
 
-/// What a fault hits while it is on.
+/// The calls or stage hits that an active fault affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     pub point: Point,
@@ -17,52 +17,50 @@ pub struct Scope {
     pub times: Times,
 }
 
-/// Where a fault acts.
+/// The point at which a fault acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// When a process passes this stage; what is done to a call is done to the call that
-    /// the stage is bound to.
+    /// A stage. An effect on a call applies to the call that the stage is bound to.
     Stage {
         stage: StageName,
-        /// By this instance alone.
+        /// Limits the fault to one instance.
         instance: Option<u32>,
     },
-    /// When a process of this role passes any of its stages.
+    /// Any stage of this role.
     AnyStage { role: RoleName },
-    /// When a process of this role makes a call of this shape.
+    /// A call by this role that matches a pattern.
     Call {
         role: RoleName,
-        /// By this instance alone.
+        /// Limits the fault to one instance.
         instance: Option<u32>,
         side: Side,
         wanted: Wanted,
     },
-    /// When the client submits a message.
+    /// The client's submission of a message.
     Submission,
-    /// At a dependency: an outage.
+    /// A dependency, for an outage.
     Dependency(Calls),
-    /// Between a process and everything else: a partition.
+    /// The network of a process, for a partition.
     Network(Incarnation),
 }
 
-/// The calls to a dependency that match every member.
+/// Selects calls to a dependency. A call must match every field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calls {
     pub dependency: DependencyName,
-    /// Calls that this text describes: an action of a queue (`DeleteMessage`), method and
-    /// path of a service (`POST /parcels`), a piece of a statement
-    /// (`insert into quarantine`).
+    /// A call description: a queue action (`DeleteMessage`), an HTTP method and path (`POST
+    /// /parcels`), or part of a statement (`insert into quarantine`).
     pub only: Option<String>,
-    /// Calls of this role, or of this instance of it.
+    /// The calling role, and optionally one instance of it.
     pub of: Option<(RoleName, Option<u32>)>,
-    /// Calls of the instance whose stage hit triggered the outage.
+    /// Whether to select only the instance whose stage hit triggered the outage.
     pub of_passer: bool,
-    /// Calls for one message in so many: every n-th that was declared.
+    /// Selects the calls for every Nth declared message.
     pub one_in: Option<u32>,
 }
 
 impl Scope {
-    /// Whether it is a whole dependency, for some or all of its clients.
+    /// Returns whether the scope covers every call to a dependency by the selected callers.
     pub(crate) fn is_whole_dependency(&self) -> bool {
         matches!(&self.point, Point::Dependency(calls)
             if calls.only.is_none() && calls.one_in.is_none() && self.whose == Whose::Any)
@@ -70,7 +68,7 @@ impl Scope {
 }
 
 impl Point {
-    /// A stage, whichever instance passes it.
+    /// Returns the point for a stage of any instance.
     pub fn stage(stage: impl Into<StageName>) -> Self {
         Self::Stage {
             stage: stage.into(),
@@ -80,7 +78,7 @@ impl Point {
 }
 
 impl Calls {
-    /// All calls to a dependency.
+    /// Selects all calls to a dependency.
     pub fn to(dependency: impl Into<DependencyName>) -> Self {
         Self {
             dependency: dependency.into(),
@@ -91,7 +89,7 @@ impl Calls {
         }
     }
 
-    /// Whether the line from a process to a dependency carries such calls.
+    /// Returns whether the filter covers the connections from a process to a dependency.
     pub(crate) fn are_on(&self, from: &Incarnation, to: &DependencyName) -> bool {
         let is_of = |(role, instance): &(RoleName, Option<u32>)| {
             *role == from.role && instance.is_none_or(|instance| instance == from.instance)
@@ -109,7 +107,7 @@ impl Calls {
             None => {}
         }
         if self.of_passer {
-            write!(f, " for who passes it")?;
+            write!(f, " for the triggering process")?;
         }
         if *whose != Whose::Any {
             write!(f, " for {whose}")?;
@@ -162,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_part_of_one_instance_concerns_no_other() {
-        let all = Calls::to("outside");
+        let all = Calls::to("external");
         let of_one = Calls {
             of: Some(("worker".into(), Some(2))),
             ..all.clone()
@@ -173,7 +171,7 @@ mod tests {
                 instance,
                 start: 1,
             };
-            calls.are_on(&from, &"outside".into())
+            calls.are_on(&from, &"external".into())
         };
         assert!(concern(&of_one, "worker", 2));
         assert!(!concern(&of_one, "worker", 1));

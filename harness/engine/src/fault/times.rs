@@ -1,23 +1,22 @@
-//! On which of the matching passages a fault acts.
+//! Selects which occurrences a fault acts on.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// On which of the matching passages a fault acts.
+/// The matching hits that a fault acts on. Hits are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Times {
-    /// On each.
     Every,
-    /// On the first so many.
+    /// The first N hits.
     First(u32),
-    /// On this one alone, from 1.
+    /// Only the Nth hit.
     Nth(u32),
-    /// On these, from 1.
+    /// The hits with these numbers.
     Among(BTreeSet<u32>),
 }
 
 impl Times {
-    /// Whether it acts on the passage with this number, from 1.
+    /// Returns whether the fault acts on the hit with this number.
     pub fn includes(&self, number: u32) -> bool {
         match self {
             Self::Every => true,
@@ -27,7 +26,7 @@ impl Times {
         }
     }
 
-    /// How many times it must have landed for a scenario to be proven.
+    /// Returns the number of confirmations needed for a conclusive result.
     pub fn expected(&self) -> u32 {
         match self {
             Self::Every | Self::Nth(_) => 1,
@@ -36,7 +35,7 @@ impl Times {
         }
     }
 
-    /// Whether it can act again after so many matching passages.
+    /// Returns whether the fault can no longer act after this many hits.
     pub fn is_over(&self, passages: u32) -> bool {
         match self {
             Self::Every => false,
@@ -52,10 +51,10 @@ impl fmt::Display for Times {
             Self::Every => write!(f, "every time"),
             Self::First(1) => write!(f, "the first time"),
             Self::First(count) => write!(f, "the first {count} times"),
-            Self::Nth(number) => write!(f, "on passage {number}"),
+            Self::Nth(number) => write!(f, "on hit {number}"),
             Self::Among(numbers) => {
                 let numbers: Vec<String> = numbers.iter().map(ToString::to_string).collect();
-                write!(f, "on passages {}", numbers.join(", "))
+                write!(f, "on hits {}", numbers.join(", "))
             }
         }
     }

@@ -1,29 +1,29 @@
-//! When a fault begins or ends: by what happens, seldom by the clock.
+//! The conditions that start or end a fault.
 
 use std::fmt;
 use std::time::Duration;
 
 use rehearsal_core::ids::{MessageName, StageName};
 
-/// What switches a fault on or off.
+/// A condition that starts or ends a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trigger {
-    /// A total, or one label of it, has reached this figure.
+    /// A total, or one of its labels, has reached this value.
     Total {
         total: String,
         label: Option<String>,
         value: i64,
     },
-    /// A stage was passed so many times.
+    /// A stage has been reached this many times.
     Passed {
         stage: StageName,
-        /// With this message, or with any.
+        /// Counts only the hits of this message. `None` counts all hits.
         message: Option<MessageName>,
         times: u32,
     },
-    /// So many calls were treated.
+    /// The outage has affected this many calls.
     Calls(u32),
-    /// So much time has gone by since the one before it.
+    /// This much time has passed since the fault's current phase began.
     Time(Duration),
 }
 
@@ -31,21 +31,21 @@ pub enum Trigger {
 #[derive(Clone, Debug, Default)]
 pub struct TriggerNames {
     pub stages: Vec<StageName>,
-    /// Totals that are witnessed stage by stage.
+    /// The totals that the harness counts from stage hits.
     pub totals: Vec<String>,
 }
 
-/// A text is no trigger.
+/// An invalid trigger.
 #[derive(Debug, thiserror::Error)]
 pub enum TriggerError {
-    /// It has none of the forms.
     #[error(
-        "`{0}` is no moment; write `20 completed`, `processing of M3`, `paused, 2 times`, `5 calls` or `2s`"
+        "invalid trigger `{0}`: expected a form such as `20 completed`, `processing of M3`, \
+         `paused, 2 times`, `5 calls` or `2s`"
     )]
     Form(String),
-    /// A name in it is unknown.
     #[error(
-        "`{name}` is neither a stage nor a total; the stages are {stages}, the totals {totals}; a time is written `2s`, a count `5 calls`"
+        "unknown stage or total `{name}` (stages: {stages}; totals: {totals}); write a duration \
+         as `2s` and a number of calls as `5 calls`"
     )]
     Unknown {
         name: String,
@@ -55,10 +55,11 @@ pub enum TriggerError {
 }
 
 impl Trigger {
-    /// Reads `20 completed`, `processing of M3`, `paused, 2 times`, `5 calls`, `2s`.
+    /// Parses a trigger such as `20 completed`, `processing of M3`, `paused, 2 times`, `5 calls` or
+    /// `2s`.
     ///
     /// # Errors
-    /// When it has none of these forms, or names something unknown.
+    /// Fails if the syntax is invalid, or the stage or total is unknown.
     pub fn parse(text: &str, names: &TriggerNames) -> Result<Self, TriggerError> {
         let text = text.trim();
         if let Some((figure, rest)) = text.split_once(' ')
@@ -128,12 +129,12 @@ impl Trigger {
         }
     }
 
-    /// Whether it asks for passages, whosever they are.
+    /// Returns whether the trigger counts the stage hits of any message.
     pub fn is_anybodys(&self) -> bool {
         matches!(self, Self::Passed { message: None, .. })
     }
 
-    /// Whether a passage of a stage brings it nearer.
+    /// Returns whether a stage hit counts toward the trigger.
     pub fn counts(&self, passed: &StageName, with: Option<&MessageName>) -> bool {
         match self {
             Self::Passed { stage, message, .. } => {

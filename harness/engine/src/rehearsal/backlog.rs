@@ -1,4 +1,4 @@
-//! Asks the system how much work is waiting. These queries bypass the proxies and the history.
+//! Measures how much background work is waiting. These queries bypass the proxies and the history.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_core::redact::redactor;
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::{Backlog, Command, Manifest, PathStep};
 use rehearsal_process::{Child, Logs, Start};
 
@@ -21,7 +21,7 @@ use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
 
-/// How long an answer of a process may take.
+/// The timeout for an HTTP backlog request.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Measures the backlogs that the manifest declares.
@@ -44,7 +44,7 @@ impl BacklogProbe {
         }
     }
 
-    /// How much waits, by this backlog; none: who is asked is not there.
+    /// Returns the size of a backlog, or `None` if the process that reports it is not running.
     pub(super) async fn waiting(&self, backlog: &Backlog) -> Result<Option<i64>, RehearsalError> {
         match backlog {
             Backlog::Query(claim) => {
@@ -71,7 +71,7 @@ impl BacklogProbe {
         let mut words = rendered.words.into_iter();
         let base = self.directory.join("processes").join("backlog");
         let logs = Logs::capturing(&base);
-        // Output is appended, and this is another answer.
+        // Logs are appended to, so remove the output of the previous measurement.
         let _ = fs::remove_file(&logs.stdout);
         let _ = fs::remove_file(&logs.stderr);
         let environment = rendered.environment.into_iter();
@@ -146,8 +146,8 @@ impl BacklogProbe {
             .json()
             .await
             .map_err(|error| failed(innermost(&error)))?;
-        let found = place::lookup_body(&body, json).unwrap_or_else(|| body.to_string());
-        number(&format!("GET {path} of the {role}"), &found).map(Some)
+        let found = lookup::lookup_body(&body, json).unwrap_or_else(|| body.to_string());
+        number(&format!("`GET {path}` on the {role}"), &found).map(Some)
     }
 }
 

@@ -13,7 +13,7 @@ use super::dependencies::Dependencies;
 use super::environment::Environment;
 use super::resources::Resources;
 
-/// Checks that the history saw everything that the dependencies saw.
+/// Checks that the history contains all the traffic that the dependencies received.
 pub(super) struct Audit {
     environment: Arc<Environment>,
     coordinator: Coordinator,
@@ -29,7 +29,7 @@ impl Audit {
         }
     }
 
-    /// Notes everybody who came past the taps as trouble.
+    /// Records a harness error for each dependency that was reached without a proxy.
     pub(super) async fn note_bypasses(&self) {
         for (name, provided) in &self.dependencies.provided {
             let reason = match provided.visitors().await {
@@ -43,21 +43,21 @@ impl Audit {
                         continue;
                     }
                     format!(
-                        "`{name}` was reached past the taps, from port {}: nothing that was \
-                         done there was witnessed; give every process its address from the \
-                         placeholders of the manifest",
+                        "a client connected to `{name}` without a proxy (from port {}), so its \
+                         calls were not observed; pass the address to every process with the \
+                         manifest's placeholders",
                         past.join(", ")
                     )
                 }
                 Ok(None) => continue,
-                Err(reason) => format!("it cannot be told who came to `{name}`: {reason}"),
+                Err(reason) => format!("cannot list the clients of `{name}`: {reason}"),
             };
             self.coordinator.history().append(Event::Trouble { reason });
         }
     }
 
-    /// Tells of queues that nobody declared: a word of those that were made or sent to, and
-    /// trouble where messages were taken whose fate was not judged.
+    /// Reports undeclared queues. Creating or sending to one is a warning. Receiving from one is a
+    /// harness error, because those messages were not checked.
     pub(super) fn note_undeclared(&self) {
         for warning in self.coordinator.quiescence().note_consumers() {
             self.environment.note_inferred(&warning);

@@ -1,4 +1,4 @@
-//! The harness as the client of the system. Its requests pass through a proxy like all others.
+//! The client that submits messages to the system. Its requests also go through a proxy.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, future};
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup::lookup_body;
 use rehearsal_manifest::{
     Manifest, PathStep, Place, Submit, SubmitPut, UnknownPlaceholder, render_json,
 };
@@ -26,36 +26,36 @@ use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
 
-/// How long the client waits for an answer that the scenario may be keeping from it.
+/// How long the client waits for a reply that a fault may be blocking.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How a submission ended.
+/// The outcome of a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Submission {
-    /// The client knows the job's id.
+    /// The system returned a job ID.
     Accepted { job: String },
-    /// The system refused, or did not answer.
+    /// The system rejected the submission or did not reply.
     Refused {
-        /// What it said.
+        /// The reply, or the transport error.
         reason: String,
-        /// The status code, if it answered.
+        /// The HTTP status, if there was a reply.
         status: Option<u16>,
     },
 }
 
-/// What the client sends.
+/// The parts of one submission request.
 #[derive(Clone, Debug)]
 pub struct Posting {
-    /// The message whose content it carries.
+    /// The message that provides the content.
     pub content: MessageName,
-    /// The message whose key it carries.
+    /// The message that provides the idempotency key.
     pub key: MessageName,
-    /// The members of its JSON stand in the opposite order.
+    /// Whether to reverse the order of the JSON keys.
     pub reversed: bool,
 }
 
 impl Posting {
-    /// A message, as it is submitted every time.
+    /// Returns the normal request for a message.
     pub fn of(message: &MessageName) -> Self {
         Self {
             content: message.clone(),
@@ -65,14 +65,14 @@ impl Posting {
     }
 }
 
-/// What the client was answered.
+/// The response to a submission request.
 #[derive(Clone, Debug)]
 pub struct ClientAnswer {
-    /// The status code, if there was an answer at all.
+    /// The HTTP status, if there was a reply.
     pub status: Option<u16>,
-    /// The job's id, if it was told.
+    /// The job ID, if the reply contained one.
     pub job: Option<String>,
-    /// The answer, or why there was none.
+    /// The status and body, or the reason why there was no reply.
     pub said: String,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Client {
     dependencies: Arc<Dependencies>,
     processes: Processes,
     observer: Arc<Observer>,
-    /// How long the client waits for a reply.
+    /// The scenario's override for the reply timeout.
     patience: Option<Duration>,
 }
 
@@ -138,7 +138,7 @@ impl Client {
         let goes_on = AtomicBool::new(true);
         let begins =
             || goes_on.load(Ordering::Relaxed) && self.observer.unexpected_stop().is_none();
-        // Those that were begun are waited for: their answers tell what their ids mean.
+        // Wait for submissions that have started, because their replies contain the job IDs.
         let outcomes = futures::stream::iter(messages)
             .take_while(|_| future::ready(begins()))
             .map(|message| async move { (message, self.submit(message).await) })
@@ -227,13 +227,14 @@ impl Client {
         })
     }
 
-    /// A slow answer breaks no promise, and a busy machine makes every answer slow: an
-    /// undisturbed system gets most of the time that a step may take.
+    /// Returns the default reply timeout, which is most of the step timeout. A slow reply is not a
+    /// violation, and every reply is slow on a busy machine.
     fn longest_wait(&self) -> Duration {
         self.manifest.limits.step.mul_f64(0.75).max(PATIENCE)
     }
 
-    /// Resolves after [`PATIENCE`] if the scenario may be the reason that no answer came.
+    /// Completes after [`PATIENCE`] if a fault may be blocking the reply. Otherwise never
+    /// completes.
     async fn kept_waiting(&self, message: &MessageName) {
         tokio::time::sleep(PATIENCE).await;
         if self.observer.refusal(message, None) == Refusal::System
@@ -243,7 +244,7 @@ impl Client {
         }
     }
 
-    /// The value of a placeholder in what a client sends.
+    /// Returns the value of a placeholder in a submission.
     fn value(&self, posting: &Posting, name: &str) -> Option<String> {
         match name {
             "message.name" => Some(posting.content.as_str().to_owned()),
@@ -254,7 +255,8 @@ impl Client {
         }
     }
 
-    /// Puts a message on its queue: its job is its key, or its UUID where the body has only that.
+    /// Submits a message by sending it straight to a queue. The job ID is the message's key, or its
+    /// UUID if the body contains only the UUID.
     async fn send_to_queue(
         &self,
         put: &SubmitPut,
@@ -278,7 +280,7 @@ impl Client {
         Ok(ClientAnswer {
             status: None,
             job: Some(if is_uuid { uuid } else { key }),
-            said: format!("{message_id} is on {}", put.queue),
+            said: format!("sent {message_id} to {}", put.queue),
         })
     }
 
@@ -303,7 +305,7 @@ impl Client {
         Ok(answers)
     }
 
-    /// Reads a member of the JSON that a process answers to a GET.
+    /// Sends a GET request to a process and returns one value from the JSON reply.
     pub(super) async fn ask(
         &self,
         role: &RoleName,
@@ -322,14 +324,14 @@ impl Client {
         };
         let status = answer.status();
         match answer.json::<Value>().await {
-            Ok(body) if status.is_success() => Ok(Ok(place::lookup_body(&body, json))),
+            Ok(body) if status.is_success() => Ok(Ok(lookup_body(&body, json))),
             Ok(body) => Ok(Err(format!("GET {path}: {status}: {body}"))),
             Err(error) => Ok(Err(format!("GET {path}: {status}: {}", innermost(&error)))),
         }
     }
 }
 
-/// JSON whose members stand in the opposite order, at every depth.
+/// Serializes JSON with the keys of every object in reverse order.
 fn reversed(value: &Value) -> String {
     match value {
         Value::Object(members) => {
@@ -355,7 +357,8 @@ fn placeholder(role: &RoleName, source: UnknownPlaceholder) -> RehearsalError {
     ProcessError::Placeholder { role, source }.into()
 }
 
-/// One connection a request: what happens to one call concerns no other.
+/// Returns the shared HTTP client. It opens one connection per request, so that a fault on one call
+/// cannot affect another.
 pub(super) fn http_client() -> &'static reqwest::Client {
     static CLIENT: LazyLock<reqwest::Client> = LazyLock::new(|| {
         reqwest::Client::builder()
@@ -397,7 +400,7 @@ async fn understood(job: &Place, path: String, answer: reqwest::Response) -> Cli
         .flatten();
     let said = match &job {
         None if status.is_success() => {
-            format!("{status} without a job id where `messages.submit.job` says: {said}")
+            format!("{status}, but the reply has no job ID at the selector in `messages.submit.job`: {said}")
         }
         _ => format!("{status}: {said}"),
     };

@@ -1,4 +1,4 @@
-//! Whether the consumers are running, paused or stopped, according to the system.
+//! Asks the system whether its consumers are running, paused or stopped.
 
 use std::sync::Arc;
 
@@ -50,8 +50,8 @@ impl ConsumptionMode {
         }
     }
 
-    /// Whether consumption rests until a person does something, or an outage that nobody
-    /// ends by itself is over: messages may stay in their queues then.
+    /// Returns whether consumption is paused until an operator acts or a step ends an outage.
+    /// Messages may stay in their queues during such a pause.
     pub(super) async fn rests(&self) -> Result<bool, RehearsalError> {
         let Some(consumption) = &self.manifest.consumption else {
             return Ok(false);
@@ -73,7 +73,7 @@ impl ConsumptionMode {
         begun > ended.unwrap_or_default()
     }
 
-    /// The configured number of messages in hand.
+    /// Returns the configured limit on in-flight messages.
     pub(super) fn configured_in_hand(&self) -> Option<u32> {
         let consumption = self.manifest.consumption.as_ref()?;
         let lookup = |name: &str| self.dependencies.settings().get(name).cloned();

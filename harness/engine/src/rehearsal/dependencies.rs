@@ -1,5 +1,7 @@
-//! The dependencies of one rehearsal. What the harness does here itself goes around the
-//! taps: it is no part of the system.
+//! The dependencies of one rehearsal.
+//!
+//! The harness's own calls in this module bypass the proxies, because they are not part of the
+//! system under test.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,26 +20,27 @@ use serde_json::{Map, Value};
 use crate::encryption::Encryption;
 use crate::supply::Provided;
 
-/// A dependency could not be asked.
+/// A failed request from the harness to a dependency.
 #[derive(Debug, thiserror::Error)]
 pub enum DependencyError {
-    #[error("the query `{query}` on `{dependency}`{place} is refused: {reason}")]
+    #[error("`{dependency}` rejected the query `{query}`{place}: {reason}")]
     Query {
         dependency: DependencyName,
         query: String,
-        /// Where it stands in the manifest, in brackets, if it does.
+        /// The query's location in the manifest, in parentheses. Empty if it is not from the
+        /// manifest.
         place: String,
         reason: String,
     },
-    /// A query gave something that is no figure.
-    #[error("the query `{query}` on `{dependency}` gave {seen}; expected {expected}")]
+    /// A query result with the wrong rows or columns.
+    #[error("the query `{query}` on `{dependency}` returned {seen}; expected {expected}")]
     Shape {
         dependency: DependencyName,
         query: String,
         expected: &'static str,
         seen: String,
     },
-    #[error("`{dependency}` refused {action} on {queue}: {reason}")]
+    #[error("{action} on queue `{queue}` of `{dependency}` failed: {reason}")]
     Queue {
         dependency: DependencyName,
         action: &'static str,
@@ -64,25 +67,23 @@ fn rejected(dependency: &DependencyName, failure: QueryFailure) -> DependencyErr
     }
 }
 
-/// Everything that the processes of one rehearsal talk to.
+/// The servers and stubs that the processes of one rehearsal use.
 pub(super) struct Dependencies {
     pub(super) provided: BTreeMap<DependencyName, Provided>,
-    /// Those of their servers that the harness plays.
     pub(super) stubs: Vec<Arc<Stub>>,
-    /// Values for `${setting.…}`.
+    /// The values of the `${setting.…}` placeholders.
     pub(super) settings: BTreeMap<String, String>,
     pub(super) manifest: Arc<Manifest>,
     pub(super) encryption: Arc<Encryption>,
 }
 
 impl Dependencies {
-    /// Where the harness itself reaches a dependency.
+    /// Returns the address that the harness uses to reach a dependency.
     pub(super) fn address(&self, name: &DependencyName) -> SocketAddr {
         self.provided[name].server.address()
     }
 
-    /// The values of placeholders that name this dependency, for one who reaches it at
-    /// `at`.
+    /// Returns a dependency's placeholder values for a client that connects to `at`.
     pub(super) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
         let values = self.provided[name].values(name, at);
         self.encryption.values(name, values)
@@ -92,7 +93,7 @@ impl Dependencies {
         &self.settings
     }
 
-    /// Removes all that was made for the rehearsal; tells what could not be removed.
+    /// Removes everything that was created for the rehearsal. Returns the cleanup errors.
     pub(super) async fn withdraw(&self) -> Vec<String> {
         let mut troubles = Vec::new();
         for (name, provided) in &self.provided {
@@ -107,7 +108,7 @@ impl Dependencies {
 
     fn queues(&self, dependency: &DependencyName) -> &dyn Queues {
         let queues = self.try_queues(dependency);
-        queues.expect("the manifest has queues only where the protocol does")
+        queues.expect("the manifest only allows queues on queue protocols")
     }
 
     /// See [`Queues::seen_waiting`].
@@ -115,12 +116,12 @@ impl Dependencies {
         self.queues(dependency).seen_waiting(queue)
     }
 
-    /// What a queue of the manifest is called at its dependency.
+    /// Returns the name that a queue of the manifest has on its server.
     pub(super) fn queue_name(&self, dependency: &DependencyName, queue: &str) -> String {
         self.queues(dependency).name_at_server(queue)
     }
 
-    /// Queue names at their dependency, by dependency and name in the manifest.
+    /// Returns the server-side name of every queue, by dependency and name in the manifest.
     pub(super) fn queue_names(&self) -> BTreeMap<(DependencyName, String), String> {
         let named = self.manifest.queues().map(|(dependency, queue)| {
             let at_server = self.queue_name(dependency, queue);
@@ -129,7 +130,7 @@ impl Dependencies {
         named.collect()
     }
 
-    /// Makes a delivery visible at once, as the end of its visibility would.
+    /// Makes a delivery visible immediately, as if its visibility timeout had expired.
     pub(super) async fn expire(
         &self,
         dependency: &DependencyName,
@@ -143,7 +144,7 @@ impl Dependencies {
         expired.map_err(|failure| refused(dependency, queue, failure))
     }
 
-    /// Puts a message on a queue of the manifest and returns the ID of the copy.
+    /// Puts a message on a queue of the manifest and returns its queue message ID.
     pub(super) async fn put(
         &self,
         dependency: &DependencyName,
@@ -170,7 +171,7 @@ impl Dependencies {
         moved.map_err(|failure| refused(dependency, queue, failure))
     }
 
-    /// Calls [`Queues::end_timer`] on each dependency until one has the copy.
+    /// Calls [`Queues::end_timer`] on each dependency until one has the queue message.
     pub(super) async fn end_timer(
         &self,
         queue: &str,
@@ -201,7 +202,7 @@ impl Dependencies {
         released.map_err(|failure| refused(dependency, &queues.name_at_server(queue), failure))
     }
 
-    /// All copies that came of a put, each after the name of its queue at the server.
+    /// Returns the server-side queue name and ID of every queue message that one put created.
     pub(super) fn copies_put(
         &self,
         dependency: &DependencyName,
@@ -222,8 +223,8 @@ impl Dependencies {
         counted.map_err(|failure| refused(dependency, queue, failure))
     }
 
-    /// For how many seconds a message of this queue may stay hidden from all after its
-    /// owner is gone: its own visibility, or as long as the manifest allows.
+    /// Returns how many seconds a message may stay invisible after its consumer exits: the queue's
+    /// visibility timeout or `limits.visibility`, whichever is longer.
     pub(super) fn hides(
         &self,
         manifest: &Manifest,
@@ -244,10 +245,10 @@ impl Dependencies {
 
     fn database(&self, dependency: &DependencyName) -> &dyn SqlDatabase {
         let database = self.provided[dependency].lease.database();
-        database.expect("the manifest has queries only for databases")
+        database.expect("the manifest only allows queries on databases")
     }
 
-    /// Asks a database: rows as JSON values, each a row's columns without their order.
+    /// Runs a query and returns the values of each row. The order of the columns is not preserved.
     async fn rows(
         &self,
         dependency: &DependencyName,
@@ -297,7 +298,7 @@ impl Dependencies {
         rows.iter().map(parse).collect()
     }
 
-    /// Every table of a database with its rows.
+    /// Returns every table of a database with its rows.
     pub(super) async fn tables(
         &self,
         dependency: &DependencyName,
@@ -319,7 +320,7 @@ impl Dependencies {
         Ok(())
     }
 
-    /// A figure by query: one number, or numbers by label.
+    /// Runs a query that returns one number, or one number per label.
     pub(super) async fn figure(
         &self,
         dependency: &DependencyName,
@@ -334,7 +335,7 @@ impl Dependencies {
                 return Err(DependencyError::Shape {
                     dependency: dependency.clone(),
                     query: query.to_owned(),
-                    expected: "rows of one number, or of a text and a number",
+                    expected: "rows with a number, or with a label and a number",
                     seen: serde_json::to_string(&row).unwrap_or_default(),
                 });
             };
@@ -342,15 +343,15 @@ impl Dependencies {
                 return Err(DependencyError::Shape {
                     dependency: dependency.clone(),
                     query: query.to_owned(),
-                    expected: "one number, or one for each text",
-                    seen: format!("several for {label:?}"),
+                    expected: "one row per label",
+                    seen: format!("several rows for the label {label:?}"),
                 });
             }
         }
         Ok(figure)
     }
 
-    /// One value by query, as text; none if there is no row or it is NULL.
+    /// Runs a query that returns one value. Returns `None` for an empty result or NULL.
     pub(super) async fn value(
         &self,
         dependency: &DependencyName,
@@ -362,7 +363,7 @@ impl Dependencies {
             return Err(DependencyError::Shape {
                 dependency: dependency.clone(),
                 query: query.to_owned(),
-                expected: "one row of one value at most",
+                expected: "at most one row with one column",
                 seen: serde_json::to_string(&rows).unwrap_or_default(),
             });
         }

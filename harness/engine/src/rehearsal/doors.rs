@@ -1,6 +1,7 @@
-//! Addresses at which processes are reached that serve others. They stay the same through all
-//! incarnations of the process behind them. No tap stands there: where the process is a
-//! dependency, taps lead to its door.
+//! Stable addresses for processes that other processes connect to.
+//!
+//! Each address stays the same across restarts and forwards to the current incarnation. A forwarder
+//! records nothing. If the process is also a dependency, the proxies connect to its forwarder.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,14 +15,14 @@ use tokio::task::JoinSet;
 
 use super::processes::Processes;
 
-/// The doors of one rehearsal, before anybody stands behind them.
+/// The listeners of one rehearsal, bound but not accepting connections yet.
 pub(super) struct Doors(Vec<(RoleName, TcpListener)>);
 
-/// Doors that are open; they close when this is dropped.
-pub(super) struct OpenDoors(#[expect(dead_code, reason = "held for its drop")] JoinSet<()>);
+/// The running forwarders. Dropping this stops them.
+pub(super) struct OpenDoors(#[expect(dead_code, reason = "dropping the set aborts its tasks")] JoinSet<()>);
 
 impl Doors {
-    /// One for each process whose address the manifest gives to somebody.
+    /// Binds a listener for each process whose address the manifest uses.
     pub(super) async fn build(manifest: &Manifest, near_side: IpAddr) -> io::Result<Self> {
         let mut doors = Vec::new();
         for role in addressed(manifest) {
@@ -30,7 +31,7 @@ impl Doors {
         Ok(Self(doors))
     }
 
-    /// The values of `${process.….address}` and its parts.
+    /// Returns the values of `${process.….address}`, `${process.….host}` and `${process.….port}`.
     pub(super) fn values(&self) -> io::Result<Vec<(String, String)>> {
         let mut values = Vec::new();
         for (role, listener) in &self.0 {
@@ -45,8 +46,8 @@ impl Doors {
         Ok(values)
     }
 
-    /// Lets callers through to the process that is there, from its first readiness on:
-    /// who comes earlier waits, who comes while it is down is turned away.
+    /// Starts forwarding. A connection waits until the process is ready for the first time. After
+    /// that, connections are reset while the process is down.
     pub(super) fn open(self, processes: &Processes) -> OpenDoors {
         let mut doors = JoinSet::new();
         for (role, listener) in self.0 {
@@ -74,7 +75,7 @@ impl Doors {
 
 async fn pass(mut caller: TcpStream, behind: Option<SocketAddr>) {
     let Some(behind) = behind else {
-        // A reset is what a process that is down answers.
+        // Reset the connection, as the kernel would for a process that is down.
         let _ = caller.set_zero_linger();
         return;
     };
@@ -84,12 +85,11 @@ async fn pass(mut caller: TcpStream, behind: Option<SocketAddr>) {
     };
     let _ = caller.set_nodelay(true);
     let _ = process.set_nodelay(true);
-    // Either side's end is the other's.
+    // Errors only mean that one side closed the connection.
     let _ = copy_bidirectional(&mut caller, &mut process).await;
 }
 
-/// The processes that some command or environment names by `${process.….}`, and those that
-/// are dependencies.
+/// Returns the roles that are dependencies or appear in a `${process.…}` placeholder.
 fn addressed(manifest: &Manifest) -> BTreeSet<RoleName> {
     let processes = manifest.processes.values().map(|process| &process.command);
     let operator = manifest.operator.values().map(|operator| &operator.command);

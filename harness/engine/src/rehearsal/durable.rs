@@ -18,47 +18,47 @@ use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::resources::Resources;
 
-/// A number with fewer digits is no id by itself.
+/// A number with fewer digits than this is not treated as an ID.
 const SHORTEST_NUMBER: usize = 5;
 
-/// What is durable.
+/// The durable state of a rehearsal.
 #[derive(Clone, Debug, Default)]
 pub struct Durable {
-    /// Rows that name a message.
+    /// The rows that contain the ID of a message.
     pub rows: Vec<Row>,
-    /// All other rows: balances, counters, children of a row that names a message.
+    /// All other rows, such as balances, counters and child rows.
     pub unnamed: Vec<Row>,
-    /// Writes of outside services that the harness plays.
+    /// The writes that external services performed.
     pub writes: Vec<Write>,
-    /// How many messages each queue holds, by `dependency/queue`.
+    /// The number of messages in each queue, keyed by `dependency/queue`.
     pub queues: BTreeMap<String, i64>,
-    /// All tables, also those without such a row.
+    /// The names of all tables, including empty ones.
     pub tables: BTreeSet<String>,
 }
 
 /// A row of a table.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// Its table: with its schema unless that is `public`, and with its dependency where
-    /// there are several databases.
+    /// The table name. It includes the schema unless that is `public`, and the dependency if there
+    /// are several databases.
     pub table: String,
-    /// Its columns, each as JSON with `<M1>` in place of every id of `M1`.
+    /// The JSON value of each column, with every ID of M1 replaced by `<M1>`, and so on.
     pub columns: BTreeMap<String, String>,
-    /// The messages that it names.
+    /// The messages whose IDs appear in the row.
     pub messages: BTreeSet<MessageName>,
 }
 
-/// A write that an outside service performed.
+/// A write that an external service performed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Write {
     pub service: DependencyName,
-    /// Method and route.
+    /// The HTTP method and route.
     pub request: String,
-    /// For which message, as far as that is known.
+    /// The message that caused the write, if known.
     pub message: Option<MessageName>,
 }
 
-/// Which ids mean which message.
+/// Replaces IDs with the names of their messages.
 struct Names(KnownIds);
 
 impl Names {
@@ -83,7 +83,7 @@ impl Names {
         }
     }
 
-    /// A value with messages in place of ids.
+    /// Replaces the IDs in a value, and adds their messages to `found`.
     fn named(&self, value: Value, found: &mut BTreeSet<MessageName>) -> Value {
         match value {
             Value::String(text) => Value::String(self.in_text(&text, found)),
@@ -115,10 +115,10 @@ impl Names {
         }
     }
 
-    /// A text with messages in place of the ids that stand in it as whole words.
+    /// Replaces the IDs that appear as whole words in a text.
     fn in_text(&self, text: &str, found: &mut BTreeSet<MessageName>) -> String {
         let mut ids: Vec<_> = occurrences(&self.0, text.as_bytes()).into_iter().collect();
-        // The longest first: one id may be a word of another.
+        // Replace the longest first, because one ID can contain another.
         ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         let mut text = text.to_owned();
         for (id, message) in ids {
@@ -135,7 +135,7 @@ impl Names {
                     continue;
                 }
                 let name = format!("<{message}>");
-                // A name that was put there already is no id again.
+                // Skip a name that an earlier replacement inserted.
                 if text[..at].ends_with('<') && text[end..].starts_with('>') {
                     from = end;
                     continue;
@@ -247,7 +247,7 @@ mod tests {
         );
         match value {
             Value::Object(columns) => names.row("parcels", columns),
-            other => panic!("{other} is no row"),
+            other => panic!("expected a JSON object, found {other}"),
         }
     }
 

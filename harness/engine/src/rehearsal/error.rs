@@ -1,4 +1,4 @@
-//! The errors that end a rehearsal through no fault of the system under test.
+//! Harness errors, which end a rehearsal but are not caused by the system under test.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,38 +10,35 @@ use super::dependencies::DependencyError;
 use super::environment::EnvironmentError;
 use super::process_error::ProcessError;
 
-/// A rehearsal could not go on, through no fault of the system.
+/// An error that prevents a rehearsal from continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum RehearsalError {
-    /// The run's servers, or its own database and queues, could not be had.
+    /// The servers, database or queues could not be set up.
     #[error(transparent)]
     Environment(#[from] EnvironmentError),
-    /// The history could not be begun.
+    /// The history file could not be created.
     #[error(transparent)]
     History(#[from] HistoryError),
     /// A process could not be run.
     #[error(transparent)]
     Process(#[from] ProcessError),
-    /// A dependency could not be asked.
+    /// A request to a dependency failed.
     #[error(transparent)]
     Dependency(#[from] DependencyError),
-    /// Nobody could tell how much waits.
+    /// A backlog could not be measured.
     #[error(transparent)]
     Backlog(#[from] BacklogError),
-    /// The address of a process could not be opened.
-    #[error("cannot open an address for processes to reach each other: {0}")]
+    /// The stable address of a process could not be bound.
+    #[error("cannot open a port for connections between processes: {0}")]
     Door(std::io::Error),
-    /// There is no thread for it.
     #[error("cannot start a thread for a rehearsal: {0}")]
     Thread(std::io::Error),
-    /// A service that the harness plays could not be started.
-    #[error("cannot play `{dependency}`: {source}")]
+    #[error("cannot start the stub for `{dependency}`: {source}")]
     Stub {
         dependency: DependencyName,
         source: std::io::Error,
     },
-    /// Content of a message could not be read.
-    #[error("cannot read {path}, the content of `{kind}` messages: {source}")]
+    #[error("cannot read {path}, the content file for `{kind}` messages: {source}")]
     Content {
         kind: String,
         path: PathBuf,
@@ -49,44 +46,33 @@ pub enum RehearsalError {
     },
 }
 
-/// Nobody could tell how much waits.
+/// A failure to measure a backlog.
 #[derive(Debug, thiserror::Error)]
 pub enum BacklogError {
-    /// The command did not succeed.
-    #[error("`{command}`, a backlog of the manifest, {outcome}: {output}")]
+    #[error("the backlog command `{command}` {outcome}: {output}")]
     Command {
         command: String,
-        /// How it ended.
         outcome: String,
-        /// What it printed.
         output: String,
     },
-    /// The command did not end in time.
     #[error(
-        "`{command}`, a backlog of the manifest, was not over after {within:?} (`limits.quiet`): {output}"
+        "the backlog command `{command}` timed out after {within:?} (`limits.idle`): {output}"
     )]
     Late {
         command: String,
-        /// How long it had.
         within: Duration,
-        /// What it had printed.
         output: String,
     },
-    /// What it gave is no number.
-    #[error("{asked}, a backlog of the manifest, gave `{seen}`; expected one whole number")]
+    #[error("invalid backlog from {asked}: expected an integer, found `{seen}`")]
     NotANumber {
-        /// The question.
+        /// The command or request that measures the backlog.
         asked: String,
-        /// The answer.
         seen: String,
     },
-    /// A process did not answer.
-    #[error("GET {path} of the {role}, a backlog of the manifest, gave no answer: {reason}")]
+    #[error("the backlog request `GET {path}` to the {role} failed: {reason}")]
     Request {
-        /// Who was asked.
         role: RoleName,
         path: String,
-        /// Why not.
         reason: String,
     },
 }

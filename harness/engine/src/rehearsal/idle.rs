@@ -6,7 +6,7 @@
 //! - Each consumer has begun a receive since its last effect, and its queues are empty.
 //! - Each background timer has ticked since the last effect.
 //!
-//! A message that was accepted and cannot be found extends the wait up to the time limit.
+//! If an accepted message cannot be found, the wait continues until the time limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const TICK: Duration = Duration::from_millis(20);
 /// The minimum pause between two checks. A busy system appends thousands of entries per second.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// A long wait pauses for this fraction of its elapsed time, up to `TICK`.
+/// The pause grows with the elapsed time divided by this number, up to [`TICK`].
 const PAUSE_PART: u32 = 100;
 
 /// Waits until nothing more will happen without a step.
@@ -55,7 +55,7 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     explainer: Arc<IdleReport>,
-    /// A process that deleted a message early counts as idle after only receiving for this long.
+    /// How long a process that deleted a message early must only poll before it counts as idle.
     rest: Duration,
 }
 
@@ -86,7 +86,7 @@ impl IdleWaiter {
     pub(super) async fn quiet(&self) -> Result<Result<(), Unrest>, RehearsalError> {
         let within = self.manifest.limits.quiet;
         let begun = Instant::now();
-        // A system that goes on working gets more time, as far as the step allows.
+        // Extend the deadline while the system makes progress, up to the step timeout.
         let step = self.manifest.limits.step.mul_f64(0.9);
         let last = begun + (2 * within).min(step).max(within);
         // A process that is still starting gets more time.
@@ -113,7 +113,7 @@ impl IdleWaiter {
             let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
                 Ok(reasons) => reasons,
-                // An outage may kill a server while the harness asks it.
+                // An outage may kill a server while the harness is querying it.
                 Err(error) => match self.coordinator.outages().passing_outages().pop() {
                     Some(outage) => vec![Reason::Outage { outage }],
                     None => return Err(error),
@@ -131,7 +131,7 @@ impl IdleWaiter {
             }
             let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
             let late = Instant::now() >= deadline;
-            // A consumer that polls without a pause changes the history all the time.
+            // A consumer that polls in a tight loop never stops adding to the history.
             let still = self.coordinator.history().last() == before
                 || (late
                     && self.coordinator.quiescence().last_effect() == now
@@ -168,7 +168,7 @@ impl IdleWaiter {
         }
     }
 
-    /// If only long polls prevent idleness, ends each of them once.
+    /// Ends each long poll once, if those polls are the only pending work.
     async fn release_stale_polls(
         &self,
         reasons: &[Reason],
@@ -195,7 +195,7 @@ impl IdleWaiter {
         if reasons.is_empty() {
             reasons = self.unsettled_queues().await?;
         }
-        // Consumers that rest leave messages where they are, and ask for none.
+        // Paused consumers do not poll, so messages may stay in their queues.
         if !reasons.is_empty() {
             let mut at_rest = self.coordinator.quiescence().busy_at_rest(&starting);
             at_rest.retain(|reason| !idle.contains(reason));
@@ -209,8 +209,8 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Returns whether an accepted message has not been enqueued yet, or was deleted before its
-    /// end by a process that may still be working on it.
+    /// Returns whether an unfinished message has not been enqueued yet, or was deleted by a process
+    /// that may still be working on it.
     fn any_on_its_way(&self) -> bool {
         let works = |by: &Incarnation| {
             self.coordinator.processes().is_registered(by)
@@ -244,7 +244,7 @@ impl IdleWaiter {
         witnessed > 0 && self.queues.held_by_queues().await.is_ok_and(fewer)
     }
 
-    /// Returns the backlogs of live timers, except those that a lasting fault blocks.
+    /// Returns the backlogs of live timers, except those that an indefinite outage blocks.
     async fn backlogs(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for background in &self.manifest.background {
@@ -272,9 +272,11 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Returns the reasons that belong to idle timers, and the backlogs of timers that stopped
-    /// although work is waiting. A timer is idle if its backlog is empty, it has nothing open, and
-    /// it has either ticked since the last effect or been silent for a while.
+    /// Splits out the reasons that belong to idle timers, and returns them with the backlogs of
+    /// timers that have stopped while work is waiting.
+    ///
+    /// A timer is idle if its backlog is empty, it has no open work, and it has either ticked since
+    /// the last effect or made no call for a while.
     async fn idle_timers(
         &self,
         reasons: &[Reason],
@@ -288,7 +290,7 @@ impl IdleWaiter {
                 continue;
             };
             let backlog = self.manifest.background[*timer].backlog.as_ref();
-            // A query is cheap. Other backlogs are read only for timers that are at rest.
+            // A query is cheap. Measure other backlogs only if the timer has gone silent.
             let rests = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
                     && self
@@ -324,8 +326,8 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Records the number of ownerless jobs. Only a consumer in normal mode is expected to reclaim
-    /// them.
+    /// Records the number of orphaned attempts. Only a consumer in normal mode is expected to
+    /// reclaim them.
     async fn note_ownerless(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);

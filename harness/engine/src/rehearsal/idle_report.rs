@@ -46,7 +46,8 @@ impl IdleReport {
                     if let Some(end) = forgotten {
                         let _ = write!(
                             more,
-                            "; it has its end (history: {end}), and was neither deleted nor given back"
+                            "; the message finished (history: {end}) but was never deleted or \
+                             released"
                         );
                     }
                     let returns = match forgotten {
@@ -56,7 +57,7 @@ impl IdleReport {
                     if let Some(returns) = returns {
                         let _ = write!(
                             more,
-                            "; its time in the queue is over in {}, and nothing happens before",
+                            "; nothing can happen until its visibility timeout expires in {}",
                             seconds(returns)
                         );
                     }
@@ -71,8 +72,8 @@ impl IdleReport {
         })
     }
 
-    /// Returns the time until a visibility timeout ends this reason, or `None` if a process has to
-    /// act. `hidden` holds the deliveries that the reason refers to.
+    /// Returns the time until a visibility timeout resolves this reason, or `None` if a process has
+    /// to act. `invisible` holds the deliveries that the reason refers to.
     fn by_clock(
         &self,
         index: &Index<'_>,
@@ -133,7 +134,7 @@ fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
             {
                 let _ = write!(
                     more,
-                    "; its last refusal was {answer} to {asked} (history: {seq})"
+                    "; its last failed call was {asked}, with the result {answer} (history: {seq})"
                 );
             }
             more
@@ -156,7 +157,7 @@ fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
                     if matches!(&entry.event, Event::Stage { stage, .. }
                         if consumption.paused.as_ref() == Some(stage)) =>
                 {
-                    format!("; consumption is paused{}", since(entries, entry))
+                    format!("; consumption is still paused{}", since(entries, entry))
                 }
                 _ => String::new(),
             }
@@ -165,8 +166,8 @@ fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
     }
 }
 
-/// Returns the sequence number of a message's end if its owner still holds it and has polled again
-/// since.
+/// Returns the sequence number at which a message finished, if its consumer has polled again since
+/// without deleting or releasing it.
 fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
     let Reason::InHand {
         owner,
@@ -177,7 +178,7 @@ fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
         return None;
     };
     let end = index.end(message, owner)?;
-    // Another copy of a finished message may have just arrived.
+    // Another queue message for a finished job may have just arrived.
     let taken = index.taken(receipt)?;
     let asked = index.has_asked(owner, end.max(taken.place));
     asked.then_some(index.entries[end].seq)
@@ -186,10 +187,11 @@ fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
 fn since(entries: &[Entry], entry: &Entry) -> String {
     let now = entries.last().map_or(entry.at_us, |last| last.at_us);
     let ago = Duration::from_micros(now.saturating_sub(entry.at_us));
-    format!(" for {} (history: {})", seconds(ago), entry.seq)
+    format!(" after {} (history: {})", seconds(ago), entry.seq)
 }
 
-/// Returns the start and the length in seconds of a delivery's latest visibility timeout.
+/// Returns the start (in microseconds) and length (in seconds) of a delivery's latest visibility
+/// timeout.
 fn hidden(index: &Index<'_>, receipt: &str, usual: u64) -> Option<(u64, u64)> {
     let taken = index.taken(receipt)?;
     Some((taken.since, taken.hides.unwrap_or(usual)))
@@ -224,7 +226,7 @@ mod tests {
         let receipt = format!("copy-{}", story.last_call().0);
         let at = story.entries().len();
         let told = more_of(&story, &receipt);
-        assert_eq!(told, format!(" for 0.0 s (history: {at})"));
+        assert_eq!(told, format!(" after 0.0 s (history: {at})"));
         let story = story.called(&packer(1), "DeleteMessage orders");
         let call = story.last_call();
         let story = story.then(Event::Replied {

@@ -1,40 +1,43 @@
-//! What the history knows of deliveries and of their owners, from one reading: thousands may
-//! be in hand when it is not quiet.
+//! An index of the deliveries in a history and of their consumers.
+//!
+//! It is built in advance because thousands of messages may be in flight when the idle wait times
+//! out.
 
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{CallId, Incarnation, RoleName};
 use rehearsal_manifest::Manifest;
 use rustc_hash::FxHashMap;
 
-/// A history, to be asked. Places are those among its entries.
+/// Lookup tables for a history. A position is an index into `entries`.
 #[derive(Default)]
 pub(super) struct Index<'e> {
     pub(super) entries: &'e [Entry],
-    /// By receipt.
+    /// The latest delivery for each receipt.
     taken: FxHashMap<&'e str, Taken>,
-    /// Where each asked for more last.
+    /// The position of each process's latest poll.
     asked: FxHashMap<&'e Incarnation, usize>,
-    /// Where each message passed an end last; where there are subscribers, for each role.
+    /// The position at which each message last finished, per role if there are subscribers.
     ends: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// Those that are the last since some place: the later one came, the earlier its call.
+    /// The failed calls of each process, latest call first. An entry is dropped once a later call
+    /// fails afterward, so a binary search finds the last failure since any position.
     refusals: FxHashMap<&'e Incarnation, Vec<Refused<'e>>>,
 }
 
-/// The last delivery by a receipt.
+/// The latest delivery for a receipt.
 #[derive(Clone, Copy)]
 pub(super) struct Taken {
     pub(super) place: usize,
-    /// Since when it hides its copy, in microseconds.
+    /// The start of the visibility timeout, in microseconds.
     pub(super) since: u64,
-    /// For how many seconds, if its receiver said so.
+    /// The visibility timeout in seconds, if the consumer set one.
     pub(super) hides: Option<u64>,
 }
 
 /// A call that failed.
 pub(super) struct Refused<'e> {
-    /// The place of the call.
+    /// The position of the request.
     called: usize,
-    /// The entry of the answer.
+    /// The sequence number of the reply.
     pub(super) seq: u64,
     pub(super) asked: &'e str,
     pub(super) answer: &'e str,
@@ -103,12 +106,12 @@ impl<'e> Index<'e> {
         of(None).or_else(|| of(Some(&owner.role)))
     }
 
-    /// Whether an owner asked for more since a place.
+    /// Returns whether a process has polled since a position.
     pub(super) fn has_asked(&self, owner: &Incarnation, since: usize) -> bool {
         self.asked.get(owner).is_some_and(|last| *last >= since)
     }
 
-    /// Of the calls that an owner made since a place, the one that failed last.
+    /// Returns the most recent failure among the calls that a process made since a position.
     pub(super) fn refused(&self, owner: &Incarnation, since: usize) -> Option<&Refused<'e>> {
         let all = self.refusals.get(owner)?;
         all[..all.partition_point(|one| one.called >= since)].last()

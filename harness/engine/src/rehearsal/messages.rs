@@ -1,4 +1,4 @@
-//! The content and the names of the messages of a scenario.
+//! The content and identifiers of a scenario's messages.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,7 +17,7 @@ use super::coordinator::{Coordinator, Late};
 use super::error::RehearsalError;
 use super::plan::PlannedMessage;
 
-/// What the messages of a rehearsal carry, for the services that the harness plays.
+/// The content of each message, which stub services serve to the system.
 #[derive(Default)]
 pub(super) struct Contents(Mutex<Known>);
 
@@ -31,7 +31,7 @@ struct Carried {
 struct Known {
     by_name: BTreeMap<MessageName, Arc<Carried>>,
     jobs: BTreeMap<String, MessageName>,
-    /// By kind: all its messages carry one copy.
+    /// The content files by message kind. All messages of a kind share one buffer.
     files: BTreeMap<String, Arc<Carried>>,
 }
 
@@ -58,7 +58,7 @@ impl Contents {
             .map(|carried| carried.content.clone())
     }
 
-    /// Makes a message known to the coordinator and to the services that the harness plays.
+    /// Registers a message with the coordinator and the stub services.
     pub(super) fn declare(
         &self,
         coordinator: &Coordinator,
@@ -108,7 +108,7 @@ impl Contents {
     }
 }
 
-/// What a service that the harness plays knows of messages.
+/// Looks up message content on behalf of a stub service.
 pub(super) struct Served {
     contents: Arc<Contents>,
     coordinator: Late,
@@ -129,19 +129,19 @@ impl stub::Contents for Served {
     }
 
     fn of_job(&self, job: &str) -> Option<StubContent> {
-        // Its client may not be told yet what the system works on already.
+        // The system may start on a job before the client has learned its ID.
         let told = self.contents.known().jobs.get(job).cloned();
         let message = told.or_else(|| self.coordinator.get()?.messages().job_can_only_be(job))?;
         self.contents.get(&message)
     }
 }
 
-/// The key under which the client submits a message, the same for every try.
+/// Returns the idempotency key of a message, which is the same for every attempt.
 pub(super) fn key_of(message: &MessageName) -> String {
     format!("key-of-{message}")
 }
 
-/// What placeholders say of a message whatever became of it.
+/// Returns the placeholder values that depend only on the message's name.
 pub(super) fn names_of(message: &MessageName) -> [(&'static str, String); 3] {
     [
         ("message.name", message.to_string()),
@@ -150,7 +150,7 @@ pub(super) fn names_of(message: &MessageName) -> [(&'static str, String); 3] {
     ]
 }
 
-/// A UUID of the message's own, the same in every rehearsal.
+/// Returns a UUID for a message that is the same in every rehearsal.
 pub(super) fn uuid_of(message: &MessageName) -> String {
     let digest = Sha256::digest(key_of(message));
     let bytes = std::array::from_fn(|place| digest[place]);

@@ -89,21 +89,21 @@ pub use process_error::ProcessError;
 pub use snapshot::Snapshot;
 pub use unrest::{Blame, NotQuiet, Pace, Reason, Told, Unrest};
 
-/// Who a scenario is, for its history.
+/// The metadata of a rehearsal, which is written to the history header.
 #[derive(Clone, Debug)]
 pub struct Title {
     pub run: String,
     pub scenario: String,
-    /// Where it stands.
+    /// The location of the scenario in its feature file.
     pub place: String,
     pub seed: u64,
-    /// Whether visibility timeouts are waited for where they could be shortened.
+    /// Whether to wait for visibility timeouts instead of ending them early.
     pub real_time: bool,
 }
 
 /// A running scenario with its own deployment.
 ///
-/// This type owns the deployment and is the entry point for steps. Its components do the work.
+/// This type is the entry point for steps. It delegates the work to its components.
 pub struct Rehearsal {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
@@ -123,7 +123,7 @@ pub struct Rehearsal {
     snapshot: Option<(u64, Snapshot)>,
     /// The coordinator holds this weakly, so faults stop acting when the rehearsal is dropped.
     _injector: Arc<dyn Injector>,
-    /// The addresses at which processes reach each other.
+    /// The stable addresses at which processes reach each other.
     _doors: OpenDoors,
     /// Keeps the servers of the run alive.
     _environment: Arc<Environment>,
@@ -131,7 +131,7 @@ pub struct Rehearsal {
 
 impl Drop for Rehearsal {
     fn drop(&mut self) {
-        // Where it was never ended, no server stays frozen.
+        // Resume any frozen server, in case `end` was never called.
         self.coordinator
             .faults()
             .switch_off_all(|fault| fault.outage().is_some());
@@ -139,15 +139,15 @@ impl Drop for Rehearsal {
 }
 
 impl Rehearsal {
-    /// Makes a fresh deployment and starts it: returns once every process is ready.
+    /// Creates a fresh deployment and waits until every process is ready.
     ///
     /// # Errors
-    /// When anything of it cannot be had. Nothing is left running then.
-    #[tracing::instrument(name = "start", level = "debug", skip_all, fields(scenario = %title.scenario))]
+    /// Fails if a dependency or process cannot be started. Nothing is left running in that case.
+    #[tracing::instrument(name = "start", level = "debug", skip_all, fields(scenario = %info.scenario))]
     pub async fn start(
         environment: &Arc<Environment>,
         plan: &Plan,
-        title: &Title,
+        info: &Title,
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
@@ -155,10 +155,10 @@ impl Rehearsal {
         history.append(Event::Began {
             system: manifest.name.clone(),
             schema: SCHEMA,
-            run: title.run.as_str().into(),
-            scenario: title.scenario.as_str().into(),
-            place: title.place.as_str().into(),
-            seed: title.seed,
+            run: info.run.as_str().into(),
+            scenario: info.scenario.as_str().into(),
+            place: info.place.as_str().into(),
+            seed: info.seed,
             versions: environment.versions().clone(),
         });
         let contents = Arc::new(Contents::default());
@@ -174,7 +174,7 @@ impl Rehearsal {
         let dependencies = Arc::new(dependencies);
         let queue_names = dependencies.queue_names();
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
-        // Nothing calls a stub before a process runs, so the coordinator is always there.
+        // Stubs get no calls until a process runs, so the coordinator is set in time.
         late.set(&coordinator);
         coordinator.calls().set_witnessed(witnessed);
         for (name, provided) in &dependencies.provided {
@@ -187,7 +187,7 @@ impl Rehearsal {
             Arc::clone(&dependencies),
             Arc::clone(environment.driver()),
             directory.join("processes"),
-            title.real_time,
+            info.real_time,
             plan.own_values(),
         );
         let injector: Arc<dyn Injector> = Arc::new(processes.clone());
@@ -207,7 +207,7 @@ impl Rehearsal {
             rehearsal.end().await;
             return Err(error);
         }
-        tracing::info!(scenario = %title.scenario, seed = title.seed, "rehearsal started");
+        tracing::info!(scenario = %info.scenario, seed = info.seed, "rehearsal started");
         Ok(rehearsal)
     }
 
@@ -318,7 +318,7 @@ impl Rehearsal {
     /// Runs a `select` on a database of the manifest, bypassing the proxies. Each row is a JSON object.
     ///
     /// # Errors
-    /// When the database rejects the query.
+    /// Fails if the database rejects the query.
     pub async fn select(
         &self,
         database: &DependencyName,
@@ -327,16 +327,16 @@ impl Rehearsal {
         Ok(self.dependencies.select(database, query).await?)
     }
 
-    /// Takes all faults back.
+    /// Disarms every fault except outages and partitions.
     pub fn disarm_all(&mut self) {
         self.coordinator.faults().disarm_all();
     }
 
-    /// Stops every instance of a role in order (SIGTERM, its grace, SIGKILL); it stays
-    /// down.
+    /// Stops every instance of a role with SIGTERM, then SIGKILL after its grace period. The
+    /// instances are not restarted.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Currently never fails.
     pub async fn stop(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.stop(role).await?)
     }
@@ -344,39 +344,38 @@ impl Rehearsal {
     /// Starts every instance of a role that is down.
     ///
     /// # Errors
-    /// When it cannot be run.
+    /// Fails if a process cannot be started.
     pub async fn start_role(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.start(role).await?)
     }
 
-    /// Kills every instance of a role with SIGKILL; it is started again.
+    /// Kills every instance of a role with SIGKILL. The supervisor restarts them.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if an instance is not running.
     pub async fn kill(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.kill(role).await?)
     }
 
-    /// Cuts every instance of a role off from everything: nothing it sends arrives, and
-    /// nothing reaches it, without any answer. It keeps its address.
+    /// Partitions every instance of a role from the network. Packets in both directions are dropped
+    /// silently, and the instances keep their addresses.
     ///
     /// # Errors
-    /// When it does not run, or shares the host's network.
+    /// Fails if an instance is not running or shares the host's network.
     pub async fn cut_off(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.cut_off(role).await?)
     }
 
-    /// Ends [`Rehearsal::cut_off`].
+    /// Heals a partition that [`Rehearsal::cut_off`] created.
     ///
     /// # Errors
-    /// When the container engine refuses.
+    /// Fails if the container engine returns an error.
     pub async fn join(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
         Ok(self.processes.join(role).await?)
     }
 
-    /// Ends the deployment: kills every process, waits for their connections to end,
-    /// and removes what was made for this rehearsal. Whatever could not be removed goes
-    /// to the history.
+    /// Kills every process, waits for its connections to close, and removes the rehearsal's
+    /// resources. Cleanup errors are recorded in the history.
     pub async fn end(&mut self) {
         self.coordinator.call_survey().note_unmet();
         self.coordinator.faults().disarm_all();
@@ -397,17 +396,17 @@ impl Rehearsal {
         tracing::info!(history = %self.history().path().display(), "rehearsal ended");
     }
 
-    /// The calls that were made, if the plan asked to keep them.
+    /// Returns the normalized calls, if the plan enabled the survey.
     pub fn survey(&self) -> Vec<Site> {
         self.coordinator.call_survey().survey()
     }
 
-    /// Whether all faults landed but for some that need not come to it.
+    /// Returns whether at least one fault is unconfirmed and all unconfirmed faults are optional.
     pub fn lacks_what_may_be(&self) -> bool {
         self.coordinator.log().lacks_what_may_be()
     }
 
-    /// The calls as they passed, if the plan asked to keep them, and all ids that are known.
+    /// Returns the complete calls, if the plan enabled recording, and all known IDs.
     pub fn recording(&self) -> (Vec<Passed>, BTreeMap<String, MessageName>) {
         (
             self.coordinator.call_recording().recording(),
@@ -415,14 +414,14 @@ impl Rehearsal {
         )
     }
 
-    /// Notes in the history what the scenario's own steps came to.
+    /// Records the result of the scenario's own steps in the history.
     pub fn conclude(&self, verdict: Conclusion, reasons: Vec<String>) {
         self.coordinator
             .history()
             .append(Event::Concluded { verdict, reasons });
     }
 
-    /// Judges all that was witnessed so far.
+    /// Checks the history so far against the rules.
     pub fn judgement(&self) -> Judgement {
         self.observer.with_ledger(judge_by)
     }
@@ -435,21 +434,22 @@ impl Rehearsal {
         &self.manifest
     }
 
-    /// From now on a process is expected to die by itself.
+    /// Allows a process to exit on its own from now on.
     pub fn expect_death(&mut self, death: ExpectedDeath) {
         self.coordinator.processes().expect_death(death);
     }
 
-    /// What a message carries.
+    /// Returns the content of a message.
     pub fn content_of(&self, message: &MessageName) -> Option<Vec<u8>> {
         self.contents
             .get(message)
             .map(|content| content.bytes.to_vec())
     }
 
-    /// Awaits the start of the system; the clocks of outages that were ordered before run
-    /// from then on. Where it takes half of the time that processes have for it, they run
-    /// anyway: the system may be waiting for an outage to end.
+    /// Waits for the system to start, then starts the fault timers.
+    ///
+    /// The timers also start after half of the shortest readiness timeout, because the system may
+    /// be waiting for an outage to end.
     pub(crate) async fn until_ready<T>(&self, starting: impl Future<Output = T>) -> T {
         let processes = self.manifest.processes.values();
         let shortest = processes.map(|process| process.ready_within).min();
@@ -462,34 +462,33 @@ impl Rehearsal {
         }
     }
 
-    /// Arms a fault in the running deployment. Unless it waits for a trigger, it is in force
-    /// on return.
+    /// Injects a fault into the running deployment. It is active on return unless it has a trigger.
     pub async fn strike(&mut self, fault: Fault) {
         self.coordinator.faults().inject(fault).await;
     }
 
-    /// Ends every outage of a dependency; says how many there were.
+    /// Ends every outage of a dependency and returns how many there were.
     pub async fn heal(&mut self, dependency: &DependencyName) -> usize {
         self.coordinator.faults().heal(Some(dependency)).await
     }
 
-    /// Whether a dependency has a server that no other rehearsal uses.
+    /// Returns whether a dependency has a server that no other rehearsal uses.
     pub fn owns(&self, dependency: &DependencyName) -> bool {
         let provided = self.dependencies.provided.get(dependency);
         provided.is_some_and(|provided| provided.own.is_some())
     }
 
-    /// Resolves once some process of a role is held at a stage.
+    /// Waits until a process of a role is held at a stage.
     pub async fn somebody_held(&self, role: &RoleName) {
         self.coordinator.effects().somebody_held(role).await;
     }
 
-    /// Lets every held process of a role go on.
+    /// Releases every held process of a role.
     pub fn let_go(&self, role: &RoleName) {
         self.coordinator.effects().let_go(role);
     }
 
-    /// Ends the visibility of what receivers of a message have in hand.
+    /// Ends the visibility timeout of every in-flight delivery of a message.
     pub async fn end_visibility(&self, message: &MessageName) -> Result<(), Unended> {
         self.coordinator
             .redelivery()
@@ -497,8 +496,8 @@ impl Rehearsal {
             .await
     }
 
-    /// The same for one copy of a message, counted from 1 in the order in which queues took
-    /// them.
+    /// Ends the visibility timeout of one queue message. Queue messages are numbered from 1 in the
+    /// order in which they were sent.
     pub async fn end_visibility_of_copy(
         &self,
         message: &MessageName,
@@ -513,10 +512,10 @@ impl Rehearsal {
         self.coordinator.redelivery().expire_now(deliveries).await
     }
 
-    /// Stops the running incarnations of a role, or one instance of it, for good.
+    /// Permanently suspends the running instances of a role, or one instance.
     ///
     /// # Errors
-    /// When none of them runs, or the signal had no effect.
+    /// Fails if no such instance is running, or the signal has no effect.
     pub async fn leave_standing(
         &self,
         role: &RoleName,
@@ -528,7 +527,7 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// The running incarnations of a role, or of one instance of it: at least one.
+    /// Returns the running incarnations of a role or instance. Fails if there are none.
     fn running_of(
         &self,
         role: &RoleName,
@@ -542,16 +541,16 @@ impl Rehearsal {
         Ok(incarnations)
     }
 
-    /// The incarnation that has a message in hand.
+    /// Returns the incarnation that has a message in flight.
     pub fn holder_of(&self, message: &MessageName) -> Option<Incarnation> {
         let deliveries = self.coordinator.redelivery().in_flight(message);
         deliveries.last().map(|delivery| delivery.owner.clone())
     }
 
-    /// Sends a signal to the running incarnations of a role, or to one instance of it.
+    /// Sends a signal to the running instances of a role, or to one instance.
     ///
     /// # Errors
-    /// When none of them runs, or the signal had no effect.
+    /// Fails if no such instance is running, or the signal has no effect.
     pub async fn signal(
         &self,
         role: &RoleName,
@@ -567,7 +566,7 @@ impl Rehearsal {
     /// Sends a signal to one incarnation.
     ///
     /// # Errors
-    /// When it does not run, or the signal had no effect.
+    /// Fails if it is not running, or the signal has no effect.
     pub async fn signal_one(
         &self,
         incarnation: Incarnation,
@@ -579,8 +578,7 @@ impl Rehearsal {
             .map_err(RehearsalError::Process)
     }
 
-    /// Resolves once a message has passed a stage so many times, and the faults that it
-    /// triggered there have taken effect.
+    /// Waits until a message has reached a stage `times` times and all triggered faults have acted.
     pub async fn passed(&self, message: &MessageName, wanted: &StageName, times: usize) {
         self.coordinator
             .until(|| {
@@ -590,30 +588,31 @@ impl Rehearsal {
             .await;
     }
 
-    /// Resolves once receivers of a message asked for more time so often.
+    /// Waits until the visibility timeout of a message has been extended `times` times.
     pub async fn extended(&self, wanted: &MessageName, times: usize) {
         self.coordinator
             .until(|| (self.extensions(wanted) >= times).then_some(()))
             .await;
     }
 
-    /// How often receivers of a message asked for more time.
+    /// Returns how often the visibility timeout of a message was extended.
     pub fn extensions(&self, wanted: &MessageName) -> usize {
         let history = self.coordinator.history();
         history.tally(|tally| tally.extensions(wanted))
     }
 
-    /// How many times a message has passed a stage.
+    /// Returns how often a message has reached a stage.
     pub fn passages(&self, message: &MessageName, wanted: &StageName) -> usize {
         let history = self.coordinator.history();
         history.tally(|tally| tally.passages(message, wanted))
     }
 
-    /// The snapshot of the present moment: waits until everything is quiet and counts,
-    /// unless nothing happened since the last one.
+    /// Waits until the system is idle and counts all totals. Reuses the previous snapshot if
+    /// nothing has happened since.
     ///
     /// # Errors
-    /// When it cannot be counted. The inner error says that it did not become quiet.
+    /// Fails if a total cannot be counted. The inner error means that the system did not become
+    /// idle.
     pub async fn snapshot(&mut self) -> Result<Result<Snapshot, Unrest>, RehearsalError> {
         if let Some((at, snapshot)) = &self.snapshot
             && self.observer.unchanged_since(*at)
@@ -628,55 +627,57 @@ impl Rehearsal {
         Ok(Ok(snapshot))
     }
 
-    /// What the queue delivered of a message, the first time.
+    /// Returns the body of the first delivery of a message.
     pub fn delivered_body(&self, message: &MessageName) -> Option<String> {
         self.coordinator.messages().delivered_body(message)
     }
 
-    /// Whether a fault that has to strike has not been triggered yet.
+    /// Returns whether a required fault has not been triggered yet.
     pub fn awaits_fault(&self) -> bool {
         self.coordinator.log().awaits_fault()
     }
 
-    /// Gives timers that the manifest does not name `limits.linger` to do their work. A fault
-    /// that waits for such a timer gets twice that time to strike first.
+    /// Waits for the observation period (`limits.observe`), so that undeclared timers can run.
+    /// First waits up to twice that long for any untriggered fault, which may depend on such a
+    /// timer.
     pub async fn linger(&self) {
         let linger = self.manifest.limits.linger;
         let mut changes = self.coordinator.history().watch();
         let struck = async { while self.awaits_fault() && changes.changed().await.is_ok() {} };
-        // One that does not strike is reported by the judge.
+        // The checker reports a fault that never triggers.
         let _ = tokio::time::timeout(linger.saturating_mul(2), struck).await;
         tokio::time::sleep(linger).await;
     }
 
-    /// [`NotQuiet::own`] in words, after a line break; nothing if there is none.
+    /// Describes the faults that are still active, starting with a newline. Empty if there are
+    /// none.
     pub fn still_on(&self) -> String {
         lasting(&self.observer.own_doings())
     }
 
-    /// Looks at the history so far, with the ledger of exactly that.
+    /// Calls `f` with the history so far and the ledger for exactly that history.
     pub fn with_ledger<T>(&self, look: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
         self.observer.with_ledger(look)
     }
 
-    /// The job id of a message: as its client was told, else as it was seen to be made
-    /// durable. A message that the harness put on a queue goes by its `MessageId`.
+    /// Returns the job ID of a message: the one that the client received, or else the one that the
+    /// system stored. For a message that the harness enqueued, this is its `MessageId`.
     pub fn job_of(&self, message: &MessageName) -> Option<String> {
         self.observer.job_of(message)
     }
 
-    /// Stages at which something should have been done and that nobody ever passed, with what
-    /// was called instead.
+    /// Describes the stages that a fault waits for but were never reached, with the similar calls
+    /// that were made instead.
     pub fn unpassed(&self) -> Vec<String> {
         self.observer.unpassed()
     }
 
-    /// When a process made the calls of this shape, in microseconds since the rehearsal began.
+    /// Returns the times of a process's matching calls, in microseconds since the rehearsal began.
     pub fn calls(&self, role: &RoleName, instance: Option<u32>, wanted: &Wanted) -> Vec<u64> {
         self.observer.calls(role, instance, wanted)
     }
 
-    /// The call of a process that this would name but for a slip of spelling.
+    /// Suggests a corrected pattern if `pattern` is a typo for a call that the process made.
     pub fn respelt(
         &self,
         role: &RoleName,
@@ -686,32 +687,31 @@ impl Rehearsal {
         self.observer.respelt(role, instance, wanted)
     }
 
-    /// What a process called instead, where it made no call of this shape.
+    /// Explains that a process made no matching call, and lists its most similar calls.
     pub fn no_call_like(&self, role: &RoleName, instance: Option<u32>, wanted: &Wanted) -> String {
         self.observer.no_call_like(role, instance, wanted)
     }
 
-    /// Puts all that a dead-letter queue holds back where it came from; gives back how many.
+    /// Moves all messages in a dead-letter queue back to their source queues. Returns their number.
     ///
     /// # Errors
-    /// When the queue cannot be asked, or a message there came from no queue.
+    /// Fails if a queue request fails or a message has no source queue.
     pub async fn redrive(&mut self, queue: &str) -> Result<usize, RehearsalError> {
         self.queues.redrive(queue).await
     }
 
-    /// How many messages a queue of the manifest holds that can be received.
+    /// Returns the number of visible messages in a queue of the manifest.
     ///
     /// # Errors
-    /// When it cannot be asked.
+    /// Fails if the queue request fails.
     pub async fn visible(&self, queue: &str) -> Result<i64, RehearsalError> {
         self.queues.visible(queue).await
     }
 
-    /// Puts a copy of a message on a queue: what was delivered of it first. Resolves once
-    /// there is such.
+    /// Waits for the first delivery of a message, then sends a duplicate of it to a queue.
     ///
     /// # Errors
-    /// When the queue refuses it.
+    /// Fails if the queue rejects the message.
     pub async fn put_copy(
         &mut self,
         message: &MessageName,
@@ -720,23 +720,23 @@ impl Rehearsal {
         self.queues.put_copy(message, queue).await
     }
 
-    /// What the preflight found.
+    /// Returns the warnings so far, including those from the preflight checks.
     pub fn warnings(&self) -> Vec<String> {
         self.observer.warnings()
     }
 
-    /// What was captured at the last passage of a stage by a message.
+    /// Returns a value that was captured the last time a message reached a stage.
     pub fn captured(&self, wanted: &MessageName, at: &StageName, name: &str) -> Option<String> {
         self.observer.captured(wanted, at, name)
     }
 
-    /// What the processes of a role said last, with where it stands, after a line break;
-    /// nothing where they said nothing.
+    /// Returns the output tail and log path of a role's latest process, starting with a newline.
+    /// Empty if the process printed nothing.
     pub fn last_words(&self, role: &RoleName) -> String {
         self.observer.last_words(role)
     }
 
-    /// Whether some incarnation of a role printed a line with this text.
+    /// Returns whether any incarnation of a role has printed this text.
     pub fn has_logged(&self, role: &RoleName, text: &str) -> bool {
         self.observer.has_logged(role, text)
     }
@@ -744,16 +744,16 @@ impl Rehearsal {
     /// Submits a message once.
     ///
     /// # Errors
-    /// When the process that takes submissions does not run.
+    /// Fails if the process that accepts submissions is not running.
     pub async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
         self.client.submit(message).await
     }
 
-    /// Submits messages, so many at a time, and begins no more of them once one was not
-    /// accepted. Gives back the first of those that were not, with its outcome.
+    /// Submits messages concurrently. Starts no new submissions after one is rejected, and returns
+    /// the first rejected message with its outcome.
     ///
     /// # Errors
-    /// When the process that takes submissions does not run.
+    /// Fails if the process that accepts submissions is not running.
     pub async fn submit_all(
         &self,
         messages: &[MessageName],
@@ -762,24 +762,24 @@ impl Rehearsal {
         self.client.submit_all(messages, at_a_time).await
     }
 
-    /// Whether the order of submissions may mean something, although the scenario does not
-    /// ask for one: to a FIFO queue, or to a fault that waits for submissions.
+    /// Returns whether messages must be submitted one at a time, because there is a FIFO queue or a
+    /// fault that targets a submission.
     pub fn submits_in_order(&self) -> bool {
         self.client.submits_in_order()
     }
 
-    /// Sends one submission; what the client learns is the caller's to tell.
+    /// Sends one submission request without recording it as accepted or rejected.
     ///
     /// # Errors
-    /// When the process that takes submissions does not run.
+    /// Fails if the process that accepts submissions is not running.
     pub async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
         self.client.post(posting).await
     }
 
-    /// Submits a message several times at the same moment, under its one key.
+    /// Submits a message several times concurrently, with the same idempotency key.
     ///
     /// # Errors
-    /// When the process that takes submissions does not run.
+    /// Fails if the process that accepts submissions is not running.
     pub async fn submit_at_once(
         &mut self,
         message: &MessageName,
@@ -788,34 +788,33 @@ impl Rehearsal {
         self.client.submit_at_once(message, times).await
     }
 
-    /// Whose doing it is that the submission that has just ended told no job.
+    /// Returns the reason why the latest submission of a message returned no job ID.
     pub fn refusal(&self, message: &MessageName, status: Option<u16>) -> Refusal {
         self.observer.refusal(message, status)
     }
 
-    /// A total of each of these messages, by its witness; none if it has none.
+    /// Returns the observed value of a total for each message, or `None` if it is not observed.
     pub fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
         self.observer.total_of_each(name, messages)
     }
 
-    /// Looks at the ledger of all that happened so far.
+    /// Calls `f` with the up-to-date ledger.
     pub fn ledger<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
         self.observer.ledger(look)
     }
 
-    /// Makes the delayed copies of a message due; resolves once there was one.
+    /// Waits until a message has a delayed queue message, and ends the delay.
     ///
     /// # Errors
-    /// When a queue that has one cannot be told so.
+    /// Fails if the queue does not support this.
     pub async fn end_delay(&self, message: &MessageName) -> Result<(), RehearsalError> {
         self.queues.end_delay(message).await
     }
 
-    /// Lets the queues and services forget by what they would know a message again;
-    /// resolves once one did.
+    /// Waits until a stub or queue holds a deduplication key for a message, and expires the key.
     ///
     /// # Errors
-    /// When a queue that has one cannot be told so.
+    /// Fails if the queue does not support this.
     pub async fn end_deduplication(&self, message: &MessageName) -> Result<(), RehearsalError> {
         self.queues.end_deduplication(message).await
     }
@@ -823,7 +822,7 @@ impl Rehearsal {
     /// Puts a message with this body on a queue of the manifest.
     ///
     /// # Errors
-    /// When the queue refuses it.
+    /// Fails if the queue rejects the message.
     pub async fn put(
         &mut self,
         message: &MessageName,
@@ -833,27 +832,27 @@ impl Rehearsal {
         self.queues.put(message, queue, body).await
     }
 
-    /// What is durable at this moment; meant for when everything is quiet.
+    /// Reads the current durable state. Call this while the system is idle.
     ///
     /// # Errors
-    /// When a dependency cannot be asked.
+    /// Fails if a request to a dependency fails.
     pub async fn durable(&self) -> Result<Durable, RehearsalError> {
         self.durable.durable().await
     }
 
-    /// Waits until everything is quiet.
+    /// Waits until the system is idle.
     ///
     /// # Errors
-    /// When a dependency cannot be asked. The inner error says that it did not become
-    /// quiet in time, and what went on.
+    /// Fails if a request to a dependency fails. The inner error means that the system did not
+    /// become idle, and lists the pending work.
     pub async fn quiet(&mut self) -> Result<Result<(), Unrest>, RehearsalError> {
         self.idle.quiet().await
     }
 
-    /// Runs an operator's command to its end.
+    /// Runs an operator command and waits for it to exit.
     ///
     /// # Errors
-    /// When it cannot be run. How it ends is part of the answer.
+    /// Fails if the command cannot be started. A nonzero exit code is not an error.
     pub async fn operate(
         &mut self,
         name: &str,
@@ -863,10 +862,11 @@ impl Rehearsal {
         self.operator.operate(name, message, argument).await
     }
 
-    /// Reads one value about a message.
+    /// Reads one of the manifest's observations for a message.
     ///
     /// # Errors
-    /// When it cannot be asked; the inner error says that the system gave no answer.
+    /// Fails if the harness cannot make the request. The inner error means that the system returned
+    /// no usable value.
     pub async fn observe(
         &mut self,
         name: &str,
@@ -875,29 +875,29 @@ impl Rehearsal {
         self.operator.observe(name, message).await
     }
 
-    /// The mode of consumption, if the manifest says where it stands and there is one.
+    /// Returns the consumption mode, if the manifest has a query for it and the query returns one.
     ///
     /// # Errors
-    /// When it cannot be asked.
+    /// Fails if the query fails.
     pub async fn mode(&self) -> Result<Option<String>, RehearsalError> {
         self.consumption.mode().await
     }
 
-    /// Waits until consumption is in a mode, looking again whenever something happened.
+    /// Waits until consumption is in a mode, checking again after each new history entry.
     ///
     /// # Errors
-    /// When it cannot be asked.
+    /// Fails if the query fails.
     pub async fn mode_becomes(&self, wanted: &str) -> Result<(), RehearsalError> {
         self.consumption.mode_becomes(wanted).await
     }
 
-    /// The stop of consumption that nothing in the scenario expected.
+    /// Describes the consumers' stop, if they stopped and the scenario did not expect it.
     pub fn unexpected_stop(&self) -> Option<String> {
         self.observer.unexpected_stop()
     }
 
-    /// Waits until the processes of a role have made so many further calls; tells what else
-    /// happened meanwhile: passages of stages, and effects at queues.
+    /// Waits until a role has made `calls` more calls. Returns descriptions of the stage hits,
+    /// queue effects, exits and external writes that happened in the meantime.
     pub async fn over_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
         self.observer.over_calls(role, calls).await
     }

@@ -24,16 +24,16 @@ type Caller<'a> = (&'a RoleName, Option<u32>);
 /// The number of log lines that are shown when a process fails.
 const LAST_WORDS: usize = 10;
 
-/// The cause of a submission that returned no job ID.
+/// The reason why a submission returned no job ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The system refused it or did not reply in time.
+    /// The system rejected it or did not reply in time.
     System,
     /// A fault replied in place of the system, or dropped the call or its reply.
     Scenario,
     /// The harness is holding the process that should reply.
     Harness,
-    /// The system accepted it, but the job ID is not where the manifest says.
+    /// The system accepted it, but the manifest's selector does not find the job ID.
     Manifest,
     /// No submission has been accepted, and the system reports that the request is malformed.
     Request,
@@ -93,7 +93,7 @@ impl Observer {
         Some(format!("{stop}, which the scenario did not expect"))
     }
 
-    /// Returns whether the history has only polls, steps and connections since `at`.
+    /// Returns whether the history has only calls, steps and connection events after `at`.
     pub(super) fn unchanged_since(&self, at: u64) -> bool {
         self.coordinator.history().read(|entries| {
             entries
@@ -171,7 +171,7 @@ impl Observer {
         }
     }
 
-    /// The copies of a message in the order in which queues took them.
+    /// Returns the IDs of a message's queue messages, in the order in which they were sent.
     pub(super) fn copies_in_order(&self, message: &MessageName) -> Vec<String> {
         let mut copies: Vec<String> = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
@@ -232,7 +232,7 @@ impl Observer {
             return String::new();
         }
         let (lines, log) = (lines.join("\n  "), log.display());
-        format!("\nthe end of the output of {incarnation} ({log}):\n  {lines}")
+        format!("\nlast output of {incarnation} ({log}):\n  {lines}")
     }
 
     pub(super) fn has_logged(&self, role: &RoleName, text: &str) -> bool {
@@ -270,24 +270,24 @@ impl Observer {
             entries[later..]
                 .iter()
                 .filter_map(|entry| match &entry.event {
-                    // A poll of the fleet is no more than a call.
+                    // A global stage that is bound to a receive is only a poll.
                     Event::Stage {
                         stage,
                         message: None,
                         ..
                     } if self.is_poll(stage) => None,
                     Event::Stage { stage, message, .. } => Some(match message {
-                        Some(message) => format!("{message} passed {stage}"),
-                        None => format!("{stage} was passed"),
+                        Some(message) => format!("{message} reached {stage}"),
+                        None => format!("{stage} was reached"),
                     }),
-                    Event::Delivered { message_id, .. } => Some(format!("{message_id} delivered")),
-                    Event::Deleted { receipt, .. } => Some(format!("{receipt} deleted")),
-                    Event::Exited { incarnation, .. } => Some(format!("{incarnation} ended")),
+                    Event::Delivered { message_id, .. } => Some(format!("{message_id} was delivered")),
+                    Event::Deleted { receipt, .. } => Some(format!("{receipt} was deleted")),
+                    Event::Exited { incarnation, .. } => Some(format!("{incarnation} exited")),
                     Event::Performed {
                         request,
                         write: true,
                         ..
-                    } => Some(format!("{request} performed")),
+                    } => Some(format!("{request} was performed")),
                     _ => None,
                 })
                 .collect()
@@ -310,7 +310,7 @@ impl Observer {
                     return None;
                 };
                 let described = pattern.describe();
-                Some(format!("nobody ever passed `{name}` ({described}); {seen}"))
+                Some(format!("stage `{name}` ({described}) was never reached; {seen}"))
             });
             told.collect()
         })
@@ -371,10 +371,10 @@ fn none_like(tally: &Tally, by: Caller<'_>, wanted: &Wanted) -> String {
         .map(|shape| format!("\"{shape}\""))
         .collect();
     if nearest.is_empty() {
-        return format!("the {role} made no call at all");
+        return format!("the {role} made no calls");
     }
     format!(
-        "the {role} never called \"{wanted}\"; the nearest of its calls are {}",
+        "the {role} never called \"{wanted}\"; most similar calls: {}",
         nearest.join(", ")
     )
 }
@@ -399,7 +399,7 @@ fn since_submitted<'e>(entries: &'e [Entry], message: &MessageName) -> &'e [Entr
     &entries[begun.unwrap_or(entries.len())..]
 }
 
-/// Whether a fault sent a signal to a process of this role.
+/// Returns whether a fault sent a signal to a process of this role.
 fn is_struck(since: &[Entry], role: &RoleName) -> bool {
     since.iter().any(|entry| {
         matches!(&entry.event, Event::Signalled { incarnation, fault: Some(_), .. }
@@ -407,7 +407,7 @@ fn is_struck(since: &[Entry], role: &RoleName) -> bool {
     })
 }
 
-/// Whether the scenario did something to a call of the client.
+/// Returns whether a fault acted on one of the client's calls.
 fn is_touched(since: &[Entry]) -> bool {
     let of_client = |wanted: CallId| {
         since.iter().any(|entry| {

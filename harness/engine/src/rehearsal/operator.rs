@@ -11,7 +11,7 @@ use base64::Engine as _;
 use rehearsal_checker::history::{DeathCause, Event};
 use rehearsal_core::driver::Room;
 use rehearsal_core::ids::{Incarnation, MessageName};
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::{Manifest, OPERATOR, Observation};
 use rehearsal_process::{ExitOutcome, Logs, Start};
 use serde_json::Value;
@@ -27,51 +27,46 @@ use super::processes::Processes;
 use super::resources::Resources;
 use super::wiring::Wiring;
 
-/// How long an operator's command may take.
+/// The timeout for an operator command.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What an operator's command gave.
+/// The result of an operator command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorAnswer {
-    /// The command in a line.
+    /// The full command line.
     pub command: String,
-    /// How it ended.
     pub outcome: ExitOutcome,
-    /// What it printed.
+    /// Standard output.
     pub output: Vec<u8>,
-    /// What it complained of.
+    /// Standard error.
     pub errors: String,
 }
 
-/// An operator's command, or a question about a message, gave nothing to judge.
+/// An operator command or observation that produced no usable value.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
     #[error("`{command}` {outcome}: {errors}")]
     Failed {
         command: String,
-        /// How it ended.
         outcome: ExitOutcome,
-        /// What it complained of.
+        /// Standard error.
         errors: String,
     },
-    /// It printed something else than JSON.
-    #[error("`{command}` printed no JSON: {source}")]
+    #[error("`{command}` printed invalid JSON: {source}")]
     NotJson {
         command: String,
         source: serde_json::Error,
     },
-    /// A value was to be base64.
-    #[error("`{observation}` of {message} is no base64: {source}")]
+    #[error("the observation `{observation}` of {message} is not valid base64: {source}")]
     NotBase64 {
         observation: String,
         message: MessageName,
         source: base64::DecodeError,
     },
-    /// A process answered with an error.
+    /// A process returned an error response.
     #[error("{0}")]
     Answer(String),
-    /// The message has no job id yet.
-    #[error("{0} was not accepted, so it has no job id")]
+    #[error("{0} has no job ID because it was not accepted")]
     NoJob(MessageName),
 }
 
@@ -166,7 +161,8 @@ impl Operator {
         })
     }
 
-    /// Runs a command to its end, and waits for the end of its connections. Gives its exit code too.
+    /// Runs a command and waits for it to exit and for its connections to close. Returns the
+    /// outcome and the exit code.
     async fn run_once(
         &self,
         incarnation: &Incarnation,
@@ -256,7 +252,7 @@ impl Operator {
                         return Ok(Err(OperatorError::NotJson { command, source }));
                     }
                 };
-                let value = place::lookup_body(&printed, &path);
+                let value = lookup::lookup_body(&printed, &path);
                 Ok(real_value(name, message, value, base64))
             }
             Observation::Request { role, path, json } => {
@@ -282,7 +278,7 @@ impl Operator {
     }
 }
 
-/// The bytes that an observation means. Base64 may be broken into lines.
+/// Decodes the value of an observation. Base64 may contain line breaks.
 fn real_value(
     observation: &str,
     message: &MessageName,

@@ -1,13 +1,13 @@
-//! What one process, or one instance of it, gets that the others do not.
+//! Settings and environment variables that apply to only one role or instance.
 
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::{Incarnation, RoleName};
 
-/// A role, and one instance of it or all.
+/// A role, optionally narrowed to one instance.
 type Instances = (RoleName, Option<u32>);
 
-/// Settings and environment variables of single processes.
+/// Per-process settings and environment variables.
 #[derive(Clone, Debug, Default)]
 pub struct Overrides {
     settings: BTreeMap<Instances, BTreeMap<String, String>>,
@@ -27,7 +27,7 @@ impl Overrides {
         of.insert(name.to_owned(), value.to_owned());
     }
 
-    /// The values of placeholders that differ for this incarnation.
+    /// Returns the overridden placeholder values for an incarnation.
     pub(super) fn settings_of(
         &self,
         incarnation: &Incarnation,
@@ -35,7 +35,7 @@ impl Overrides {
         of(&self.settings, incarnation)
     }
 
-    /// The variables that differ for this incarnation.
+    /// Returns the overridden environment variables for an incarnation.
     pub(super) fn variables_of(
         &self,
         incarnation: &Incarnation,
@@ -44,7 +44,7 @@ impl Overrides {
     }
 }
 
-/// What was said of the role, then what was said of the instance: the later outweighs.
+/// Returns the role's values followed by the instance's, so that the instance's take precedence.
 fn of<'a>(
     values: &'a BTreeMap<Instances, BTreeMap<String, String>>,
     incarnation: &Incarnation,

@@ -1,4 +1,4 @@
-//! What a scenario asks for before anything runs.
+//! The setup that a scenario requests before the deployment starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,19 +14,18 @@ use crate::fault::Fault;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMessage {
     pub name: MessageName,
-    /// What it carries: a kind of the manifest.
+    /// One of the manifest's message kinds, which determines the content.
     pub kind: String,
 }
 
-/// A scenario asks for something that makes no sense.
+/// An invalid setup in a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// A message was not declared.
-    #[error("{message} is unknown here; declare it first: `Given the messages M1 to M5`")]
+    #[error("unknown message {message}; declare it first, for example with `Given the messages M1 to M5`")]
     UnknownMessage { message: MessageName },
 }
 
-/// What a scenario asks for before anything runs.
+/// The settings, messages and faults that a rehearsal starts with.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     settings: BTreeMap<String, String>,
@@ -41,9 +40,9 @@ pub struct Plan {
     deaths: Vec<ExpectedDeath>,
     overrides: Overrides,
     surveyed: Option<i64>,
-    /// How long who deleted a message early does nothing but receive until that is rest.
+    /// See [`Self::rest_after`].
     rest: Option<Duration>,
-    /// Whether calls are kept as they pass.
+    /// Whether to store complete calls and replies.
     recorded: bool,
 }
 
@@ -53,12 +52,12 @@ impl Plan {
         self.settings.insert(setting.to_owned(), value.into());
     }
 
-    /// Runs so many instances of a role.
+    /// Sets the number of instances of a role.
     pub fn run(&mut self, role: RoleName, instances: u32) {
         self.instances.insert(role, instances);
     }
 
-    /// Declares a message; one that is declared already changes what it carries.
+    /// Declares a message, or changes the kind of one that is already declared.
     pub fn declare(&mut self, name: &MessageName, kind: &str) {
         let planned = PlannedMessage {
             name: name.clone(),
@@ -67,10 +66,10 @@ impl Plan {
         self.messages.insert(name.clone(), planned);
     }
 
-    /// Arms a fault before anything runs. A real outage gets its dependency a server of its own.
+    /// Arms a fault before startup. A freeze or crash gives its dependency a dedicated server.
     ///
     /// # Errors
-    /// When it waits for a message that was not declared.
+    /// Fails if the fault targets an undeclared message.
     pub fn arm(&mut self, fault: Fault) -> Result<(), PlanError> {
         for message in fault.scope.whose.named() {
             self.knows(message)?;
@@ -78,7 +77,7 @@ impl Plan {
         if let Some(calls) = fault.outage().filter(|_| fault.effect.is_real()) {
             self.own(calls.dependency.clone());
         }
-        // Outages come last: one that begins takes a while.
+        // Put outages last, because starting one takes time.
         let place = self
             .faults
             .partition_point(|other| fault.lasts() || !other.lasts());
@@ -91,25 +90,25 @@ impl Plan {
         self.own.insert(dependency);
     }
 
-    /// The consumers are expected to stop.
+    /// Allows the consumers to stop.
     pub fn expect_stop(&mut self) {
         self.stop_expected = true;
     }
 
-    /// A process is expected to die by itself.
+    /// Allows a process to exit on its own.
     pub fn expect_death(&mut self, death: ExpectedDeath) {
         self.deaths.push(death);
     }
 
-    /// What single processes get that others do not.
+    /// Returns the per-process settings and environment variables.
     pub fn overrides(&mut self) -> &mut Overrides {
         &mut self.overrides
     }
 
-    /// Whether a message was declared.
+    /// Checks that a message has been declared.
     ///
     /// # Errors
-    /// When it was not.
+    /// Fails if the message is unknown.
     pub fn knows(&self, message: &MessageName) -> Result<(), PlanError> {
         if self.messages.contains_key(message) || self.foreign.contains(message) {
             return Ok(());
@@ -119,23 +118,24 @@ impl Plan {
         })
     }
 
-    /// Introduces a message that no client submits: the harness puts it on a queue.
+    /// Declares a message that the harness puts on a queue instead of submitting it.
     pub fn introduce(&mut self, message: &MessageName) {
         self.foreign.insert(message.clone());
     }
 
-    /// How long the client waits for an answer.
+    /// Sets how long the client waits for a reply.
     pub fn wait_at_most(&mut self, patience: Duration) {
         self.patience = Some(patience);
     }
 
-    /// Keeps every call, and lets ids that a database hands out begin so much later, so
-    /// that no small number is taken for one.
+    /// Collects every call in normalized form. Also advances the database sequences by `offset`, so
+    /// that small numbers are not mistaken for IDs.
     pub fn survey(&mut self, offset: i64) {
         self.surveyed = Some(offset);
     }
 
-    /// Whoever deleted a message and does nothing but receive for so long is at rest.
+    /// Sets how long a process that deleted a message early must only poll before it counts as
+    /// idle.
     pub fn rest_after(&mut self, rest: Duration) {
         self.rest = Some(rest);
     }
@@ -144,7 +144,7 @@ impl Plan {
         self.rest
     }
 
-    /// Keeps every call as it passes, with what is answered.
+    /// Stores every call with its reply.
     pub fn record(&mut self) {
         self.recorded = true;
     }
@@ -165,7 +165,7 @@ impl Plan {
         self.patience
     }
 
-    /// All declared messages, in their order.
+    /// Returns the declared messages in order.
     pub fn messages(&self) -> impl Iterator<Item = &PlannedMessage> {
         self.messages.values()
     }
@@ -190,7 +190,7 @@ impl Plan {
         self.overrides.clone()
     }
 
-    /// How many instances of a role run.
+    /// Returns the number of instances of a role.
     pub fn instances(&self, role: &RoleName, process: &Process) -> u32 {
         self.instances
             .get(role)
@@ -198,7 +198,7 @@ impl Plan {
             .unwrap_or(process.instances)
     }
 
-    /// The values of `${setting.…}`: the manifest's defaults unless set here.
+    /// Returns the values of `${setting.…}`, using the manifest's default for any that is not set.
     pub(super) fn settings(&self, manifest: &Manifest) -> BTreeMap<String, String> {
         manifest
             .settings
@@ -211,10 +211,10 @@ impl Plan {
     }
 }
 
-/// A role, or one instance of it, that is expected to die by itself.
+/// A role or instance that is expected to exit on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpectedDeath {
     pub role: RoleName,
-    /// Which instance; none: any.
+    /// The instance, or `None` for any instance.
     pub instance: Option<u32>,
 }

@@ -1,5 +1,7 @@
-//! What can be told before anything runs: whether a redrive policy leaves room for the
-//! attempts that the system allows, and whether ends can be counted by the system too.
+//! Checks that run before a rehearsal starts.
+//!
+//! They warn if a redrive policy allows too few receives for the system's attempts, or if the
+//! system cannot confirm a terminal state.
 
 use nix::sys::signal::Signal;
 use rehearsal_manifest::protocol::DeadLetter;
@@ -8,15 +10,15 @@ use rehearsal_manifest::{Binding, Manifest, Pattern, Template};
 use super::plan::Plan;
 use crate::fault::{Effect, Fault, Point, Times};
 
-const NO_ENDS: &str = "the manifest names no end of a job (`terminal`), so nothing tells here \
-    whether a message is lost: `rehearse explore` compares what is durable instead";
+const NO_ENDS: &str = "the manifest has no `terminal` section, so lost messages cannot be detected; add one, or use \
+ `rehearse explore`, which compares the durable state instead";
 
-/// What cannot be judged, because the manifest does not say it.
+/// Returns a warning if the manifest lacks the terminal states that the checker needs.
 pub fn unjudged(manifest: &Manifest) -> Option<String> {
     manifest.terminal.is_empty().then(|| NO_ENDS.to_owned())
 }
 
-/// What a person should know who reads the verdict.
+/// Returns the warnings to show with the verdict.
 pub(super) fn warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     let mut warnings = lacking_room(manifest, plan);
     warnings.extend(manifest.unclaimed_ends());
@@ -24,7 +26,7 @@ pub(super) fn warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     warnings
 }
 
-/// What the scenario's settings leave no room for.
+/// Returns a warning for each redrive policy that allows too few receives.
 fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     let settings = plan.settings(manifest);
     let number = |template: &Template| -> Option<u64> {
@@ -51,13 +53,13 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
                 .iter()
                 .map(|fault| setbacks_of(manifest, fault))
                 .sum();
-            // The receive after the last attempt is the one that hands the message over.
+            // It takes one more receive after the last attempt to give up on the message.
             let needed = attempts + 1 + expected + ordered;
             (allowed < needed).then(|| {
                 format!(
-                    "maxReceiveCount is {allowed} on {queue}, but {attempts} attempts, their \
-                     hand-over and {} setbacks need {needed}: messages may reach {} although \
-                     nothing failed",
+                    "maxReceiveCount is {allowed} on {queue}, but a message may need {needed} \
+                     receives (attempts: {attempts}, giving up: 1, extra receives: {}), so it \
+                     can reach {} without failing; increase `max_receives`",
                     expected + ordered,
                     policy.queue
                 )
@@ -66,10 +68,10 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
         .collect()
 }
 
-/// How many receives of one message a fault uses up although no attempt fails.
+/// Returns how many receives of one message a fault uses without a failed attempt.
 fn setbacks_of(manifest: &Manifest, fault: &Fault) -> u64 {
     let uses_up = match (&fault.effect, &fault.scope.point) {
-        // A requested stop; a crash is a failed attempt.
+        // A graceful stop uses a receive. A crash counts as a failed attempt instead.
         (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Reappear, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
             &manifest.stages[stage].binding,
@@ -82,7 +84,7 @@ fn setbacks_of(manifest: &Manifest, fault: &Fault) -> u64 {
         (true, Times::First(_) | Times::Nth(_) | Times::Among(_)) => {
             u64::from(fault.scope.times.expected())
         }
-        // How often it will be cannot be told.
+        // With `Every`, the number of receives is unknown.
         (true, Times::Every) | (false, _) => 0,
     }
 }
@@ -97,7 +99,7 @@ mod tests {
 
     const GOOD: &str = include_str!("../../../fixtures/manifests/good.yaml");
 
-    /// A shop whose redrive policy allows as many receives as a scenario sets.
+    /// Builds a manifest whose `orders` queue has the given redrive policy.
     fn shop(policy: &str) -> Manifest {
         let text = GOOD
             .replace(
@@ -106,7 +108,7 @@ mod tests {
             )
             .replace(
                 "  attempt limit: { default: 3 }",
-                "  attempt limit: { default: 3 }\n  most receives: { default: 10 }\n  setbacks: { default: 0 }",
+                "  attempt limit: { default: 3 }\n  max receives: { default: 10 }\n  extra receives: { default: 0 }",
             )
             .replace(
                 "stages:\n",
@@ -118,8 +120,8 @@ mod tests {
 
     fn with_all() -> Manifest {
         shop(
-            "{ queue: orders-dead, max_receives: \"${setting.most receives}\", \
-             attempts: \"${setting.attempt limit}\", setbacks: \"${setting.setbacks}\" }",
+            "{ queue: orders-dead, max_receives: \"${setting.max receives}\", \
+             attempts: \"${setting.attempt limit}\", extra_receives: \"${setting.extra receives}\" }",
         )
     }
 
@@ -133,7 +135,7 @@ mod tests {
     }
 
     fn armed(effect: Effect, stage: &str, times: Times) -> Plan {
-        let mut plan = plan(&[("most receives", "5")]);
+        let mut plan = plan(&[("max receives", "5")]);
         let fault = Fault::new(
             effect,
             Point::stage(stage),
@@ -148,8 +150,8 @@ mod tests {
     fn the_attempts_and_their_hand_over_must_have_room() {
         let manifest = with_all();
         assert!(lacking_room(&manifest, &plan(&[])).is_empty());
-        assert!(lacking_room(&manifest, &plan(&[("most receives", "4")])).is_empty());
-        let told = lacking_room(&manifest, &plan(&[("most receives", "3")]));
+        assert!(lacking_room(&manifest, &plan(&[("max receives", "4")])).is_empty());
+        let told = lacking_room(&manifest, &plan(&[("max receives", "3")]));
         insta::assert_snapshot!(told.join("\n"));
         let told = lacking_room(&manifest, &plan(&[("attempt limit", "10")]));
         insta::assert_snapshot!(told[0]);
@@ -157,7 +159,7 @@ mod tests {
 
     #[test]
     fn setbacks_that_are_expected_need_room_too() {
-        let settings = |setbacks| [("most receives", "6"), ("setbacks", setbacks)];
+        let settings = |setbacks| [("max receives", "6"), ("extra receives", setbacks)];
         assert!(lacking_room(&with_all(), &plan(&settings("2"))).is_empty());
         let told = lacking_room(&with_all(), &plan(&settings("3")));
         insta::assert_snapshot!(told[0]);
@@ -175,10 +177,10 @@ mod tests {
             let told = |times| lacking_room(&manifest, &armed(effect.clone(), stage, times));
             assert!(told(Times::First(1)).is_empty(), "{effect}");
             insta::allow_duplicates! {
-                insta::assert_snapshot!("two_setbacks", told(Times::First(2))[0]);
-                insta::assert_snapshot!("three_setbacks", told(Times::Among([1, 3, 4].into()))[0]);
+                insta::assert_snapshot!("two_extra_receives", told(Times::First(2))[0]);
+                insta::assert_snapshot!("three_extra_receives", told(Times::Among([1, 3, 4].into()))[0]);
             }
-            // How often it will be cannot be told.
+            // With `Every`, the number of receives is unknown.
             assert!(told(Times::Every).is_empty(), "{effect}");
         }
     }

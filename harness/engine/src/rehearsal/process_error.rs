@@ -1,4 +1,4 @@
-//! Why a process cannot be run.
+//! Errors from starting and controlling the processes of the system under test.
 
 use std::sync::Arc;
 
@@ -8,57 +8,54 @@ use rehearsal_manifest::UnknownPlaceholder;
 use rehearsal_process::readiness::NotReady;
 use rehearsal_process::{ExitOutcome, PlacementError, StartError};
 
-/// A process could not be run as the scenario needs it.
+/// A failure to start or control a process.
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessError {
-    /// It could not be started.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// It did not become ready.
     #[error(transparent)]
     NotReady(Box<NotReady>),
-    /// Its taps could not be opened.
-    #[error("cannot open a tap for {incarnation} in front of `{dependency}`: {source}")]
+    #[error("cannot open a proxy between {incarnation} and `{dependency}`: {source}")]
     Tap {
         incarnation: Incarnation,
-        /// In front of what.
         dependency: DependencyName,
         source: std::io::Error,
     },
-    /// A placeholder of the manifest has no value here.
-    #[error("the command of `{role}`: {source}")]
+    /// The command uses a placeholder that is not available to it.
+    #[error("invalid command for `{role}`: {source}")]
     Placeholder {
         role: RoleName,
         source: UnknownPlaceholder,
     },
-    /// It died again and again before it was ready, or without ever making a call.
+    /// The process exited repeatedly before it was ready or had made a call.
     #[error(
-        "`{process}` died {times} times in a row before it did anything; the last time it {outcome}\nthe end of its output ({log}):{output}"
+        "`{process}` is in a crash loop: it exited {times} times in a row without doing any \
+         work, and most recently it {outcome}\nlast output ({log}):{output}"
     )]
     CrashLoop {
         process: String,
         times: u32,
-        /// How it ended last.
+        /// The outcome of the last exit.
         outcome: ExitOutcome,
-        /// Where its output is.
+        /// The path of the log file.
         log: String,
-        /// Its last lines, each on a line of its own.
+        /// The last lines of output, each preceded by a newline.
         output: String,
     },
-    /// The scenario asks for a process that does not run.
-    #[error("no `{process}` is running")]
+    /// A step needs a process that is not running.
+    #[error("`{process}` is not running")]
     NotRunning { process: String },
-    /// It could not be cut off, or joined again.
+    /// A partition could not be created or healed.
     #[error(transparent)]
     Placement(#[from] PlacementError),
     /// A signal had no effect.
-    #[error("{signal} to {process}: {reason}")]
+    #[error("{signal} had no effect on {process}: {reason}")]
     Signal {
         process: String,
         signal: Signal,
         reason: String,
     },
-    /// It cannot be run; an earlier message says why.
+    /// The supervisor gave up on the process because of this earlier error.
     #[error("{0}")]
     Broken(Arc<ProcessError>),
 }

@@ -1,9 +1,10 @@
-//! The processes of one rehearsal: each instance has a supervisor that starts it,
-//! puts taps of its own around it, sees it die, settles what it left, and starts it
-//! again.
+//! Supervises the processes of one rehearsal.
+//!
+//! Each instance has a supervisor task that opens its proxies, starts it, cleans up after it exits,
+//! and restarts it. A kill goes through these steps:
 //!
 //! ```text
-//! gate closed ─▶ signal ─▶ reaped ─▶ held call dropped ─▶ taps drained ─▶ orphans
+//! gate closed ─▶ signal ─▶ reaped ─▶ held call dropped ─▶ proxies drained ─▶ orphans
 //! expired ─▶ next incarnation
 //! ```
 
@@ -63,7 +64,7 @@ struct ProcessesInner {
 }
 
 impl Processes {
-    /// Whether what only time would end is left to it.
+    /// Returns whether timeouts are left to expire instead of being ended early.
     pub(super) fn is_real_time(&self) -> bool {
         self.0.real_time
     }
@@ -88,10 +89,10 @@ impl Processes {
         }))
     }
 
-    /// Starts these instances side by side and waits until all are ready.
+    /// Starts these instances in parallel and waits until all are ready.
     ///
     /// # Errors
-    /// The first that cannot be run.
+    /// Returns the first error from any instance.
     pub(super) async fn start_all(
         &self,
         instances: impl IntoIterator<Item = (RoleName, u32)>,
@@ -135,8 +136,8 @@ impl Processes {
             .collect()
     }
 
-    /// An incarnation that runs; none if it is gone. One that calls before its driver has
-    /// told that it started is waited for.
+    /// Returns a handle to an incarnation, or `None` if it has exited. A process can make a call
+    /// before its driver reports that it started, so this may wait.
     async fn current(&self, incarnation: &Incarnation) -> Option<Current> {
         let slot = self.slot(&incarnation.role, incarnation.instance)?;
         let mut current = slot.current.subscribe();
@@ -157,7 +158,7 @@ impl Processes {
         }
     }
 
-    /// Ends a process with a signal and returns once its end stands in the history.
+    /// Ends a process with a signal and waits until its exit is in the history.
     async fn end(
         &self,
         current: &Current,
@@ -174,8 +175,7 @@ impl Processes {
         current.signal_for(signal, cause)?;
         let outcome = current.child.exited().await;
         let mut ended = current.ended.clone();
-        // An error means that the supervisor is gone, which only the end of the
-        // rehearsal does.
+        // An error means that the supervisor has stopped, which only happens at shutdown.
         let _ = ended.wait_for(|ended| *ended).await;
         let (name, pid) = (current.child.name(), current.child.pid());
         let evidence = format!("{name} (pid {pid}) {outcome}");
@@ -185,16 +185,16 @@ impl Processes {
         Ok(evidence)
     }
 
-    /// Asks every instance of a role to stop (SIGTERM), kills it after its grace, and
-    /// keeps it down.
+    /// Sends SIGTERM to every instance of a role, and SIGKILL after its grace period. The instances
+    /// are not restarted.
     pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
         let grace = self.manifest_of(role).stop_within;
         for slot in self.slots_of(role) {
             slot.wanted.send_replace(false);
-            if let Some(current) = slot.now() {
+            if let Some(current) = slot.handle() {
                 self.note_signal(&current.incarnation, Signal::SIGTERM, None);
                 let stopping = self.end(&current, Signal::SIGTERM, DeathCause::Ordered);
-                // What does not stop in its grace is killed below.
+                // A process that outlives its grace period is killed below.
                 let _ = tokio::time::timeout(grace, stopping).await;
             }
             self.bring_down(&slot, DeathCause::Ordered).await;
@@ -202,16 +202,16 @@ impl Processes {
         Ok(())
     }
 
-    /// Kills every instance of a role; its supervisor starts it again.
+    /// Kills every instance of a role. The supervisors restart them.
     pub(super) async fn kill(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
-            let Some(current) = slot.now() else {
+            let Some(current) = slot.handle() else {
                 return Err(ProcessError::NotRunning {
                     process: slot.name(),
                 });
             };
             self.note_signal(&current.incarnation, Signal::SIGKILL, None);
-            // Dead of something else already is dead all the same; the history says so.
+            // Ignore a process that has already exited. The history records the real cause.
             let _ = self
                 .end(&current, Signal::SIGKILL, DeathCause::Ordered)
                 .await;
@@ -219,10 +219,10 @@ impl Processes {
         Ok(())
     }
 
-    /// Lets every instance of a role come up (again) and waits until it is ready.
+    /// Starts every instance of a role that is down, and waits until all are ready.
     pub(super) async fn start(&self, role: &RoleName) -> Result<(), ProcessError> {
         if self.slots_of(role).is_empty() {
-            // None ran by default; the scenario wants one.
+            // The role has no instances by default, so start one.
             return self.start_all([(role.clone(), 1)]).await;
         }
         for slot in self.slots_of(role) {
@@ -232,13 +232,13 @@ impl Processes {
         Ok(())
     }
 
-    /// Where clients of a role connect now: its first instance that is up.
+    /// Returns the address of the client proxy for the first running instance of a role.
     pub(super) async fn front(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
         for slot in self.slots_of(role) {
             if *slot.wanted.borrow() {
                 self.settled_up(&slot).await?;
             }
-            if let Some(front) = slot.now().and_then(|current| current.front) {
+            if let Some(front) = slot.handle().and_then(|current| current.front) {
                 return Ok(front);
             }
         }
@@ -247,21 +247,20 @@ impl Processes {
         })
     }
 
-    /// Where a role's first instance listens now, past every tap. Whoever asks before it
-    /// was ever up waits; none: it is down.
+    /// Returns the address that a role's first instance listens on, bypassing its proxy. Waits for
+    /// the first start, and returns `None` if the instance is down.
     pub(super) async fn behind(&self, role: &RoleName) -> Option<SocketAddr> {
         let slot = self.slots_of(role).into_iter().next()?;
         let first = slot
-            .now()
+            .handle()
             .is_none_or(|current| current.incarnation.start == 1);
         if first && *slot.wanted.borrow() {
             slot.up().await.ok()?;
         }
-        slot.now().and_then(|current| current.reached)
+        slot.handle().and_then(|current| current.reached)
     }
 
-    /// Resolves once an instance is up and not about to be replaced: of one that was
-    /// killed the next incarnation counts.
+    /// Waits until an instance is up. If it is being killed, waits for its next incarnation.
     async fn settled_up(&self, slot: &Slot) -> Result<(), ProcessError> {
         loop {
             slot.up().await?;
@@ -279,16 +278,16 @@ impl Processes {
         }
     }
 
-    /// The incarnations of a role that run now.
+    /// Returns the running incarnations of a role, or of one instance.
     pub(super) fn running(&self, role: &RoleName, instance: Option<u32>) -> Vec<Incarnation> {
         self.slots_of(role)
             .into_iter()
             .filter(|slot| instance.is_none_or(|instance| slot.instance == instance))
-            .filter_map(|slot| Some(slot.now()?.incarnation))
+            .filter_map(|slot| Some(slot.handle()?.incarnation))
             .collect()
     }
 
-    /// Sends a signal by order of a step.
+    /// Sends a signal on behalf of a step.
     pub(super) async fn send(
         &self,
         incarnation: Incarnation,
@@ -305,7 +304,7 @@ impl Processes {
         }
     }
 
-    /// Instances that are on their way up or down, or down though wanted.
+    /// Returns the names of the instances that are starting, exiting or waiting to restart.
     pub(super) fn starting(&self) -> Vec<String> {
         locked(&self.0.slots)
             .values()
@@ -318,7 +317,7 @@ impl Processes {
             .collect()
     }
 
-    /// Why something that should run cannot.
+    /// Returns the error of an instance that its supervisor gave up on.
     pub(super) fn broken(&self) -> Option<Arc<ProcessError>> {
         locked(&self.0.slots)
             .values()
@@ -328,8 +327,7 @@ impl Processes {
             })
     }
 
-    /// Ends everything: nothing is restarted, every process is killed and its
-    /// connections are closed.
+    /// Kills every process without restarting it, and waits for its connections to close.
     pub(super) async fn shut_down(&self) {
         let slots: Vec<Arc<Slot>> = locked(&self.0.slots).values().cloned().collect();
         for slot in &slots {
@@ -344,11 +342,11 @@ impl Processes {
         }
     }
 
-    /// Cuts every instance of a role off from everything.
+    /// Partitions every instance of a role from the network.
     pub(super) async fn cut_off(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
             let placement = locked(&slot.placement).clone();
-            let (Some(placement), Some(current)) = (placement, slot.now()) else {
+            let (Some(placement), Some(current)) = (placement, slot.handle()) else {
                 let process = slot.name();
                 return Err(ProcessError::NotRunning { process });
             };
@@ -357,7 +355,7 @@ impl Processes {
         Ok(())
     }
 
-    /// A cut is a fault like any other: it is armed, and has to be seen.
+    /// Partitions one incarnation. Like any fault, a partition is armed and must be confirmed.
     async fn cut_off_one(
         &self,
         placement: &dyn Placement,
@@ -374,13 +372,13 @@ impl Processes {
         if placement.is_cut_off().await? {
             self.0.coordinator.faults().cut(fault, incarnation);
         } else {
-            let reason = format!("the engine still tells of a network of {incarnation}");
+            let reason = format!("the container engine reports that {incarnation} is still connected to a network");
             self.0.coordinator.log().miss(fault, reason);
         }
         Ok(())
     }
 
-    /// Ends [`Processes::cut_off`].
+    /// Heals a partition that [`Processes::cut_off`] created.
     pub(super) async fn join(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
             let placement = locked(&slot.placement).clone();
@@ -395,7 +393,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Stops an incarnation that is never to go on; what it had in hand becomes visible.
+    /// Suspends an incarnation permanently and makes its in-flight messages visible.
     pub(super) async fn leave_standing(
         &self,
         incarnation: Incarnation,
@@ -406,8 +404,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Kills an instance that is not wanted any more, also one that is just starting,
-    /// and returns once its death is settled.
+    /// Kills an instance that should no longer run, even if it is still starting, and waits for the
+    /// cleanup.
     async fn bring_down(&self, slot: &Slot, cause: DeathCause) {
         let mut current = slot.current.subscribe();
         let mut now = slot.now.subscribe();
@@ -435,12 +433,11 @@ impl Processes {
         });
     }
 
-    /// What single processes get that others do not.
     pub(super) fn overrides(&self) -> &Overrides {
         &self.0.overrides
     }
 
-    /// The run's driver, for whatever else is started in this rehearsal.
+    /// Returns the run's driver, which also starts the operator commands.
     pub(super) fn driver(&self) -> &Arc<dyn Driver> {
         &self.0.driver
     }
@@ -489,7 +486,8 @@ impl Processes {
             } else if locked(&ordered).is_none() {
                 false_starts += 1;
             }
-            // One that never works stays down, if that is what the scenario expects.
+            // If the scenario expects the exits, leave the process down instead of reporting a
+            // crash loop.
             let stays_down = expected && false_starts >= FALSE_STARTS;
             if stays_down {
                 false_starts = 0;
@@ -520,8 +518,8 @@ impl Processes {
         }
     }
 
-    /// Whether an incarnation became ready before it died. With an error it is dead or killed, and
-    /// is not to be started again.
+    /// Waits for an incarnation to become ready, and returns false if it exits first. After an
+    /// error, the process has exited or been killed and must not be restarted.
     async fn await_ready(
         &self,
         slot: &Slot,
@@ -535,7 +533,7 @@ impl Processes {
             ..
         } = &running.current;
         let within = process.ready_within;
-        // A step waits for the first start.
+        // The first start happens within a step, so it must fit in the step timeout.
         let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
         let at_most = readiness::at_most(within).min(step).max(within);
         let condition = self.condition(process, running);
@@ -558,8 +556,8 @@ impl Processes {
             }
             Err(mut error) => {
                 error.seen = self.instead(process, incarnation, error.seen);
-                // Only the settling that follows, by this same task, tells the end: nothing here
-                // may wait for it.
+                // Do not wait for the exit to be recorded. This task records it later, so that
+                // would deadlock.
                 locked(cause).get_or_insert(DeathCause::Shutdown);
                 let elsewhere = elsewhere(running);
                 let _ = child.signal(Signal::SIGKILL);
@@ -569,8 +567,9 @@ impl Processes {
         }
     }
 
-    /// What was seen of a process that is not ready. One that answered, if not as it should,
-    /// was found: what it connected to explains nothing.
+    /// Adds the unused dependencies to the diagnosis of a process that is not ready. They are left
+    /// out if it answered its HTTP probe, because its configuration is then unlikely to be the
+    /// cause.
     fn instead(
         &self,
         process: &Process,
@@ -578,7 +577,7 @@ impl Processes {
         seen: Option<String>,
     ) -> Option<String> {
         match (seen, self.untouched(process, incarnation)) {
-            (None, Some(untouched)) => Some(format!("that {untouched}")),
+            (None, Some(untouched)) => Some(untouched),
             (Some(seen), Some(untouched)) if !seen.starts_with(readiness::ANSWERED) => {
                 Some(format!("{seen}, and {untouched}"))
             }
@@ -586,15 +585,14 @@ impl Processes {
         }
     }
 
-    /// What its environment or its command gives it the address of, and it never connected
-    /// to: it goes round it, or never read it.
+    /// Describes the dependencies whose address a process was given but never connected to.
     fn untouched(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
         let mut given: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let words = process
             .command
             .words
             .iter()
-            .map(|word| ("its command", word));
+            .map(|word| ("command line", word));
         let environment = process.command.environment.iter();
         let environment = environment.map(|(name, value)| (name.as_str(), value));
         for (name, template) in words.chain(environment) {
@@ -623,7 +621,8 @@ impl Processes {
             .collect();
         (!untouched.is_empty()).then(|| {
             format!(
-                "it never connected to {}: it goes round what it is given, never reads it, or has not come that far",
+                "no connection to {}; the process may ignore that address, or may not have \
+                 tried to connect yet",
                 untouched.join(" and ")
             )
         })
@@ -636,7 +635,7 @@ impl Processes {
         slot.now.send_replace(Now::Broken(Arc::new(error)));
     }
 
-    /// Opens the taps of a new incarnation and starts it.
+    /// Opens the proxies of a new incarnation and starts it.
     async fn incarnate(
         &self,
         slot: &Slot,
@@ -713,15 +712,15 @@ impl Processes {
                 let known = coordinator.manifest().dependencies.get(dependency);
                 let receiving = known.and_then(|known| known.protocol.receiving());
                 let expected = match receiving { Some(Receiving::Claimed) if process.ready.is_first_receive(dependency) => {
-                        "that it asks its queue for work: a statement that names the table or one of \
-                         its `calls`, LISTEN, or the same statement twice"
+                        "a poll of its queue (a statement that names the table or one of its \
+                         `calls`, a LISTEN, or the same statement twice)"
                             .to_owned()
                     }
                     Some(Receiving::Popped | Receiving::Pushed) if process.ready.is_first_receive(dependency) =>
                     {
-                        "that it asks its queue for work".to_owned()
+                        "a poll of its queue".to_owned()
                     }
-                    _ => format!("its first call of {}", pattern.describe()),
+                    _ => format!("a call that matches {}", pattern.describe()),
                 };
                 Condition::new(expected, |_| async move {
                     coordinator.processes().first_call(&incarnation).await;
@@ -731,8 +730,8 @@ impl Processes {
         }
     }
 
-    /// After a death: nothing of it reaches a dependency any more, its connections end
-    /// on both sides, and what it had in hand becomes visible.
+    /// Cleans up after an exit: closes the gate, waits for the connections to close on both sides,
+    /// and makes the in-flight messages visible.
     async fn settle(&self, slot: &Slot, running: Running) -> ExitOutcome {
         let Running {
             current,
@@ -743,7 +742,7 @@ impl Processes {
         } = running;
         let coordinator = &self.0.coordinator;
         let outcome = current.child.exited().await;
-        // First: nobody may see it gone and think that nothing is under way.
+        // Do this first, or the system could appear idle between the exit and the restart.
         slot.now.send_replace(Now::Ending);
         current.gate.close().await;
         let (code, signal) = match outcome {
@@ -764,18 +763,18 @@ impl Processes {
         }
         ended.send_replace(true);
         slot.current.send_replace(None);
-        // Else nobody would hear of the end of its connections.
+        // Heal any partition, or the dependencies would never see the connections close.
         if let Err(reason) = placement.join().await {
             let reason = reason.to_string();
             coordinator.history().append(Event::Trouble { reason });
         }
         coordinator.outages().detach(&current.incarnation);
-        // A dependency that the harness keeps down sees no connection end before it is up.
+        // A dependency that is down cannot close its connections until it recovers.
         coordinator.outages().all_usable().await;
         if tokio::time::timeout(DRAIN, around.drain()).await.is_err() {
             coordinator.history().append(Event::Trouble {
                 reason: format!(
-                    "the connections of {} had not ended {DRAIN:?} after its death",
+                    "the connections of {} were still open {DRAIN:?} after it exited",
                     current.incarnation
                 ),
             });
@@ -785,15 +784,15 @@ impl Processes {
         outcome
     }
 
-    /// What nobody has becomes visible at once, as the end of its visibility would make
-    /// it; in real time it is left to that.
+    /// Makes orphaned deliveries visible immediately. In real-time mode, their visibility timeouts
+    /// are left to expire instead.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
             self.reveal_all(orphans).await;
         }
     }
 
-    /// Ends the visibility of deliveries; how many of them became visible.
+    /// Ends the visibility timeouts of deliveries and returns how many became visible.
     async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
         let mut visible = 0;
         for orphan in deliveries {
@@ -821,7 +820,7 @@ impl Processes {
                 .expire(&dependency, &queue, &receipt)
                 .await
             {
-                // The system itself finds it where it is.
+                // The system is responsible for reclaiming this delivery.
                 Ok(Expiry::Stays) => {}
                 Ok(Expiry::Lost(call)) => {
                     self.0.coordinator.history().append(Event::Deleted {
@@ -846,7 +845,7 @@ impl Processes {
                 Err(reason) => {
                     self.0.coordinator.history().append(Event::Trouble {
                         reason: format!(
-                            "a delivery of {owner} could not be made visible: {reason}"
+                            "cannot make a delivery of {owner} visible: {reason}"
                         ),
                     });
                 }
@@ -865,17 +864,17 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// How long the dependencies may take to see the end of a dead process's connections.
+/// How long an exited process's connections may take to close.
 const DRAIN: Duration = Duration::from_secs(10);
 
-/// So many unordered deaths in a row, each before the process was ready or without a
-/// call of it, are a crash loop.
+/// A process is in a crash loop after exiting on its own this many times in a row before it was
+/// ready or had made a call.
 const FALSE_STARTS: u32 = 5;
 
-/// How many of the last lines of its output are told of a process that died unasked.
+/// The number of output lines that are reported after an unexpected exit.
 const LAST_WORDS: usize = 10;
 
-/// Where a process listens that is not reached where it was told to listen.
+/// Describes the addresses that a process listens on, if none has its assigned port.
 fn elsewhere(running: &Running) -> Option<String> {
     let told = running.current.reached?;
     let found = sockets::listening(running.current.child.pid());
@@ -884,7 +883,7 @@ fn elsewhere(running: &Running) -> Option<String> {
     }
     let found: Vec<String> = found.iter().map(ToString::to_string).collect();
     Some(format!(
-        "that it listens on {} and not where it is told to: give it `${{port}}` or `${{listen}}`",
+        "it listening on {} instead of its assigned port; pass it `${{port}}` or `${{listen}}`",
         found.join(" and ")
     ))
 }

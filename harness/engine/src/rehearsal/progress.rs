@@ -1,5 +1,7 @@
-//! Whether a system that is not quiet gets on: whether something happened that had not
-//! happened before. A message that is received again and again gets nobody any further.
+//! Decides whether a system that is not idle is still making progress.
+//!
+//! Progress is any event that has not happened before. Receiving the same message again is not
+//! progress.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher as _;
@@ -12,30 +14,31 @@ use rehearsal_process::readiness::at_most;
 
 use super::unrest::Pace;
 
-/// Nobody stands who did something new within this time, however short the limit is.
+/// The system is never considered stuck within this time of making progress, however short the
+/// limit.
 const BREATH: Duration = Duration::from_secs(2);
 
-/// What was new so far, read entry by entry.
+/// Tracks progress by reading the history incrementally.
 #[derive(Debug)]
 pub(super) struct Progress {
-    /// The last entry that was read.
+    /// The sequence number of the last entry that was read.
     read: u64,
-    /// Hashes of all that was new once: there are some twenty for each message.
+    /// The hashes of all progress events. There are about twenty per message.
     seen: HashSet<u64>,
     backlogs: BTreeMap<RoleName, i64>,
-    /// When something new happened last, and where.
+    /// The time of the latest progress. `seq` is its history entry.
     mark: Instant,
     seq: u64,
-    /// Deliveries since then, by message or copy.
+    /// The number of deliveries since the latest progress, by message or queue message ID.
     round: BTreeMap<String, usize>,
-    /// Who was started and is not ready yet: where that stands, and since when.
+    /// The processes that are not ready yet, with the history entry and time of their start.
     starts: BTreeMap<Incarnation, (u64, Instant)>,
 }
 
-/// One that was started so often and is not ready again gets nobody any further.
+/// After this many starts of one instance, another start no longer counts as progress.
 const STARTS: u32 = 5;
 
-/// Something that is new once.
+/// An event that counts as progress the first time it happens.
 #[derive(Hash)]
 enum New<'e> {
     Accepted(&'e str),
@@ -59,7 +62,7 @@ impl Progress {
         }
     }
 
-    /// Reads what was appended since.
+    /// Reads the entries that were appended since the last call.
     pub(super) fn read(&mut self, entries: &[Entry]) {
         let later = entries.partition_point(|entry| entry.seq <= self.read);
         for entry in &entries[later..] {
@@ -82,7 +85,7 @@ impl Progress {
                 }
                 _ => {}
             }
-            let hash = new(&entry.event).map(|new| self.seen.hasher().hash_one(new));
+            let hash = progress_key(&entry.event).map(|key| self.seen.hasher().hash_one(key));
             if hash.is_some_and(|hash| self.seen.insert(hash)) {
                 self.note(entry.seq);
             }
@@ -90,7 +93,7 @@ impl Progress {
         self.read = entries.last().map_or(self.read, |last| last.seq);
     }
 
-    /// A backlog that shrinks is progress too.
+    /// Records the size of a backlog. A shrinking backlog counts as progress.
     pub(super) fn waits(&mut self, role: &RoleName, waiting: i64) {
         let before = self.backlogs.insert(role.clone(), waiting);
         if before.is_some_and(|before| waiting < before) {
@@ -98,7 +101,7 @@ impl Progress {
         }
     }
 
-    /// Who is starting and has not had the time for it that it may take: where that stands.
+    /// Returns the history entry of the latest start that is still within its readiness timeout.
     pub(super) fn start_under_way(&self, manifest: &Manifest) -> Option<u64> {
         let under_way = |(by, (_, since)): &(&Incarnation, &(u64, Instant))| {
             let process = manifest.processes.get(&by.role);
@@ -115,7 +118,7 @@ impl Progress {
         self.round.clear();
     }
 
-    /// Whether it got on in the latter half of the limit that is over now.
+    /// Returns whether the system made progress in the second half of the time limit.
     pub(super) fn pace(&self, within: Duration) -> Pace {
         let since = self.mark.elapsed();
         if since < BREATH.max(within / 2) {
@@ -131,9 +134,9 @@ impl Progress {
     }
 }
 
-/// What is new of an event if it was never seen before. Copies count by their message: a
-/// message that is sent on and on gets nowhere.
-fn new(event: &Event) -> Option<New<'_>> {
+/// Returns the key that identifies an event for tracking progress. Queue messages are keyed by
+/// their message, so re-enqueuing a message is not progress.
+fn progress_key(event: &Event) -> Option<New<'_>> {
     fn whose<'e>(message: Option<&'e MessageName>, copy: &'e str) -> &'e str {
         message.map_or(copy, MessageName::as_str)
     }
@@ -202,7 +205,7 @@ mod tests {
         assert_eq!(
             read(&copied).seq,
             at,
-            "another copy of it gets it no further"
+            "another queue message for the same job is not progress"
         );
         let shipped = copied.passed("shipped", "M1");
         assert_eq!(read(&shipped).seq, shipped.entries().len() as u64);
@@ -217,9 +220,9 @@ mod tests {
         let mut progress = read(&story);
         progress.mark = Instant::now()
             .checked_sub(Duration::from_secs(40))
-            .expect("the machine is up for that long");
+            .expect("the machine has been up long enough");
         let Pace::Stands { round, .. } = progress.pace(Duration::from_secs(30)) else {
-            panic!("it stands");
+            panic!("expected the system to be stuck");
         };
         assert_eq!(round, Some(("M1".to_owned(), 4)));
     }
@@ -263,14 +266,14 @@ mod tests {
         assert_eq!(
             under_way(&died.then(Event::Quiet)),
             Some(2),
-            "another one died"
+            "a different process exited"
         );
         assert_eq!(under_way(&started(STARTS + 1)), None);
         let mut late = read(&started(2));
         let within = at_most(MANIFEST.processes[&RoleName::from("packer")].ready_within);
         let long_ago = Instant::now().checked_sub(within);
         for (_, since) in late.starts.values_mut() {
-            *since = long_ago.expect("the machine is up for that long");
+            *since = long_ago.expect("the machine has been up long enough");
         }
         assert_eq!(late.start_under_way(&MANIFEST), None);
     }

@@ -1,7 +1,7 @@
 //! Operations that a scenario performs on queues directly, bypassing the proxies.
 //!
-//! These put messages on a queue, redrive dead letters, and end delays, deduplication windows and long
-//! polls without waiting for their time.
+//! These put messages on a queue, redrive dead letters, and end delays, deduplication windows and
+//! long polls early.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use super::resources::Resources;
 /// The sends that may belong to one message, updated incrementally from the history.
 #[derive(Default)]
 struct Sends {
-    /// The last entry that was read.
+    /// The sequence number of the last entry that was read.
     read: u64,
-    /// Copy and queue, by the entry of the send.
+    /// The queue message ID and queue of each send, by sequence number.
     possible: BTreeMap<u64, (String, String)>,
 }
 
@@ -108,7 +108,7 @@ impl QueueAdmin {
     fn service_of(&self, queue: &str) -> DependencyName {
         let found = self.manifest.queues().find(|(_, name)| *name == queue);
         let dependency = found.map(|(dependency, _)| dependency.clone());
-        dependency.expect("phrases name queues of the manifest only")
+        dependency.expect("steps only accept queues that are in the manifest")
     }
 
     pub(super) async fn end_delay(&self, message: &MessageName) -> Result<(), RehearsalError> {
@@ -129,7 +129,8 @@ impl QueueAdmin {
         self.end_timer(message, CopyTimer::Deduplication).await
     }
 
-    /// Ends a timer on the copies of a message. Waits for more copies until one has that timer.
+    /// Ends a timer on the queue messages of a message. Waits for more sends until one has that
+    /// timer.
     async fn end_timer(
         &self,
         message: &MessageName,
@@ -154,7 +155,7 @@ impl QueueAdmin {
         }
     }
 
-    /// The copies of a message that queues took, each with its queue at the service.
+    /// Returns the queue messages of a message, as a map from ID to server-side queue name.
     fn copies(&self, sends: &mut Sends, message: &MessageName) -> BTreeMap<String, String> {
         self.coordinator
             .history()

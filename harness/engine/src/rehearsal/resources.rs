@@ -1,4 +1,4 @@
-//! The arguments from which the components of a rehearsal are built.
+//! The shared handles that the components of a rehearsal are built from.
 
 use std::path::PathBuf;
 use std::sync::Arc;

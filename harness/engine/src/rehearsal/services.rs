@@ -1,5 +1,5 @@
-//! The outside services of one rehearsal: those that the harness plays, and those of which its
-//! taps see what they perform.
+//! Sets up the external services of one rehearsal: stubs, and real services that are observed
+//! through their proxies.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -49,8 +49,8 @@ pub(super) async fn start_stubs(
     Ok(stubs)
 }
 
-/// The services that the harness does not play. With the name of the one whose routes cannot
-/// be read, and why.
+/// Returns an observer for each service that is not a stub. An error includes the name of the
+/// service whose routes are invalid.
 pub(super) fn witnessed(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,

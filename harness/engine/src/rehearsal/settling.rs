@@ -1,4 +1,4 @@
-//! The settle time: what cannot be seen may still go on for so long after the last effect.
+//! The settle time: an extra wait after the last effect, for work that the proxies cannot observe.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::unrest::Reason;
 
-/// Since when nothing has had an effect.
+/// Tracks the time since the last effect.
 pub(super) struct Settling {
     within: Option<Duration>,
     effect: u64,
@@ -14,7 +14,7 @@ pub(super) struct Settling {
 }
 
 impl Settling {
-    /// Nothing is known of the time before.
+    /// Starts the wait at `now`, because the time of `effect` is unknown.
     pub(super) fn new(within: Option<Duration>, effect: u64, now: Instant) -> Self {
         Self {
             within,
@@ -23,7 +23,7 @@ impl Settling {
         }
     }
 
-    /// Why it is too early, at the latest effect of anybody.
+    /// Returns a reason to keep waiting if the settle time has not passed since the latest effect.
     pub(super) fn remains(&mut self, effect: u64, now: Instant) -> Option<Reason> {
         let within = self.within?;
         if effect > self.effect {

@@ -1,4 +1,4 @@
-//! Counts all totals once the system is idle, and records the system's own figures beside them.
+//! Counts all totals once the system is idle, and records both the observed and reported values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use super::resources::Resources;
 /// All totals at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// By total; by label within, where it is split (the empty label otherwise).
+    /// The counts of each total by label. A total without labels uses the empty label.
     pub totals: BTreeMap<String, Figure>,
 }
 
 impl Snapshot {
-    /// One total: the sum over its labels, or the figure of one label.
+    /// Returns the count for one label of a total, or the sum of all its labels.
     pub fn total(&self, name: &str, label: Option<&str>) -> i64 {
         let Some(figure) = self.totals.get(name) else {
             return 0;
@@ -96,7 +96,7 @@ impl Accounting {
         Ok(snapshot)
     }
 
-    /// Whether some service that the harness plays may honour idempotency keys.
+    /// Returns whether any route of a service supports idempotency keys.
     fn honours_keys(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         dependencies.any(|dependency| {
@@ -130,13 +130,14 @@ impl Accounting {
         }
     }
 
-    /// A label that the manifest does not list is missing in every comparison.
+    /// Reports a label that the manifest does not list, because every comparison would skip it.
     fn check_label(&self, name: &str, total: &Total, label: &str) {
         if label.is_empty() || total.labels.iter().any(|known| known == label) {
             return;
         }
         self.coordinator.doubt_once(&format!(
-            "`{name}` has a figure for `{label}`, which `labels` of this total in the manifest does not list"
+            "the total `{name}` has a count for the unknown label `{label}`; add it to the \
+             total's `labels` in the manifest"
         ));
     }
 
@@ -149,10 +150,11 @@ impl Accounting {
         });
     }
 
-    /// The same, recorded together with what the history says must be there.
+    /// Counts the messages in source and dead-letter queues, and records the counts next to the
+    /// number that the history predicts.
     async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
         let (left, dead) = self.queues.held_by_queues().await?;
-        // Where nobody can tell whether a deletion took place, the queues say.
+        // If some deletions are uncertain, accept any count within the possible range.
         let (least, most) = self.observer.ledger(Ledger::copies_left);
         let held = left + dead;
         self.note(COPIES, "", CountSource::Witness, held.clamp(least, most));
@@ -162,8 +164,8 @@ impl Accounting {
         Ok((left, dead))
     }
 
-    /// Reads what the system keeps of each message that ended at the limit of its
-    /// attempts, for the judge. What cannot be read, or told, is doubted.
+    /// Records the system's data about each message that used up its attempts, for the checker. A
+    /// value that cannot be read is an ambiguous observation.
     async fn note_exhausted(&self) -> Result<(), RehearsalError> {
         let attempts = self.manifest.attempts.clone();
         let Some(exhausted) = attempts.and_then(|attempts| attempts.exhausted) else {
@@ -175,7 +177,7 @@ impl Accounting {
         for message in messages.into_keys() {
             let Ok(limit) = written.trim().parse() else {
                 self.coordinator
-                    .doubt(format!("`{written}` is no limit of attempts"));
+                    .doubt(format!("invalid attempt limit `{written}`: expected a number"));
                 return Ok(());
             };
             let counted = self.on_record(exhausted.counted.as_ref(), &message).await?;
@@ -193,7 +195,7 @@ impl Accounting {
                 Some(figure) => {
                     let Ok(number) = figure.trim().parse() else {
                         self.coordinator.doubt(format!(
-                            "the attempts that counted of {message} are {figure:?}, which is no number"
+                            "invalid attempt count {figure:?} for {message}: expected a number"
                         ));
                         continue;
                     };
@@ -212,8 +214,8 @@ impl Accounting {
         Ok(())
     }
 
-    /// Reads what the system says of each message that has an end to which an observation
-    /// belongs, for the judge; and of those that have none, whether it says that they ended.
+    /// Records the observation of each finished message, for the checker. Also checks whether the
+    /// system reports an unfinished message as finished.
     async fn note_observed(&self) -> Result<(), RehearsalError> {
         let ends = self.manifest.terminal.clone();
         for (end, observed) in ends
@@ -246,8 +248,9 @@ impl Accounting {
                 let value = value.flatten().map(text);
                 if observed.reads.is_some() && observed.is_met_by(value.as_deref()) {
                     self.coordinator.doubt_once(&format!(
-                        "the system says of {message} that it ended (`{observation}` reads {:?}), \
-                         and `{}` was never seen to be passed with it: is that stage written right?",
+                        "the system reports that {message} finished (`{observation}` is {:?}), \
+                         but the message never reached the stage `{}`; check the pattern of \
+                         that stage",
                         value.unwrap_or_default(),
                         ends[end].stage
                     ));
@@ -257,7 +260,7 @@ impl Accounting {
         Ok(())
     }
 
-    /// One observation; the outer none: it could not be made.
+    /// Reads one observation. The outer `None` means that reading it failed.
     async fn on_record(
         &self,
         observation: Option<&String>,
@@ -270,7 +273,7 @@ impl Accounting {
             Ok(value) => Ok(Some(value)),
             Err(error) => {
                 self.coordinator.doubt(format!(
-                    "the {observation} of {message} could not be read: {error}"
+                    "cannot read the observation `{observation}` of {message}: {error}"
                 ));
                 Ok(None)
             }

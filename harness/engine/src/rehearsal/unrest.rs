@@ -1,98 +1,95 @@
-//! Why it is not quiet, as facts; the words are made from them and never read back.
+//! The reasons why the system is not idle.
+//!
+//! Decisions are based on these values. The text that is rendered from them is never parsed.
 
 use std::fmt;
 use std::time::Duration;
 
 use rehearsal_core::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
 
-/// One thing that keeps it from being quiet.
+/// One piece of pending work that keeps the system from being idle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// A process is not ready, or on its way to its next start.
+    /// A process is not ready yet, or is about to restart.
     Starting { process: String },
-    /// A client waits for its answer.
+    /// The client is waiting for the reply to a submission.
     Submitting { message: MessageName },
-    /// The harness itself holds a call.
+    /// The harness is holding a call.
     Held {
-        /// Which, whose, and at which side.
+        /// A description of the call, its caller and the side at which it is held.
         what: String,
     },
-    /// An outage of the scenario lasts, and will end by itself.
+    /// An outage is in progress and will end on its own.
     Outage {
-        /// In words.
         outage: String,
     },
-    /// A fault was triggered, and its effect was not seen yet.
+    /// A fault has triggered, but its effect has not been observed yet.
     Armed {
-        /// In words.
         fault: String,
-        /// How often it landed so far.
+        /// The number of confirmations so far.
         landed: u32,
     },
-    /// A living owner has a message in hand.
+    /// A live process has a message in flight.
     InHand {
         owner: Incarnation,
-        /// The message, else the copy.
+        /// The name of the message, or its queue message ID if it is uncorrelated.
         message: String,
-        /// By which delivery.
         receipt: String,
     },
-    /// A consumer did not ask for more since its last effect.
+    /// A consumer has not polled since its last effect.
     NotAsked {
         consumer: Incarnation,
-        /// At which of its queues, if it has several.
+        /// The queue, if the consumer has several.
         queue: Option<String>,
-        /// Where its last effect stands; nought: it had none.
+        /// The sequence number of the last effect, or 0 if there was none.
         effect: u64,
-        /// Whether it ever asked.
+        /// Whether the consumer has ever polled.
         ever: bool,
     },
-    /// A transaction that wrote something is open.
+    /// A transaction with uncommitted writes is open.
     Writing { author: Author },
-    /// A timer did not tick once since the last effect of anybody.
+    /// A timer has not completed a tick since the last effect of any process.
     NotTicked {
-        /// Its place in the manifest.
+        /// The timer's index in the manifest.
         timer: usize,
         incarnation: Incarnation,
-        /// The call that shows a tick.
+        /// A description of the call that marks a tick.
         call: String,
-        /// Whether anybody of its role ever made that call.
+        /// Whether any process of this role has ever made that call.
         ever: bool,
     },
-    /// A queue that somebody alive consumes holds messages.
+    /// A queue with a live consumer is not empty.
     Queue {
         dependency: DependencyName,
-        /// Its name in the manifest.
+        /// The queue's name in the manifest.
         queue: String,
-        /// Messages that can be received.
         visible: i64,
-        /// Messages that somebody received.
         in_flight: i64,
-        /// Messages that become visible later.
         delayed: i64,
     },
-    /// A queue holds messages, and nothing tells who takes them from there.
+    /// A queue is not empty and has no known consumer.
     Unconsumed {
         dependency: DependencyName,
-        /// Its name in the manifest.
+        /// The queue's name in the manifest.
         queue: String,
         holds: i64,
     },
-    /// Something had an effect less than the settle time ago.
+    /// The settle time has not passed since the last effect.
     Settling { within: Duration },
-    /// Who tells how much waits for somebody is not there.
+    /// The process that reports a backlog is not reachable.
     Unanswered { role: RoleName },
-    /// Work waits for a timer whose process is alive.
+    /// A live timer has a backlog.
     Backlog { role: RoleName, waiting: i64 },
 }
 
 impl Reason {
-    /// Whether the harness itself is the cause.
+    /// Returns whether the cause is a fault that the scenario injected.
     pub fn is_own_doing(&self) -> bool {
         matches!(self, Self::Held { .. } | Self::Armed { .. })
     }
 
-    /// Whether it may be the manifest that is wrong: what it names was never seen.
+    /// Returns whether the manifest may be wrong, because it describes something that was never
+    /// observed.
     pub fn is_sight(&self) -> bool {
         matches!(
             self,
@@ -106,20 +103,20 @@ impl fmt::Display for Reason {
         match self {
             Self::Starting { process } => write!(f, "{process} is starting"),
             Self::Submitting { message } => write!(f, "{message} is being submitted"),
-            Self::Held { what } => write!(f, "held: {what}"),
-            Self::Outage { outage } => write!(f, "an outage lasts: {outage}"),
-            Self::Armed { fault, landed } => write!(f, "armed: {fault} (landed {landed} times)"),
-            Self::InHand { owner, message, .. } => write!(f, "{owner} has {message} in hand"),
+            Self::Held { what } => write!(f, "the harness is holding {what}"),
+            Self::Outage { outage } => write!(f, "an outage is in progress: {outage}"),
+            Self::Armed { fault, landed } => write!(f, "a fault is in progress: {fault} ({landed} confirmed so far)"),
+            Self::InHand { owner, message, .. } => write!(f, "{owner} still has {message} in flight"),
             Self::NotAsked {
                 consumer,
                 queue,
                 effect,
                 ever,
             } => {
-                write!(f, "{consumer} has not asked ")?;
+                write!(f, "{consumer} has not polled ")?;
                 match queue {
-                    Some(queue) => write!(f, "`{queue}` for more")?,
-                    None => f.write_str("for more")?,
+                    Some(queue) => write!(f, "`{queue}`")?,
+                    None => f.write_str("its queue")?,
                 }
                 if *ever {
                     write!(f, " since its last effect (history: {effect})")
@@ -128,7 +125,7 @@ impl fmt::Display for Reason {
                 }
             }
             Self::Writing { author } => {
-                write!(f, "{author} has a transaction open in which it wrote")
+                write!(f, "{author} has uncommitted writes")
             }
             Self::NotTicked {
                 incarnation,
@@ -138,11 +135,12 @@ impl fmt::Display for Reason {
             } => {
                 write!(
                     f,
-                    "{incarnation} has not ticked once since the last effect ({call})"
+                    "the timer of {incarnation} ({call}) has not completed a tick since the \
+                     last effect"
                 )?;
                 if !ever {
                     f.write_str(
-                        ", and no call like that was ever seen: is `background` of the manifest right?",
+                        ", and its call was never observed; check `background` in the manifest",
                     )?;
                 }
                 Ok(())
@@ -155,7 +153,8 @@ impl fmt::Display for Reason {
                 delayed,
             } => write!(
                 f,
-                "{dependency}/{queue} holds {visible} visible, {in_flight} in flight, {delayed} delayed"
+                "{dependency}/{queue} is not empty ({visible} visible, {in_flight} in flight, \
+                 {delayed} delayed)"
             ),
             Self::Unconsumed {
                 dependency,
@@ -163,61 +162,77 @@ impl fmt::Display for Reason {
                 holds,
             } => write!(
                 f,
-                "{dependency}/{queue} holds {holds} messages and nobody is said, or was seen, to take any: say `consumes` of the process that does, or `consumed: false` of the queue"
+                "{dependency}/{queue} is not empty ({holds} in total) and has no known \
+                 consumer; add it to a process's `consumes`, or set `consumed: false` on the \
+                 queue"
             ),
             Self::Settling { within } => write!(
                 f,
-                "the last effect is less than {} ago (`settle` of the manifest)",
+                "the last effect was less than {} ago (`settle` in the manifest)",
                 seconds(*within)
             ),
             Self::Unanswered { role } => {
-                write!(f, "nobody answers how much waits for the {role}")
+                write!(f, "the backlog of the {role} cannot be measured because its endpoint is not reachable")
             }
-            Self::Backlog { role, waiting } => write!(f, "{waiting} wait for the {role}"),
+            Self::Backlog { role, waiting } => write!(f, "the {role} has a backlog of {waiting}"),
         }
     }
 }
 
-/// It did not become quiet in time.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("not quiet after {within:?}: {}{}{}{}", listed(.reasons), .pace, self.patience(), lasting(.own))]
+/// The system did not become idle within the time limit.
+#[derive(Clone, Debug)]
 pub struct NotQuiet {
-    /// The limit (`limits.quiet`).
+    /// The time limit (`limits.idle`).
     pub within: Duration,
-    /// What still went on.
+    /// The work that was still pending.
     pub reasons: Vec<Told>,
-    /// What the scenario itself does to the system, and had not ended.
+    /// Descriptions of the scenario's faults that were still active.
     pub own: Vec<String>,
-    /// Whether anything came of it lately.
+    /// Whether the system was still making progress.
     pub pace: Pace,
 }
 
-/// A reason with what the history knows of it.
+impl fmt::Display for NotQuiet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the system is not idle after {:?}: {}{}{}{}",
+            self.within,
+            listed(&self.reasons),
+            self.pace,
+            self.patience(),
+            lasting(&self.own)
+        )
+    }
+}
+
+impl std::error::Error for NotQuiet {}
+
+/// A reason with context from the history.
 #[derive(Clone, Debug)]
 pub struct Told {
-    /// The fact.
     pub reason: Reason,
-    /// Since when, and what keeps it so, in words; empty where nothing is known.
+    /// A suffix that says how long the reason has applied and why. Empty if nothing is known.
     pub more: String,
-    /// Whether it is a fault in itself, however long one waits: what has its end is still in
-    /// a hand that asked for more since.
+    /// Whether the message finished and its consumer has polled again without deleting it. More
+    /// time would not fix this.
     pub forgotten: bool,
-    /// Whether it is over by a queue's clock, and nobody's turn before.
+    /// Whether only a queue's timeout can resolve the reason.
     pub by_clock: bool,
 }
 
-/// Whether the system got on.
+/// Whether the system was making progress when the time limit expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// Nothing new happened for so long.
+    /// Nothing new has happened for `since`.
     Stands {
         since: Duration,
-        /// The last new thing.
+        /// The history entry of the latest progress.
         seq: u64,
-        /// What was received again and again meanwhile, and how often.
+        /// The message that was redelivered most often since then, and its number of deliveries.
         round: Option<(String, usize)>,
     },
-    /// Something new happened just before the limit.
+    /// The system made progress shortly before the limit.
     GetsOn { seq: u64 },
 }
 
@@ -226,28 +241,29 @@ impl fmt::Display for Pace {
         match self {
             Self::Stands { since, seq, round } => {
                 let since = seconds(*since);
-                write!(f, "\nnothing new has happened for {since} (history: {seq})")?;
+                write!(f, "\nthe system has made no progress for {since} (history: {seq})")?;
                 match round {
                     Some((whose, times)) => {
-                        write!(f, "; {whose} was received {times} times since")
+                        write!(f, "; {whose} was received {times} times in that period")
                     }
                     None => Ok(()),
                 }
             }
             Self::GetsOn { seq } => write!(
                 f,
-                "\nthe system was still getting on (history: {seq}): give it more time by `limits: {{ quiet: … }}` of the manifest"
+                "\nthe system was still making progress (history: {seq}); increase \
+                 `limits.idle` in the manifest"
             ),
         }
     }
 }
 
-/// A duration as people say it.
+/// Formats a duration in seconds with one decimal.
 pub(super) fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
-/// So many reasons are put in words: thousands of messages may be in hand.
+/// The maximum number of reasons to print. Thousands of messages may be in flight.
 const LISTED: usize = 50;
 
 fn listed(reasons: &[Told]) -> String {
@@ -262,47 +278,48 @@ fn listed(reasons: &[Told]) -> String {
     told.join("; ")
 }
 
-/// Names what a scenario itself does to the system and has not ended, if anything: what
-/// seems to be the system's failure may be its consequence.
+/// Describes the faults that are still active, because they may explain an apparent failure.
+/// Returns an empty string if there are none.
 pub(super) fn lasting(own: &[String]) -> String {
     if own.is_empty() {
         return String::new();
     }
     format!(
-        "\nthe scenario's own doing is still on: {}; either it never ends, or the system never brings its end about",
+        "\nthese faults are still active: {}; either the scenario never ends them, or their end \
+         condition was not met",
         own.join("; ")
     )
 }
 
-/// Whom a system that is not quiet in time speaks against.
+/// The party that is responsible when the system does not become idle in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blame {
-    /// The system stands, or turns in a circle.
+    /// The system is stuck or looping.
     System,
-    /// The scenario keeps it from being quiet.
+    /// The scenario's own faults keep the system busy.
     Scenario,
-    /// The harness cannot tell: its limit is too short, or what it waits for is described
-    /// wrongly.
+    /// The time limit is too short, or the manifest describes the system incorrectly.
     Harness,
 }
 
 impl NotQuiet {
-    /// How to learn what comes when a queue's time is over.
+    /// Returns a hint if the system is only waiting for a visibility timeout.
     fn patience(&self) -> &'static str {
         if self.waits_for_a_clock() {
-            "\nthat is later than the limit: give it more time by `limits: { quiet: … }` of the manifest, or give its queue a shorter visibility"
+            "\nthe queue's timeout is longer than the time limit; increase `limits.idle` in the manifest, or shorten \
+             the queue's visibility timeout"
         } else {
             ""
         }
     }
 
-    /// Whether more is known than that it is not quiet: somebody forgot what has its end.
+    /// Returns whether the system is stuck with a finished message that it never deleted.
     pub fn is_more_than_late(&self) -> bool {
         matches!(self.pace, Pace::Stands { .. }) && self.reasons.iter().any(|told| told.forgotten)
     }
 
-    /// Whether nothing goes round, and all that it waits for is over by a queue's clock: what
-    /// comes then nobody can tell.
+    /// Returns whether the system is not looping and only waits for queue timeouts. The harness
+    /// cannot know what would happen after they expire.
     fn waits_for_a_clock(&self) -> bool {
         let goes_round = matches!(&self.pace, Pace::Stands { round: Some(_), .. });
         let waits = |told: &Told| told.by_clock || told.reason.is_own_doing();
@@ -311,7 +328,7 @@ impl NotQuiet {
             && self.reasons.iter().all(waits)
     }
 
-    /// Whom it speaks against.
+    /// Returns the party that is responsible for the timeout.
     pub fn blame(&self) -> Blame {
         let all = |is: fn(&Reason) -> bool| {
             !self.reasons.is_empty() && self.reasons.iter().all(|told| is(&told.reason))
@@ -329,13 +346,13 @@ impl NotQuiet {
     }
 }
 
-/// What a wait for quiet came to.
+/// The reason why a wait for the system to become idle failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Unrest {
-    /// It did not become quiet.
+    /// The time limit expired.
     #[error(transparent)]
     NotQuiet(#[from] Box<NotQuiet>),
-    /// It will not: consumption stopped.
+    /// The consumers stopped, so the system will never become idle.
     #[error("{0}")]
     Stopped(String),
 }

@@ -1,6 +1,7 @@
-//! Everything that the harness puts around one incarnation: a tap before each
-//! dependency, a checkpoint server, a port with a tap in front of it, and the values
-//! of its command's placeholders.
+//! Connects one incarnation to the harness.
+//!
+//! Each incarnation gets a proxy for every dependency, a checkpoint server, and the values of its
+//! command's placeholders. If it listens, it also gets a port with a proxy in front of it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -21,23 +22,22 @@ use super::dependencies::Dependencies;
 use super::overrides::Overrides;
 use super::process_error::ProcessError;
 
-/// What surrounds one incarnation.
+/// The proxies and configuration of one incarnation.
 pub(super) struct Wiring {
     pub(super) gate: Arc<Gate>,
     taps: Vec<Tap>,
     checkpoint: Checkpoint,
-    /// The tap between its clients and itself.
+    /// The proxy between the client and the process.
     pub(super) front: Option<Tap>,
     values: BTreeMap<String, String>,
-    /// Variables that make it trust its taps.
+    /// The environment variables that make the process trust its proxies' certificates.
     trust: Variables,
-    /// Variables that the scenario gives this one alone.
+    /// The environment variables that the scenario sets for this process only.
     variables: BTreeMap<String, String>,
 }
 
 impl Wiring {
-    /// Opens everything for an incarnation; gives back where it will be reached, if
-    /// it listens.
+    /// Opens all proxies for an incarnation. Also returns the process's own address if it listens.
     pub(super) async fn of_process(
         coordinator: &Coordinator,
         dependencies: &Dependencies,
@@ -76,7 +76,7 @@ impl Wiring {
         Ok((around, Some(port.reached)))
     }
 
-    /// Opens the taps and the checkpoint server of an incarnation.
+    /// Opens the dependency proxies and the checkpoint server of an incarnation.
     pub(super) async fn open(
         coordinator: &Coordinator,
         dependencies: &Dependencies,
@@ -135,7 +135,7 @@ impl Wiring {
         })
     }
 
-    /// Gives an incarnation what the scenario gives it alone.
+    /// Applies the scenario's overrides for an incarnation.
     pub(super) fn give(&mut self, overrides: &Overrides, incarnation: &Incarnation) {
         let owned = |(name, value): (&String, &String)| (name.clone(), value.clone());
         self.values
@@ -149,7 +149,7 @@ impl Wiring {
         self.values.insert(name.to_owned(), value);
     }
 
-    /// A command with its placeholders filled in.
+    /// Renders a command into the options for starting it.
     pub(super) fn start(
         &self,
         manifest: &Manifest,
@@ -190,7 +190,7 @@ impl Wiring {
         })
     }
 
-    /// After the author's death: waits until every connection has ended on both sides.
+    /// Waits until every connection has closed on both sides. Call this after the process exits.
     pub(super) async fn drain(&self) {
         futures::future::join_all(self.taps.iter().map(Tap::drain)).await;
         self.checkpoint.drain().await;
@@ -200,8 +200,8 @@ impl Wiring {
     }
 }
 
-/// What every process gets, whatever its manifest says: where to announce stages, and
-/// credentials that are good for nothing.
+/// Returns the environment variables that every process gets: the checkpoint URL and dummy AWS
+/// credentials.
 fn defaults(values: &BTreeMap<String, String>) -> BTreeMap<OsString, OsString> {
     let checkpoint = values.get("checkpoint.url").cloned().unwrap_or_default();
     [

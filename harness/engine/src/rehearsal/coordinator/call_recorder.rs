@@ -44,7 +44,7 @@ impl CallRecorder {
     pub(crate) fn set_witnessed(&self, services: BTreeMap<DependencyName, Witnessed>) {
         assert!(
             self.witnessed.set(services).is_ok(),
-            "a coordinator gets its services once"
+            "external services are registered only once"
         );
     }
 
@@ -106,7 +106,7 @@ impl CallRecorder {
         messages
     }
 
-    /// Returns the messages of a call as far as they are known now, and how they were found.
+    /// Returns the messages that a call is known to belong to so far, and how they were identified.
     fn attribute(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
         let ids = call.ids(self.shared.manifest());
         let mut state = self.shared.state();
@@ -139,7 +139,7 @@ impl CallRecorder {
         let (ok, wrote) = (reply.is_success(), call.wrote(reply));
         let transaction = {
             let mut state = self.shared.state();
-            // Do this before recording the reply, or the author would briefly seem idle.
+            // Do this before recording the reply, or the caller would briefly appear idle.
             state.activity.note_work(call);
             let before = state
                 .journal
@@ -181,7 +181,7 @@ impl CallRecorder {
         orphans
     }
 
-    /// Records what an external service that is not a stub did, according to its reply.
+    /// Records the action of a real (not stubbed) external service, based on its reply.
     fn note_performed(&self, call: &Call, reply: &Reply) {
         let services = self.witnessed.get();
         let service = services.and_then(|services| services.get(&call.dependency));

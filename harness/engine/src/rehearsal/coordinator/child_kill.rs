@@ -1,7 +1,7 @@
 //! Kills one child of a process, as the kernel does when memory runs out.
 //!
-//! The victim is the child that owns the connection of the held call. Its gates are shut, it is killed,
-//! and the call is dropped only after its death is confirmed. The other children continue.
+//! The victim is the child that owns the held call's connection. Its gates close before it is
+//! killed, and the call is dropped only after it has exited. The other children keep running.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,8 @@ impl ChildKiller {
         }
     }
 
-    /// Kills the child that made a call. Returns the fault that ordered it if the child died.
+    /// Kills the child that made a call. On success, returns the first fault that requested the
+    /// kill.
     pub(super) async fn kill_child(&self, call: &Call, faults: Vec<FaultId>) -> Option<FaultId> {
         let first = *faults.first()?;
         let (killer, call) = (self.clone(), call.clone());
@@ -57,8 +58,8 @@ impl ChildKiller {
 
     async fn strike_child(&self, call: Call) -> Result<String, String> {
         let incarnation = call.author.incarnation().cloned();
-        let incarnation = incarnation.ok_or("it was no process that made the call")?;
-        let gone = || format!("the caller in {incarnation} was gone already");
+        let incarnation = incarnation.ok_or("the call came from the client, not from a process")?;
+        let gone = || format!("the calling process in {incarnation} had already exited");
         let ends = self.shared.state().connections.ends_of(call.connection);
         let ends = ends.ok_or_else(gone)?;
         let injector = self.shared.injector().ok_or_else(gone)?;
@@ -81,7 +82,7 @@ impl ChildKiller {
             incarnation: incarnation.clone(),
             pid: pid.as_raw(),
         });
-        let evidence = format!("a child of {incarnation} (pid {pid}) died of SIGKILL");
+        let evidence = format!("a child of {incarnation} (pid {pid}) was killed by SIGKILL");
         tokio::spawn(self.clone().settle_child(call, incarnation, connections));
         Ok(evidence)
     }
@@ -89,7 +90,7 @@ impl ChildKiller {
     /// Returns the child's own deliveries to their queue once its connections have closed. The
     /// parent keeps its deliveries.
     async fn settle_child(self, call: Call, owner: Incarnation, connections: Vec<ConnectionId>) {
-        // A child that dies at a receive may be a reader that has passed earlier messages on.
+        // A child killed during a receive may have passed its earlier messages to other children.
         let reads = self.shared.state().activity.is_receive(&call);
         self.outages.all_usable().await;
         let ended = self.shared.until(|| {
@@ -99,7 +100,7 @@ impl ChildKiller {
         });
         if tokio::time::timeout(DRAIN, ended).await.is_err() {
             let reason = format!(
-                "the connections of a child of {owner} had not ended {DRAIN:?} after its death"
+                "the connections of a child of {owner} were still open {DRAIN:?} after it was killed"
             );
             self.shared.history().append(Event::Trouble { reason });
         }
@@ -115,5 +116,5 @@ impl ChildKiller {
     }
 }
 
-/// How long dependencies may take to see the end of a dead child's connections.
+/// How long a killed child's connections may take to close.
 const DRAIN: Duration = Duration::from_secs(10);

@@ -1,14 +1,14 @@
-//! Carries out the faults that a call has triggered.
+//! Applies the faults that a call has triggered.
 //!
 //! All faults that trigger at one point act in a fixed order, regardless of the order of arming:
 //!
 //! ```text
-//! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ the fate of the call
+//! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ disposition of the call
 //! ```
 //!
-//! A call has only one fate: it is dropped, answered by the harness, duplicated or altered. The fault
-//! that was armed first decides it, and a later fault misses unless it asks for the same fate. A fault
-//! also misses if the call ends before its turn.
+//! A call has only one *disposition*: it is dropped, answered by the harness, duplicated or
+//! modified. The fault that was armed first decides it. A later fault is unconfirmed unless it asks
+//! for the same disposition. A fault is also unconfirmed if the call ends before its turn.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl FaultEffects {
         }
     }
 
-    /// Applies the triggered faults and returns the fate of the call.
+    /// Applies the triggered faults and returns the disposition of the call.
     pub(super) async fn carry_out(&self, call: &Call, triggered: Vec<Triggered>) -> Option<Fate> {
         let decided = self.shared.history().last();
         let orders = Orders::of(triggered);
@@ -87,7 +87,7 @@ impl FaultEffects {
                     left.done(one.fault);
                     self.log.land(
                         one.fault,
-                        format!("went down with its process ({})", call.id),
+                        format!("the call was lost when its process was killed ({})", call.id),
                     );
                 }
             }
@@ -126,13 +126,13 @@ impl FaultEffects {
         self.shared.history().nudge();
     }
 
-    /// Delays a call by the longest of the delays, because each one is a minimum.
+    /// Delays a call by the longest of the delays, because each delay is a minimum.
     async fn delay(&self, call: &Call, delays: &[(FaultId, Duration)], left: &mut Left<'_>) {
         for (fault, delay) in delays {
-            // A delayed request still arrives. A delayed reply is lost with its caller.
+            // Confirm before sleeping: the request still arrives if the caller disconnects.
             left.done(*fault);
             self.log
-                .land(*fault, format!("is held back for {delay:?} ({})", call.id));
+                .land(*fault, format!("delayed the call by {delay:?} ({})", call.id));
         }
         if let Some(longest) = delays.iter().map(|(_, delay)| *delay).max() {
             self.shared.state().interventions.begin_delay(call.id);
@@ -141,7 +141,7 @@ impl FaultEffects {
         }
     }
 
-    /// Waits until all conditions of the holds are met, the process is released, or it dies.
+    /// Waits until every hold condition is met, or the process is released or exits.
     async fn wait_at_stage(
         &self,
         call: &Call,
@@ -154,7 +154,7 @@ impl FaultEffects {
         }
         for (fault, _) in holds {
             left.done(*fault);
-            self.log.land(*fault, format!("is held ({})", call.id));
+            self.log.land(*fault, format!("held the call ({})", call.id));
         }
         let hold = Hold::begin(&self.shared, call);
         self.shared
@@ -176,7 +176,7 @@ impl FaultEffects {
         self.shared.history().tally(last) > start
     }
 
-    /// Makes the deliveries visible that were in flight when the fault triggered.
+    /// Redelivers the queue messages that were in flight when the fault triggered.
     async fn reappear(&self, one: Triggered) {
         let Triggered {
             fault,
@@ -187,19 +187,19 @@ impl FaultEffects {
         let Some(message) = message else {
             return self
                 .log
-                .miss(fault, "it cannot be told whose stage it was".to_owned());
+                .miss(fault, "cannot determine which message reached the stage".to_owned());
         };
         let count = in_flight.len();
         match self.redelivery.expire_now(in_flight).await {
             Ok(()) => self.log.land(
                 fault,
-                format!("{count} deliveries of {message} became visible"),
+                format!("made {message} visible again (deliveries: {count})"),
             ),
             Err(why) => self.log.miss(fault, why.of(&message)),
         }
     }
 
-    /// Lets one fault act on a call. `fate` is the result of the earlier faults.
+    /// Applies one fault to a call. `disposition` holds the decision of any earlier fault.
     fn decide(&self, call: &Call, one: Triggered, fate: &mut Option<Fate>) {
         let Triggered { fault, effect, .. } = &one;
         let verdict = fate.as_ref().map(|fate| &fate.injection.verdict);
@@ -211,16 +211,16 @@ impl FaultEffects {
                 if let Some(injector) = self.shared.injector() {
                     tokio::spawn(injector.make_again(Arc::new(call.clone()), *later));
                 }
-                let landing = Landing::Now("is made again later".to_owned());
+                let landing = Landing::Now("scheduled a replay of the request".to_owned());
                 return self.log.await_landing(call, *fault, &landing);
             }
             (Effect::LoseRequest | Effect::LoseReply, Some(Before::Discard(_))) => {
-                let landing = Landing::Now("was dropped with it".to_owned());
+                let landing = Landing::Now("another fault dropped the call".to_owned());
                 return self.log.await_landing(call, *fault, &landing);
             }
             (Effect::RefuseEntry(code), None | Some(Before::ForwardInstead(_))) => {
                 let verdict = self.refuse_entry(call, code, one.message.as_ref());
-                verdict.map(|it| Injection::now(it, format!("its entry was refused with {code}")))
+                verdict.map(|it| Injection::now(it, format!("rejected the batch entry with {code}")))
             }
             (_, None) => inject::into_call(effect, call),
             (_, Some(_)) => {
@@ -232,7 +232,7 @@ impl FaultEffects {
                 }
                 let id = call.id;
                 Err(format!(
-                    "no {effect}: another fault decided over {id} first"
+                    "cannot apply `{effect}`: another fault already acted on {id}"
                 ))
             }
         };
@@ -262,7 +262,7 @@ impl FaultEffects {
         message: Option<&MessageName>,
     ) -> Result<Before, String> {
         let Some(batch) = call.request.asks().batch() else {
-            return Err("only calls to a queue have entries".to_owned());
+            return Err("only queue calls have batch entries".to_owned());
         };
         let Some(entries) = batch.entries(self.shared.manifest(), &call.dependency) else {
             return call.request.asks().refusal(code).map(Before::Answer);
@@ -289,7 +289,7 @@ impl FaultEffects {
         Ok(Before::ForwardInstead(body))
     }
 
-    /// Adds the refused batch entries to a reply as failures.
+    /// Adds the rejected batch entries to a reply as failures.
     pub(super) fn with_refused_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
         let refused = self
             .shared
@@ -300,14 +300,14 @@ impl FaultEffects {
     }
 }
 
-/// A fault that has been triggered and has yet to act.
+/// A fault that has triggered but not acted yet.
 pub(super) struct Triggered {
     pub(super) fault: FaultId,
     pub(super) effect: Effect,
     pub(super) message: Option<MessageName>,
-    /// The description of the fault, if it targets particular messages.
+    /// The description of the fault, if it targets specific messages.
     pub(super) aimed: Option<String>,
-    /// The deliveries of the message that were in flight at the trigger.
+    /// The deliveries of the message that were in flight when the fault triggered.
     in_flight: Vec<Delivery>,
     /// Set if the fault is a kill.
     pub(super) pending_kill: Option<PendingKill>,
@@ -331,7 +331,7 @@ impl Triggered {
     }
 }
 
-/// The decision of a fault about a call.
+/// A fault's decision to drop, answer, duplicate or modify a call.
 pub(super) struct Fate {
     pub(super) fault: FaultId,
     effect: Effect,
@@ -339,12 +339,12 @@ pub(super) struct Fate {
 }
 
 impl Fate {
-    /// The fate of a call whose process was killed.
+    /// Returns the disposition for a call whose process was killed.
     fn of_the_killed(fault: FaultId) -> Self {
         Self {
             fault,
             effect: Effect::LoseRequest,
-            injection: Injection::now(Before::Discard(Discard::Close), "was dropped"),
+            injection: Injection::now(Before::Discard(Discard::Close), "dropped the call"),
         }
     }
 }
@@ -359,7 +359,7 @@ struct Orders {
     delays: Vec<(FaultId, Duration)>,
     pauses: Vec<(FaultId, Duration)>,
     holds: Vec<(FaultId, Option<Until>)>,
-    /// What becomes of the call itself.
+    /// The faults that compete for the disposition of the call.
     fates: Vec<Triggered>,
 }
 
@@ -370,8 +370,7 @@ impl Orders {
             orders.pending_kills.extend(one.pending_kill.take());
             match &one.effect {
                 Effect::Reappear => orders.visibility.push(one),
-                // A call with several messages may be waited for by several faults: a
-                // process is signalled once for all of them, and dies once.
+                // A call with several messages can trigger several faults. Send each signal once.
                 Effect::Signal(signal) => {
                     orders.signals.entry(*signal).or_default().push(one.fault);
                 }
@@ -388,8 +387,8 @@ impl Orders {
     }
 }
 
-/// The triggered faults that have not acted yet. They miss if this is dropped first, which happens
-/// when the caller dies or disconnects.
+/// The triggered faults that have not acted yet. Dropping this marks them as unconfirmed, which
+/// happens when the caller exits or disconnects.
 struct Left<'b> {
     log: &'b FaultLog,
     faults: Vec<FaultId>,
@@ -417,7 +416,7 @@ impl<'b> Left<'b> {
 impl Drop for Left<'_> {
     fn drop(&mut self) {
         for fault in self.faults.drain(..) {
-            let reason = "its passage ended before it could act: the process died or went away";
+            let reason = "the process exited or disconnected before the fault could act";
             self.log.miss(fault, reason.to_owned());
         }
     }

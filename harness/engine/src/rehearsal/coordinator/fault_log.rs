@@ -1,6 +1,6 @@
 //! Records the outcome of each fault.
 //!
-//! A fault lands when its effect is observed, at most once for each time that it was triggered.
+//! A fault is *confirmed* when its effect is observed, at most once per trigger.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::shared::Shared;
 use crate::fault::Point;
 use crate::fault::inject::Landing;
 
-/// Records when faults trigger, land and miss, and reports their progress.
+/// Records fault triggers and confirmations, and reports each fault's progress.
 #[derive(Clone)]
 pub(crate) struct FaultLog {
     shared: Arc<Shared>,
@@ -54,7 +54,7 @@ impl FaultLog {
     }
 
     pub(super) fn land(&self, fault: FaultId, evidence: String) {
-        // Held while appending: two calls may show the same outage at once.
+        // Hold the lock while appending, because two calls can confirm one outage at once.
         let state = self.shared.state();
         let landings = state.journal.landings(fault);
         if landings.landed < landings.triggered {
@@ -66,13 +66,13 @@ impl FaultLog {
     }
 
     pub(crate) fn miss(&self, fault: FaultId, reason: String) {
-        tracing::debug!(%fault, "fault missed");
+        tracing::debug!(%fault, "fault unconfirmed");
         self.shared
             .history()
             .append(Event::Missed { fault, reason });
     }
 
-    /// Lands a fault now, or when the proxy reports its effect.
+    /// Confirms a fault now, or when the proxy reports its effect.
     pub(super) fn await_landing(&self, call: &Call, fault: FaultId, landing: &Landing) {
         match landing {
             Landing::Now(what) => self.land(fault, format!("{what} ({})", call.id)),
@@ -89,7 +89,7 @@ impl FaultLog {
         }
     }
 
-    /// Notes that one copy of a duplicated call got a reply or broke off.
+    /// Records that one copy of a duplicated call got a reply or lost its connection.
     pub(super) fn note_copy(&self, call: &Call, reply: &Reply) {
         let broken = reply.answers().is_none();
         let Some(faults) = self
@@ -102,16 +102,16 @@ impl FaultLog {
         };
         let seen = if broken {
             Err(format!(
-                "one of the two copies of {} got no answer",
+                "one of the two copies of {} got no reply",
                 call.id
             ))
         } else {
-            Ok(format!("was passed on twice ({})", call.id))
+            Ok(format!("forwarded the request twice ({})", call.id))
         };
         self.witness_all(faults, &seen);
     }
 
-    /// Notes whether a proxy was able to alter a call.
+    /// Records whether the proxy was able to modify a call.
     pub(super) fn note_misdeed(&self, call: &Call, outcome: Result<&str, &str>) {
         let faults = self.shared.state().interventions.take_alterations(call.id);
         let of_call = |what: &str| format!("{what} ({})", call.id);
@@ -131,7 +131,7 @@ impl FaultLog {
         stages.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns whether some faults have not landed and all of those are optional.
+    /// Returns whether at least one fault is unconfirmed and all unconfirmed faults are optional.
     pub(crate) fn lacks_what_may_be(&self) -> bool {
         let state = self.shared.state();
         let missing = state.faults_at_hits();
@@ -152,8 +152,7 @@ impl FaultLog {
             .any(|(_, it)| it.at_work > 0)
     }
 
-    /// Returns whether a fault waits for a submission. Such a fault needs submissions to be made
-    /// one at a time.
+    /// Returns whether a fault targets a submission. Messages must then be submitted one at a time.
     pub(crate) fn waits_for_submissions(&self) -> bool {
         let mut state = self.shared.state();
         let mut faults = state.faults.waiting_for_hits();

@@ -1,9 +1,11 @@
-//! Arms faults and switches them on and off.
+//! Arms, activates and ends faults.
 //!
-//! A fault is switched on by its trigger. It is switched off by its `until` condition, by a step, or
-//! by the end of the rehearsal. The timer of a fault that is armed during startup begins when the
-//! system is ready or when the fault first acts, because the system may need the fault to end before
-//! it can become ready.
+//! A fault is activated by its trigger. It is ended by its `until` condition, by a step, or by the
+//! end of the rehearsal.
+//!
+//! If a fault is armed during startup, its timer starts when the system is ready or when the fault
+//! first acts. The second case matters because the system may not become ready until the fault
+//! ends.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -50,7 +52,7 @@ impl FaultSchedule {
         })
     }
 
-    /// Arms a fault. A lasting fault does not begin yet: see [`Self::inject`].
+    /// Arms a fault without starting an outage or partition. See [`Self::inject`].
     pub(crate) fn arm(&self, fault: Fault) -> FaultId {
         if matches!(fault.scope.point, Point::Call { .. }) {
             self.call_survey.begin_survey();
@@ -73,8 +75,8 @@ impl FaultSchedule {
         fault
     }
 
-    /// Returns the side of a call at which a fault acts. An announced stage has no call, and so no
-    /// sides.
+    /// Returns the side of a call that a fault acts on. A checkpoint has no call, so it has no
+    /// side.
     fn side_of(&self, fault: &Fault) -> Option<Side> {
         let stage = match &fault.scope.point {
             _ if fault.effect == Effect::AskOn => return None,
@@ -106,7 +108,7 @@ impl FaultSchedule {
         id
     }
 
-    /// Switches a fault on and returns it, unless it was already on or over.
+    /// Activates a fault and returns it, unless it is already active or has ended.
     fn switch_on(&self, id: FaultId) -> Option<Fault> {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
@@ -127,7 +129,8 @@ impl FaultSchedule {
         }
     }
 
-    /// Ends a fault without waiting for its dependency. Returns it unless it was already over.
+    /// Ends a fault without waiting for its dependency. Returns the fault unless it had already
+    /// ended.
     pub(super) fn switch_off(&self, id: FaultId) -> Option<Fault> {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
@@ -178,12 +181,12 @@ impl FaultSchedule {
         }
     }
 
-    /// Disarms every fault that hits trigger.
+    /// Disarms every fault except outages and partitions.
     pub(crate) fn disarm_all(&self) {
         self.switch_off_all(|fault| !fault.lasts());
     }
 
-    /// Ends the outages of one dependency or of all. Returns how many there were.
+    /// Ends the outages of one dependency, or of all if `None`. Returns the number of outages.
     pub(crate) async fn heal(&self, dependency: Option<&DependencyName>) -> usize {
         let ids = self.not_over(|fault| {
             let of = fault.outage().map(|calls| &calls.dependency);
@@ -195,7 +198,7 @@ impl FaultSchedule {
         ids.len()
     }
 
-    /// Ends this phase of a fault.
+    /// Moves a fault out of the given phase.
     async fn advance(&self, id: FaultId, phase: Phase) {
         match phase {
             Phase::Waiting => self.begin(id).await,
@@ -203,8 +206,8 @@ impl FaultSchedule {
         }
     }
 
-    /// Begins and ends the faults that wait for a stage hit, before the call continues. `late`
-    /// means that the message of the hit became known only now.
+    /// Starts or ends the faults that wait for a stage hit, before the call continues. `late` means
+    /// that the hit was recorded earlier and has only now been correlated.
     pub(super) async fn advance_by_stage(
         &self,
         stage: &StageName,
@@ -253,7 +256,7 @@ impl FaultSchedule {
         })
     }
 
-    /// Starts the timers of all faults, because the system is ready.
+    /// Starts the timers of all faults. Call this when the system is ready.
     pub(crate) fn start_clocks(&self) {
         self.shared.state().faults.start_clocks();
         for id in self.not_over(|_| true) {
@@ -261,7 +264,7 @@ impl FaultSchedule {
         }
     }
 
-    /// Starts the timer for the current phase of a fault, unless it already runs.
+    /// Starts the timer for a fault's current phase, unless it is already running.
     pub(super) fn start_clock(&self, id: FaultId) {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
@@ -281,7 +284,7 @@ impl FaultSchedule {
         });
     }
 
-    /// Arms the fault for a process that is about to be cut off from the network.
+    /// Arms the fault for a process that is about to be partitioned.
     pub(crate) fn begin_cut(&self, incarnation: &Incarnation) -> FaultId {
         let point = Point::Network(incarnation.clone());
         let fault = self.arm(Fault::new(Effect::CutOff, point, Whose::Any, Times::Every));
@@ -289,16 +292,16 @@ impl FaultSchedule {
         fault
     }
 
-    /// Records that a process has been cut off.
+    /// Records that a process has been partitioned.
     pub(crate) fn cut(&self, fault: FaultId, incarnation: &Incarnation) {
         self.shared.history().append(Event::CutOff {
             incarnation: incarnation.clone(),
         });
         self.log
-            .land(fault, format!("{incarnation} is in no network"));
+            .land(fault, format!("{incarnation} is disconnected from all networks"));
     }
 
-    /// Records that a process is reachable again.
+    /// Records that a partition has healed.
     pub(crate) fn reached(&self, role: &RoleName, instance: u32) {
         self.shared.history().append(Event::Reached {
             role: role.clone(),

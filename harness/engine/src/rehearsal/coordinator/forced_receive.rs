@@ -1,4 +1,4 @@
-//! Simulates a consumer that keeps polling after it was told to stop or pause.
+//! Simulates a consumer that keeps polling after it was asked to stop or pause.
 //!
 //! The proxy repeats the consumer's last receive.
 
@@ -50,8 +50,8 @@ impl ForcedReceives {
         ))
     }
 
-    /// Waits until the author of a receive is told to stop or consumption pauses. Returns false if
-    /// the author polls again by itself. The fault lands when the receive is repeated.
+    /// Waits until the consumer is asked to stop or consumption pauses. Returns false if the
+    /// consumer polls again on its own. The fault is confirmed when the proxy repeats the receive.
     pub(super) fn moment_to_ask(&self, call: &Call) -> BoxFuture<'static, bool> {
         let (this, call) = (self.clone(), call.clone());
         Box::pin(async move {

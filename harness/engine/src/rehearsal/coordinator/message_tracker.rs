@@ -73,13 +73,12 @@ impl MessageTracker {
         });
     }
 
-    /// Notes that the harness is about to put a copy of a known message on a queue.
+    /// Records that the harness is about to enqueue a duplicate of a known message.
     pub(crate) fn putting_copy(&self, message: &MessageName, body: &str) {
         self.shared.state().correlator.expect_foreign(message, body);
     }
 
-    /// Records that one call put a message on these queues. Each pair is a queue and the ID of the
-    /// copy.
+    /// Records that the harness enqueued a message. Each pair is a queue and a queue message ID.
     pub(crate) fn put(&self, message: &MessageName, copies: &[(String, String)]) {
         {
             let mut state = self.shared.state();
@@ -156,7 +155,8 @@ impl MessageTracker {
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
         if performed.stray {
             self.shared.doubt_once(&format!(
-                "`{dependency}` was asked for `{request}`, which fits none of its routes in the manifest: add the route, with `write: false` if it changes nothing"
+                "`{dependency}` received `{request}`, which matches none of its routes; add the \
+                 route to the manifest, with `write: false` if it changes nothing"
             ));
         }
         if performed.write && message.is_none() && performed.group.is_none() {
@@ -326,7 +326,7 @@ impl MessageTracker {
             .requested_job(self.shared.manifest(), &call.dependency)
     }
 
-    /// Waits until the message of a job is known or no submission is outstanding.
+    /// Waits until a job can be correlated or no submission is outstanding.
     pub(super) async fn until_told(&self, job: &str) {
         let nobody_is_told = || !self.shared.state().journal.is_submitting();
         self.shared
@@ -339,7 +339,7 @@ impl MessageTracker {
         self.shared.state().correlator.job_can_only_be(job)
     }
 
-    /// Keeps a record open until its IDs are known, and returns the record's number.
+    /// Defers a record until its IDs are known, and returns the record's number.
     pub(super) fn defer(
         &self,
         open: Open,
@@ -353,7 +353,7 @@ impl MessageTracker {
         number
     }
 
-    /// Records a doubt for traffic that belongs to no known message.
+    /// Records an ambiguous observation for traffic that belongs to no known message.
     pub(crate) fn doubt_unattributed(&self) {
         self.shared
             .state()
@@ -361,7 +361,7 @@ impl MessageTracker {
             .doubt_unresolved_traffic(self.shared.queues());
     }
 
-    /// Records a doubt for each fault decision that depends on an ID that never became known.
+    /// Records an ambiguous observation for each fault decision that depends on an unresolved ID.
     pub(crate) fn doubt_deferred(&self) {
         self.shared.state().correlator.doubt_unresolved_faults();
     }

@@ -1,7 +1,7 @@
-//! Decides what happens to each call. The proxies ask the coordinator through [`Director`].
+//! Decides what happens to each call. The proxies consult the coordinator through [`Director`].
 //!
-//! The coordinator only routes. Each job belongs to a component in its own file, and the components
-//! share their state through [`shared`]. A call passes them in this order:
+//! The coordinator only dispatches. Each task belongs to a component in its own file, and the
+//! components share their state through [`shared`]. A call goes through them in this order:
 //!
 //! ```text
 //! proxy ─▶ call_recorder ─▶ triggers ─▶ stage_recorder ─▶ fault_effects ─▶ outage_filter ─▶ proxy
@@ -173,22 +173,22 @@ impl Coordinator {
         self.0.shared.manifest()
     }
 
-    /// Waits until `look` returns a value. Calls it again after each new history entry.
+    /// Waits until `f` returns a value, calling it again after each new history entry.
     pub(crate) async fn until<T>(&self, look: impl FnMut() -> Option<T>) -> T {
         self.0.shared.until(look).await
     }
 
-    /// Records a doubt, which makes the verdict an error.
+    /// Records an ambiguous observation, which makes the verdict an error.
     pub(crate) fn doubt(&self, reason: String) {
         self.0.shared.doubt(reason);
     }
 
-    /// Records a doubt unless the history already has it.
+    /// Records an ambiguous observation unless the history already has it.
     pub(crate) fn doubt_once(&self, reason: &str) {
         self.0.shared.doubt_once(reason);
     }
 
-    /// Returns whether the author is a process that is being killed or has exited.
+    /// Returns whether the caller is a process that is being killed or has exited.
     pub(crate) fn is_ending(&self, author: &Author) -> bool {
         self.0.shared.is_ending(author)
     }
@@ -237,11 +237,11 @@ impl Coordinator {
         &self.0.quiescence
     }
 
-    /// Decides the fate of a recorded call. The faults that it triggers come first. If they let it
-    /// pass, the outages that are active by then apply.
+    /// Decides what happens to a request. The faults that it triggers act first. If they let it
+    /// through, the active outages apply.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> Before {
         if self.0.shared.is_ending(&call.author) {
-            let what = "dropped: its author is ending";
+            let what = "dropped because the caller is exiting";
             self.0
                 .shared
                 .note_injection(call, Side::Before, Handling::Dropped, what, None);
@@ -286,7 +286,7 @@ impl Coordinator {
         }
     }
 
-    /// Decides the fate of a reply, in the same order.
+    /// Decides what happens to a reply: first the triggered faults, then the outages.
     async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> After {
         {
             let state = &mut *self.0.shared.state();
@@ -297,7 +297,7 @@ impl Coordinator {
         }
         let matched = self.0.triggers.match_call(call, Some(reply));
         if !deliverable || self.0.shared.is_ending(&call.author) {
-            // The effect happened, so the hit counts, but there is no caller left to act on.
+            // The effect happened, so the hit counts, but the caller is gone.
             self.0.stages.record_hits(call, matched.hits).await;
             return After::Discard(Discard::Close);
         }
@@ -335,7 +335,7 @@ impl Coordinator {
     }
 
     /// Records the stage hits of a call and applies the faults that it triggers. The call counts as
-    /// held until this returns or its author dies.
+    /// held until this returns or the caller exits.
     async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Fate> {
         if matched.hits.is_empty() && matched.targets.is_empty() {
             return None;
@@ -473,12 +473,12 @@ impl Director for Coordinator {
 
     fn misannounced(&self, author: &Author, reason: &str) {
         let who = author.incarnation().map_or_else(
-            || "something".to_owned(),
+            || "an unknown process".to_owned(),
             |incarnation| format!("the {}", incarnation.role),
         );
         self.0
             .shared
-            .doubt_once(&format!("{who} announced no stage: {reason}"));
+            .doubt_once(&format!("{who} sent an invalid checkpoint request: {reason}"));
     }
 
     fn is_late(&self, call: &Call) -> bool {
@@ -529,7 +529,7 @@ impl Late {
     /// Sets the coordinator. Panics if it is called twice.
     pub(crate) fn set(&self, coordinator: &Coordinator) {
         let set = self.0.set(Arc::downgrade(&coordinator.0));
-        assert!(set.is_ok(), "a coordinator comes once");
+        assert!(set.is_ok(), "the coordinator is set only once");
     }
 
     /// Returns the coordinator if it has been set and the rehearsal still exists.

@@ -45,12 +45,13 @@ impl OutageFilter {
             state.interventions.set_reply_outage(call.id, outage);
             return None;
         }
-        // A connection that was made before its line closed carries one call.
+        // A connection that was opened before the listener closed can still make one call.
         let passes = outage.1.is_real() || (is_first && armed.closes_lines());
         (!passes).then_some(outage)
     }
 
-    /// Applies the active outages to a call. A call that hung is checked again.
+    /// Applies the active outages to a request. After a hang ends, the remaining outages are
+    /// checked.
     pub(super) async fn through_outages(
         &self,
         call: &Call,
@@ -61,7 +62,7 @@ impl OutageFilter {
                 Effect::Hang => self.hang(id, call, Side::Before).await,
                 Effect::Swallow => {
                     self.shared.state().interventions.swallow(call.id);
-                    self.treated(id, call, Side::Before, Handling::Pending, "swallowed");
+                    self.treated(id, call, Side::Before, Handling::Pending, "black-holed");
                     let _held = HeldGuard::new(&self.shared, call, Side::Before);
                     return std::future::pending().await;
                 }
@@ -117,7 +118,7 @@ impl OutageFilter {
         }
     }
 
-    /// Holds a call until an outage is over.
+    /// Holds a call until an outage ends.
     async fn hang(&self, id: FaultId, call: &Call, side: Side) {
         self.treated(id, call, side, Handling::Pending, "held");
         let _held = HeldGuard::new(&self.shared, call, side);
@@ -129,7 +130,7 @@ impl OutageFilter {
     fn treated(&self, id: FaultId, call: &Call, side: Side, handling: Handling, what: &str) {
         self.shared
             .note_injection(call, side, handling, what, Some(id));
-        self.log.land(id, format!("{} was {what}", call.id));
+        self.log.land(id, format!("{}: {what}", call.id));
         self.faults.start_clock(id);
         let was_last = self.shared.state().faults.get(id).count_call();
         if was_last {

@@ -53,7 +53,7 @@ impl Outages {
         self.shared.state().connections.remove_lines(incarnation);
     }
 
-    /// Applies the immediate effect of an outage that begins.
+    /// Applies the immediate effect of an outage when it starts.
     pub(super) async fn break_dependency(&self, id: FaultId, fault: &Fault) {
         let Some(calls) = fault.outage() else { return };
         let server = self.shared.state().connections.server(&calls.dependency);
@@ -63,7 +63,7 @@ impl Outages {
             (Effect::Freeze | Effect::Die, None) => {
                 let name = &calls.dependency;
                 self.log
-                    .miss(id, format!("`{name}` has no server of its own"));
+                    .miss(id, format!("`{name}` has no dedicated server"));
             }
             (Effect::Refuse, _) if fault.scope.is_whole_dependency() => {
                 self.settle_lines().await;
@@ -75,7 +75,7 @@ impl Outages {
                     line.cut();
                 }
                 if !lines.is_empty() {
-                    self.log.land(id, format!("{} lines were cut", lines.len()));
+                    self.log.land(id, format!("reset the connections on {} proxies", lines.len()));
                 }
             }
             _ => {}
@@ -101,7 +101,7 @@ impl Outages {
         }
     }
 
-    /// Probes again the refusing outages that have not been confirmed yet.
+    /// Probes again each outage that refuses connections and has not been confirmed yet.
     async fn probe_refusals(&self) {
         let unseen: Vec<(FaultId, Calls)> = {
             let state = self.shared.state();
@@ -118,8 +118,8 @@ impl Outages {
         }
     }
 
-    /// Tries to connect to each listener, because no proxy sees a connection that the kernel
-    /// refuses.
+    /// Confirms an outage by connecting to each listener, because a proxy never sees a connection
+    /// that the kernel refuses.
     async fn probe_refusal(&self, id: FaultId, calls: &Calls) {
         let lines = self.shared.state().connections.lines_of(calls);
         for (address, _) in lines {
@@ -132,8 +132,8 @@ impl Outages {
                 _ if !is_on => {}
                 Err(error) => self
                     .log
-                    .miss(id, format!("connecting to {address}: {error}")),
-                Ok(_) => self.log.miss(id, format!("{address} took a connection")),
+                    .miss(id, format!("cannot connect to {address}: {error}")),
+                Ok(_) => self.log.miss(id, format!("{address} accepted a connection")),
             }
         }
     }
@@ -151,7 +151,7 @@ impl Outages {
         }
     }
 
-    /// Describes the outages that will end by themselves.
+    /// Describes the outages that will end on their own.
     pub(crate) fn passing_outages(&self) -> Vec<String> {
         self.shared.state().faults.passing()
     }
@@ -170,7 +170,7 @@ impl Outages {
         on.map(|(armed, _)| armed.fault.to_string()).collect()
     }
 
-    /// Returns whether an outage is active that only a step can end.
+    /// Returns whether there is an active outage that only a step can end.
     pub(crate) fn has_lasting_outage(&self) -> bool {
         !self.shared.state().faults.ill_for_good(None).is_empty()
     }

@@ -1,8 +1,8 @@
-//! Sends signals to the author of a call, and guarantees that a kill that was decided happens.
+//! Sends signals to the process that made a call, and guarantees that a triggered kill completes.
 //!
-//! The gate of a process is shut under the same lock that records the trigger of its kill, so no byte
-//! of the process passes after the trigger, on any connection. A process with a shut gate cannot
-//! continue, so a [`PendingKill`] sends the signal even if the task that decided it is cancelled.
+//! A process's gate closes under the same lock that records the trigger of its kill. No byte from
+//! the process gets through after the trigger, on any connection. A process with a closed gate
+//! cannot continue, so [`PendingKill`] sends the signal even if its task is canceled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Signals {
         Self { shared, log }
     }
 
-    /// Sends all requested signals, SIGKILL last. Returns the fault that ordered the kill.
+    /// Sends all requested signals, SIGKILL last. Returns the fault that requested the kill.
     pub(super) async fn signal_all(
         &self,
         call: &Call,
@@ -56,7 +56,7 @@ impl Signals {
     /// Sends a signal on behalf of faults and waits until its effect is observed.
     async fn send_signal(&self, call: &Call, faults: Vec<FaultId>, signal: Signal) {
         let Some(incarnation) = call.author.incarnation() else {
-            let reason = "it was no process that made the call".to_owned();
+            let reason = "the call came from the client, not from a process".to_owned();
             return self.log.witness_all(faults, &Err(reason));
         };
         // Use a separate task. The proxy drops this future when the client disconnects, and the
@@ -64,7 +64,7 @@ impl Signals {
         let _ = tokio::spawn(self.strike(incarnation, faults, signal)).await;
     }
 
-    /// Waits until a stopped author resumes or exits.
+    /// Waits until a suspended caller resumes or exits.
     async fn while_stopped(&self, call: &Call) {
         let Some(incarnation) = call.author.incarnation() else {
             return;
@@ -77,7 +77,7 @@ impl Signals {
             .await;
     }
 
-    /// Stops the author of a call, and resumes it after the longest of the pauses.
+    /// Suspends the caller, and resumes it after the longest of the pauses.
     pub(super) async fn pause(&self, call: &Call, pauses: &[(FaultId, Duration)]) {
         let Some(longest) = pauses.iter().map(|(_, pause)| *pause).max() else {
             return;
@@ -89,7 +89,7 @@ impl Signals {
         else {
             return;
         };
-        // Use a separate task, so that the author resumes even if the call is dropped.
+        // Use a separate task, so that the caller resumes even if the call is dropped.
         let awake = tokio::spawn(async move {
             tokio::time::sleep(longest).await;
             injector.signal(incarnation, Signal::SIGCONT, None).await
@@ -111,15 +111,15 @@ impl Signals {
             .map(|injector| injector.signal(incarnation.clone(), signal, faults.first().copied()));
         let log = self.log.clone();
         async move {
-            // Without an injector the rehearsal is over.
+            // The injector is gone once the rehearsal has ended.
             let Some(sending) = sending else { return };
             let seen = sending.await;
             log.witness_all(faults, &seen);
         }
     }
 
-    /// Shuts the gate of a process that a fault will kill. Call this before recording the
-    /// trigger, while holding the lock.
+    /// Closes the gate of a process that a fault will kill. Call this while holding the lock,
+    /// before recording the trigger.
     pub(super) fn prepare_kill(
         &self,
         state: &mut State,
@@ -135,7 +135,7 @@ impl Signals {
     }
 }
 
-/// A kill that has been decided. Dropping it sends the signal.
+/// A kill that has been triggered but not sent. Dropping it sends the signal.
 pub(super) struct PendingKill {
     signals: Signals,
     author: Incarnation,
@@ -143,7 +143,7 @@ pub(super) struct PendingKill {
 }
 
 impl PendingKill {
-    /// Hands the responsibility for sending the signal to the caller.
+    /// Cancels the signal on drop. The caller must send it instead.
     fn disarm(mut self) {
         self.fault = None;
     }
@@ -151,7 +151,7 @@ impl PendingKill {
 
 impl Drop for PendingKill {
     fn drop(&mut self) {
-        // Without a runtime everything is over.
+        // The runtime is only missing during shutdown, when there is nothing left to kill.
         if let Some(fault) = self.fault.take()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {

@@ -26,7 +26,7 @@ impl ProcessTracker {
         Self { shared }
     }
 
-    /// Registers a process that is about to start. Its calls count from now on.
+    /// Registers a process that is about to start. Calls from unregistered processes are dropped.
     pub(crate) fn register(&self, incarnation: &Incarnation, gate: &Arc<Gate>) {
         self.shared
             .state()
@@ -39,7 +39,7 @@ impl ProcessTracker {
         self.shared.state().lifecycles.contains(incarnation)
     }
 
-    /// Waits for the exit of a process that may be dying. Returns false if it keeps running.
+    /// Waits for a process that may be exiting. Returns false if it keeps running.
     pub(super) async fn has_died(self, author: Author) -> bool {
         let Some(incarnation) = author.incarnation() else {
             return false;
@@ -101,7 +101,7 @@ impl ProcessTracker {
             .tally(|tally| tally.has_called(incarnation))
     }
 
-    /// Records that a process is expected to die by itself.
+    /// Records that a process is expected to exit on its own.
     pub(crate) fn expect_death(&self, death: ExpectedDeath) {
         self.shared.history().append(Event::DeathExpected {
             role: death.role,
@@ -109,7 +109,7 @@ impl ProcessTracker {
         });
     }
 
-    /// Returns whether the scenario expects a process to die by itself.
+    /// Returns whether the scenario expects a process to exit on its own.
     pub(crate) fn is_expected_to_die(&self, incarnation: &Incarnation) -> bool {
         self.shared
             .state()
@@ -117,7 +117,7 @@ impl ProcessTracker {
             .read(|model| model.is_expected_to_die(incarnation))
     }
 
-    /// Records that a stopped process will never resume. Returns the deliveries that it held.
+    /// Records that a process is suspended permanently. Returns its in-flight deliveries.
     pub(crate) fn leave_standing(&self, incarnation: &Incarnation) -> Vec<Delivery> {
         let state = self.shared.state();
         let orphans = state.journal.hand(Some(incarnation));
@@ -127,7 +127,7 @@ impl ProcessTracker {
         orphans
     }
 
-    /// Returns whether all live processes of a role are stopped permanently.
+    /// Returns whether all live processes of a role are suspended permanently.
     pub(crate) fn is_all_left_standing(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let mut of_role = state
@@ -138,12 +138,12 @@ impl ProcessTracker {
         of_role.peek().is_some() && of_role.all(|one| state.journal.is_left_standing(one))
     }
 
-    /// Returns whether a process is stopped permanently.
+    /// Returns whether a process is suspended permanently.
     pub(crate) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
         self.shared.state().journal.is_left_standing(incarnation)
     }
 
-    /// Records that a process was reaped, and returns the cause of its death.
+    /// Records that a process was reaped, and returns the cause of its exit.
     pub(crate) fn exited(
         &self,
         incarnation: &Incarnation,
@@ -191,8 +191,8 @@ impl ProcessTracker {
         cause
     }
 
-    /// Records that all connections of an exited process have closed. Returns the deliveries that
-    /// it held.
+    /// Records that all connections of an exited process have closed. Returns its in-flight
+    /// deliveries.
     pub(crate) fn drained(&self, incarnation: &Incarnation) -> Vec<Delivery> {
         let state = self.shared.state();
         let orphans = state.journal.hand(Some(incarnation));
@@ -207,7 +207,7 @@ impl ProcessTracker {
         self.shared.state().connections.proxy_ports(dependency)
     }
 
-    /// Describes the first stop of consumption.
+    /// Describes the first time that the consumers stopped.
     pub(crate) fn stop(&self) -> Option<String> {
         self.shared
             .state()
@@ -216,5 +216,5 @@ impl ProcessTracker {
     }
 }
 
-/// The time allowed between the end of a dying process's connections and its reaping.
+/// How long a process may take to be reaped after its connections close.
 const REAPING: Duration = Duration::from_secs(1);

@@ -1,10 +1,10 @@
-//! Records the sends, deliveries, deletions and visibility changes that queue replies prove.
+//! Records the sends, deliveries, deletions and visibility changes that queue replies confirm.
 
 use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::{DeliveredCopy, Delivery};
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_proxy::call::{IdCandidate, ProvenEffect};
 use rehearsal_proxy::tap::Call;
 
@@ -26,8 +26,8 @@ impl QueueRecorder {
         Self { shared, messages }
     }
 
-    /// Records the effect of a queue call and learns its IDs. Returns a delivery that reached no
-    /// live process.
+    /// Records the effect of a queue call and learns its IDs. Returns the delivery if no live
+    /// process received it.
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,
@@ -86,8 +86,8 @@ impl QueueRecorder {
             }
             ProvenEffect::Unseen { queue, command } => {
                 state.journal.doubt_once(&format!(
-                    "{command} of {} did to the queue `{queue}` what no wire tells: nobody knows \
-                     what was taken or put there",
+                    "cannot tell which messages {command} by {} added to or removed from the \
+                     queue `{queue}`, because the reply does not show them",
                     call.author
                 ));
                 return None;
@@ -169,7 +169,7 @@ impl QueueRecorder {
             item,
         } = copy;
         state.activity.note_delivery(call, &queue);
-        let body = place::message_body(&item).unwrap_or_default();
+        let body = lookup::message_body(&item).unwrap_or_default();
         ids.push(IdCandidate::Exact(message_id.clone()));
         if state.correlator.messages_of(&ids).is_empty()
             && let Some(message) = state.correlator.take_foreign(body)
@@ -211,7 +211,7 @@ impl QueueRecorder {
     }
 }
 
-/// A queue entry that was sent or delivered.
+/// A queue message that was sent or delivered.
 struct QueuedCopy {
     queue: String,
     message_id: String,
@@ -269,7 +269,7 @@ fn visibility_changed(
     (event, unnamed)
 }
 
-/// Returns what to defer for a queue entry whose message is not known yet.
+/// Returns the IDs to wait for if a queue message has not been correlated yet.
 fn of_copy(known: Option<&DeliveredCopy>) -> Unnamed {
     let known = known.filter(|known| known.message.is_none())?;
     Some((

@@ -1,4 +1,4 @@
-//! Finds the reasons why the system is not idle, from what the coordinator has observed.
+//! Finds the work that keeps the system from being idle, based on the observed calls.
 //!
 //! Queue lengths and backlogs are not included. The caller queries those.
 
@@ -31,7 +31,7 @@ impl Quiescence {
         self.busy_while(starting, false)
     }
 
-    /// Like [`Self::busy`], but for paused consumers, which need not poll.
+    /// Like [`Self::busy`], but does not require consumers to poll, because they are paused.
     pub(crate) fn busy_at_rest(&self, starting: &[String]) -> Vec<Reason> {
         self.busy_while(starting, true)
     }
@@ -52,8 +52,8 @@ impl Quiescence {
         }));
         let outages = state.faults.passing().into_iter();
         reasons.extend(outages.map(|outage| Reason::Outage { outage }));
-        // A fault that only waits for its stage does not prevent idleness. If the stage is never
-        // hit, the scenario is unproven.
+        // A fault that is still waiting for its stage is not pending work. If the stage is never
+        // reached, the scenario is inconclusive.
         let pending = state
             .faults_at_hits()
             .filter(|(armed, it)| armed.is_on() && it.at_work > 0);
@@ -113,7 +113,7 @@ impl Quiescence {
                 let latest = state
                     .activity
                     .latest_receive(incarnation, dependency, queue);
-                // A consumer that waits to be woken does not poll again by itself.
+                // A consumer that waits for a wake-up signal does not poll again on its own.
                 if self.is_table(dependency) && Self::rests(state, incarnation, REST) {
                     continue;
                 }
@@ -139,14 +139,14 @@ impl Quiescence {
         }
     }
 
-    /// Whether the queues of a dependency are tables.
+    /// Returns whether the queues of a dependency are database tables.
     fn is_table(&self, dependency: &DependencyName) -> bool {
         let known = self.shared.manifest().dependencies.get(dependency);
         known.is_some_and(|known| known.protocol.receiving() == Some(Receiving::Claimed))
     }
 
-    /// Returns the queues with a long poll that began before its consumer's last effect, and the
-    /// sequence number of that effect. The consumer polls again only when the poll times out.
+    /// Returns each queue with a long poll that began before its consumer's last effect, along with
+    /// that effect's sequence number. The consumer does not poll again until that poll times out.
     pub(crate) fn stale_polls(&self) -> BTreeSet<(DependencyName, String, u64)> {
         let state = self.shared.state();
         let mut polls = BTreeSet::new();
@@ -195,8 +195,8 @@ impl Quiescence {
         }
     }
 
-    /// Returns whether a process has no open transaction or call other than a receive, and has made
-    /// only receives for `so_long`.
+    /// Returns whether a process has no open transaction and has done nothing but poll for
+    /// `duration`.
     pub(crate) fn is_at_rest(&self, incarnation: &Incarnation, so_long: Duration) -> bool {
         Self::rests(&self.shared.state(), incarnation, so_long)
     }
@@ -207,7 +207,7 @@ impl Quiescence {
         !Self::works(state, &author) && last.is_none_or(|last| last.elapsed() >= so_long)
     }
 
-    /// Whether an author has a transaction open, or a call that is no receive.
+    /// Returns whether a caller has an open transaction, or an open call other than a receive.
     fn works(state: &State, author: &Author) -> bool {
         let is_work =
             |(call, by): (CallId, &Author)| by == author && !state.activity.is_latest_receive(call);
@@ -221,7 +221,8 @@ impl Quiescence {
                 .open_calls(|open| open.has_transaction(author) || open.all().any(is_work))
     }
 
-    /// Returns whether a timer has ticked since the last effect, got its reply and is idle now.
+    /// Returns whether a timer has completed a tick call since the last effect and has no open
+    /// work.
     pub(crate) fn has_looked(&self, timer: usize, incarnation: &Incarnation) -> bool {
         let state = self.shared.state();
         let author = Author::Process(incarnation.clone());
@@ -233,7 +234,7 @@ impl Quiescence {
         looked && !Self::works(&state, &author)
     }
 
-    /// Whether a process of a role is held at a stage, or stopped.
+    /// Returns whether a process of a role is held at a stage or suspended.
     pub(crate) fn is_held(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let mut stopped = state.lifecycles.in_state(Lifecycle::Stopped);
@@ -251,17 +252,17 @@ impl Quiescence {
         })
     }
 
-    /// Describes the active holds, stops and repeating faults.
+    /// Describes the active holds, suspensions and repeating faults.
     pub(crate) fn standing(&self) -> Vec<String> {
         let state = self.shared.state();
         let held = state.interventions.held_at_stages();
         let held = held.map(|author| format!("{author} is held at a stage"));
         let stopped = state.lifecycles.in_state(Lifecycle::Stopped);
-        let stopped = stopped.map(|incarnation| format!("{incarnation} is stopped"));
+        let stopped = stopped.map(|incarnation| format!("{incarnation} is suspended"));
         let again = state.faults_at_hits().filter(|(armed, landings)| {
             armed.is_on() && landings.landed > 0 && armed.fault.scope.times == Times::Every
         });
-        let again = again.map(|(armed, it)| format!("{}, {} so far", armed.fault, it.landed));
+        let again = again.map(|(armed, it)| format!("{} ({} so far)", armed.fault, it.landed));
         held.chain(stopped).chain(again).collect()
     }
 
@@ -288,8 +289,8 @@ impl Quiescence {
         self.shared.state().consumers.without_consumer()
     }
 
-    /// Records a doubt for each observation that contradicts the manifest. Returns descriptions
-    /// of the facts that were inferred because the manifest omits them.
+    /// Records an ambiguous observation wherever the traffic contradicts the manifest. Returns
+    /// warnings about the facts that were inferred because the manifest omits them.
     pub(crate) fn note_consumers(&self) -> Vec<String> {
         let state = self.shared.state();
         let (mut inferred, doubts) = state.consumers.compare_with_manifest();
@@ -301,8 +302,8 @@ impl Quiescence {
     }
 }
 
-/// A timer that makes no call for this long has nothing to do.
+/// A timer counts as idle after making no call for this long.
 pub(crate) const REST: Duration = Duration::from_secs(1);
-/// A consumer that only receives for this long is no longer working on a message. The limit is
-/// generous because a worker may compute in a child while its main process keeps receiving.
+/// A consumer counts as idle after doing nothing but poll for this long. The limit is generous
+/// because a worker may compute in a child process while its main process keeps polling.
 pub(crate) const LONG_REST: Duration = Duration::from_secs(10);

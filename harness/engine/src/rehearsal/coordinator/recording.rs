@@ -1,4 +1,4 @@
-//! Keeps whole calls and their replies for `rehearse record`.
+//! Stores complete calls and their replies for `rehearse record`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,7 +8,7 @@ use rehearsal_proxy::tap::{Call, Reply};
 
 use super::survey::changes;
 
-/// The calls that passed since the recording began.
+/// The calls that were made since the recording began.
 pub(crate) struct Recording {
     recorded: Mutex<Option<Vec<Passed>>>,
 }
@@ -20,12 +20,10 @@ impl Recording {
         }
     }
 
-    /// Starts keeping calls.
     pub(crate) fn begin_recording(&self) {
         self.recorded().get_or_insert_default();
     }
 
-    /// Returns the kept calls.
     pub(crate) fn recording(&self) -> Vec<Passed> {
         self.recorded().clone().unwrap_or_default()
     }
@@ -65,14 +63,13 @@ impl Recording {
 /// Limits memory use for a system whose timers never stop.
 const MAX_CALLS: usize = 20_000;
 
-/// A call that passed.
+/// A call with its reply.
 #[derive(Clone, Debug)]
 pub struct Passed {
     pub call: Arc<Call>,
     pub shape: Shape,
-    /// What was answered, if anything was.
     pub reply: Option<Arc<Reply>>,
-    /// Whether it changed something for good.
+    /// Whether the call made a durable change.
     pub durable: bool,
 }
 

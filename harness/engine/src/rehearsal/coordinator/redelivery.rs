@@ -99,30 +99,31 @@ impl Redelivery {
     }
 }
 
-/// Why a visibility did not end.
+/// The reason why a visibility timeout could not be ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unended {
-    /// Nobody has it in hand.
+    /// The message is not in flight.
     NotInHand,
-    /// There is no such copy; there are so many.
+    /// The requested queue message does not exist. Holds the number that do.
     NoCopy(usize),
-    /// This queue has no visibility that the harness could end.
+    /// The harness cannot end visibility timeouts on this queue.
     NoVisibility(String),
-    /// The queue was asked, and left it with its owner.
+    /// The queue left the message with its consumer.
     Kept,
 }
 
 impl Unended {
-    /// As a sentence about a message, or a copy of one.
+    /// Describes the error for a message or queue message.
     pub fn of(&self, what: &impl std::fmt::Display) -> String {
         match self {
-            Self::NotInHand => format!("nobody has {what} in hand"),
-            Self::NoCopy(count) => format!("there is no {what}: queues took {count} of it"),
+            Self::NotInHand => format!("{what} is not in flight"),
+            Self::NoCopy(count) => format!("{what} does not exist (queue messages sent: {count})"),
             Self::NoVisibility(queue) => format!(
-                "{what} came from `{queue}`, which has no visibility that the harness can end: \
-                 pause its owner until the system takes it back, or give a table an `expire`"
+                "cannot redeliver {what}: `{queue}` has no visibility timeout that the harness \
+                 can end; pause the consumer until the system reclaims the message, or set \
+                 `expire` if the queue is a table"
             ),
-            Self::Kept => format!("{what} stayed with its owner when its visibility was to end"),
+            Self::Kept => format!("cannot redeliver {what}: the queue left it with its current consumer"),
         }
     }
 }

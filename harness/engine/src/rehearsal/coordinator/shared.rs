@@ -1,7 +1,7 @@
 //! The state that the coordinator's components share, and the one lock that guards it.
 //!
-//! There is one lock because some decisions span several parts. For example, a kill counts the hit,
-//! shuts the gate of the process and records the trigger, and no other call may pass in between.
+//! There is one lock because some decisions span several components. For example, a kill counts the
+//! hit, closes the process's gate and records the trigger, and no other call may run in between.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub(crate) trait Injector: Send + Sync {
     /// Makes deliveries that have no owner visible immediately.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
-    /// Takes deliveries from their owners, even in real-time mode. Returns how many became visible.
+    /// Takes deliveries from their owners, even in real-time mode. Returns the number made visible.
     fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
 
     /// Repeats a request to a dependency after a delay, bypassing the proxies.
@@ -77,12 +77,12 @@ impl State {
             .resolve(&mut self.ends, &mut self.activity, &mut self.faults)
     }
 
-    /// Tells each proxy listener whether it must refuse connections.
+    /// Sets whether each proxy listener must refuse connections.
     pub(super) fn want_lines(&self) -> Vec<(Line, bool)> {
         self.connections.set_refusals(&self.faults)
     }
 
-    /// Returns the faults that hits trigger, each with its progress.
+    /// Returns the faults that trigger on each hit, with their progress.
     pub(super) fn faults_at_hits(&self) -> impl Iterator<Item = (&Armed, Landings)> {
         let faults = self.faults.at_hits();
         faults.map(|armed| (armed, self.journal.landings(armed.id)))
@@ -144,7 +144,7 @@ impl Shared {
         self.injector.get()?.upgrade()
     }
 
-    /// Records a doubt unless the history already has it.
+    /// Records an ambiguous observation unless the history already has it.
     pub(super) fn doubt_once(&self, reason: &str) {
         self.state().journal.doubt_once(reason);
     }
@@ -161,7 +161,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until `look` returns a value. Calls it again after each new history entry.
+    /// Waits until `f` returns a value, calling it again after each new history entry.
     pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
         let mut last = self.history.watch();
         loop {
@@ -174,7 +174,7 @@ impl Shared {
         }
     }
 
-    /// Records a doubt, which makes the verdict an error.
+    /// Records an ambiguous observation, which makes the verdict an error.
     pub(super) fn doubt(&self, reason: String) {
         self.history.append(Event::Doubt { reason });
     }
@@ -217,7 +217,7 @@ pub(super) struct HeldGuard<'a> {
 impl<'a> HeldGuard<'a> {
     pub(super) fn new(shared: &'a Shared, call: &Call, side: Side) -> Self {
         let what = format!(
-            "{} of {} ({side:?})",
+            "{} by {} ({side:?})",
             call.request.asks().describe(),
             call.author
         );

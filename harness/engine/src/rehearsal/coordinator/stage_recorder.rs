@@ -39,7 +39,7 @@ impl StageRecorder {
         }
     }
 
-    /// Returns the stage hit that a call announces, or the reason why it names no stage.
+    /// Returns the stage hit for a checkpoint request, or an error if it names no valid stage.
     pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
         let (Some(announcement), Some(incarnation)) =
             (announcement(call), call.author.incarnation())
@@ -216,7 +216,7 @@ impl StageRecorder {
 #[derive(Debug)]
 pub(super) struct Attributed {
     pub(super) message: Option<MessageName>,
-    /// The presumed message.
+    /// The message that the hit probably belongs to, while its job ID is still unknown.
     pub(super) presumed: Option<MessageName>,
     /// The number of the deferred record.
     pub(super) open: Option<u64>,

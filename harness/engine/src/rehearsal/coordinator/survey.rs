@@ -1,4 +1,5 @@
-//! Collects the shape of every call, for exploration and for faults that name a call.
+//! Collects every call in normalized form, for `rehearse explore` and for faults that target a
+//! call.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -29,12 +30,12 @@ impl Survey {
         }
     }
 
-    /// Starts keeping every call.
+    /// Starts collecting calls.
     pub(crate) fn begin_survey(&self) {
         self.sites().get_or_insert_default();
     }
 
-    /// Returns the kept calls, with their messages as far as they are known now.
+    /// Returns the collected calls, correlated with the IDs that are known now.
     pub(crate) fn survey(&self) -> Vec<Site> {
         let kept = self.sites().clone().unwrap_or_default();
         let state = self.shared.state();
@@ -107,7 +108,7 @@ impl Survey {
         }
     }
 
-    /// Returns the author of a call if the call must be kept.
+    /// Returns the calling process if the call should be collected.
     fn surveyed(&self, call: &Call) -> Option<Incarnation> {
         if self.sites().is_none() || is_announcement(&call.dependency) {
             return None;
@@ -115,7 +116,7 @@ impl Survey {
         call.author.incarnation().cloned()
     }
 
-    /// Records a miss, with the most similar calls, for each fault whose call was never made.
+    /// Marks each fault whose call was never made as unconfirmed, and lists the most similar calls.
     pub(crate) fn note_unmet(&self) {
         let sites = self.sites().clone().unwrap_or_default();
         let unmet: Vec<_> = {
@@ -138,7 +139,8 @@ impl Survey {
             let made = shapes().filter(|shape| wanted.is(shape)).count();
             if made > 0 {
                 let reason = format!(
-                    "the {role} made {made} such calls, and none was the one that is waited for"
+                    "the {role} made {made} matching calls, but none had the targeted message, \
+                     instance or position"
                 );
                 self.log.miss(fault, reason);
                 continue;
@@ -149,10 +151,10 @@ impl Survey {
                 .map(|shape| format!("\"{shape}\""))
                 .collect();
             let reason = if nearest.is_empty() {
-                format!("the {role} made no call at all")
+                format!("the {role} made no calls")
             } else {
                 format!(
-                    "the {role} made no such call; nearest: {}",
+                    "the {role} made no matching call; most similar calls: {}",
                     nearest.join(", ")
                 )
             };
@@ -168,23 +170,22 @@ impl Survey {
 /// A call that a process made.
 #[derive(Clone, Debug)]
 pub struct Site {
-    /// Its number in the history.
     pub call: CallId,
     pub incarnation: Incarnation,
     pub shape: Shape,
-    /// Correlation it concerned, as far as could be told before it was made.
+    /// The messages that the request identifies.
     pub before: Vec<MessageName>,
-    /// Correlation it concerned once it took effect; none: it did not.
+    /// The messages that the call identifies once its reply is known. `None` if it had no effect.
     pub after: Option<Vec<MessageName>>,
-    /// Whether it changed something for good.
+    /// Whether the call made a durable change.
     pub durable: bool,
-    /// Whether an ID in the call identifies its messages, rather than the delivery that its author
-    /// held.
+    /// Whether the messages were identified by an ID in the call, rather than by the caller's
+    /// in-flight delivery.
     pub named: bool,
 }
 
 impl Site {
-    /// Returns the messages of the call, as far as they ever became known.
+    /// Returns the messages of the call, preferring those from its reply.
     pub fn messages(&self) -> &[MessageName] {
         match &self.after {
             Some(after) if !after.is_empty() => after,
@@ -208,12 +209,11 @@ struct Kept {
 #[derive(Clone, Debug)]
 struct Concerned {
     subjects: Vec<Subject>,
-    /// The only message that the author held at the time.
+    /// The caller's in-flight message at the time, if it had exactly one.
     in_hand: Option<MessageName>,
 }
 
-/// Returns whether this is the endpoint for announced stages, whose requests are not calls of the
-/// system.
+/// Returns whether this is the checkpoint endpoint. Its requests are not calls to a dependency.
 pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
     dependency.as_str() == checkpoint::DEPENDENCY
 }

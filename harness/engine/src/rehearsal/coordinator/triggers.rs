@@ -76,7 +76,7 @@ impl Triggers {
         Matched { hits, targets }
     }
 
-    /// Returns the shape and subjects of a call if a fault names such calls at this side.
+    /// Returns the normalized call and its subjects if a fault targets such calls at this side.
     fn named_call(&self, call: &Call, side: Side, reply: Option<&Reply>) -> Option<Target> {
         let shape = call.shape(self.shared.manifest(), self.shared.queues());
         let is_named = self.shared.state().faults.waiting_for_hits().any(|armed| {
@@ -160,8 +160,8 @@ impl Triggers {
         each.collect()
     }
 
-    /// Triggers the faults of one hit, even if its message is only provisional. `side` is `None`
-    /// for faults that act where the stage is bound.
+    /// Triggers the faults for one hit, even if its message is only provisional. `side` is `None`
+    /// for faults that act at the side that the stage is bound to.
     pub(super) fn trigger_for(
         &self,
         call: &Call,
@@ -179,7 +179,7 @@ impl Triggers {
         let message = whose
             .message
             .or_else(|| self.shared.state().correlator.resolved(open));
-        // An API that dies during a request never returns the ID that it generated.
+        // An API that crashes during a request never returns the ID that it generated.
         let author = call.author.incarnation().map(|author| &author.role);
         let serves = author.is_some() && author == self.shared.manifest().messages.submit.role();
         let is_submitted = |one: &MessageName| {
@@ -236,8 +236,8 @@ impl Triggers {
                     fault: id,
                     at: format!("{spot} ({})", call.id),
                     doubt: format!(
-                        "{spot} passed at {} and it cannot be told whose it was, which \
-                         `{}` waits for; {}",
+                        "cannot determine which message reached {spot} ({}), so the fault `{}` \
+                         cannot be applied; {}",
                         call.id,
                         armed.fault,
                         self.shared.manifest().how_to_recognise(&call.dependency)
@@ -264,20 +264,20 @@ impl Triggers {
 /// The result of matching one side of a call.
 #[derive(Default)]
 pub(super) struct Matched {
-    /// The stages that are bound to this boundary.
+    /// The hits of the stages that are bound to this side of the call.
     pub(super) hits: Vec<StageHit>,
     pub(super) targets: Vec<Target>,
 }
 
 /// A property of a call that an armed fault waits for.
 pub(super) enum Target {
-    /// The call is bound to this stage, at whichever boundary.
+    /// The call is bound to this stage, at either side.
     Stage(StageHit),
     Call(Shape, Vec<Subject>),
     Submission,
 }
 
-/// What faults wait for at one boundary of an author's calls.
+/// The targets of the armed faults at one side of a caller's calls.
 #[derive(Default)]
 struct Awaited {
     stages: Vec<StageName>,
@@ -305,7 +305,7 @@ impl Awaited {
     }
 }
 
-/// Where a hit took place.
+/// The location of a hit.
 #[derive(Clone, Copy)]
 pub(super) enum Spot<'a> {
     Stage(&'a StageName),
@@ -362,7 +362,7 @@ fn is_meant(
         (Whose::Any, _) | (Whose::Each, Some(_)) => Some(true),
         (Whose::Each, None) => None,
         (Whose::These(_), Some(seen)) => Some(armed.names(seen)),
-        // The deliveries that the author holds may rule out the targeted messages.
+        // The caller's in-flight deliveries may rule out the targeted messages.
         (Whose::These(_), None) => {
             let in_hand = state.journal.may_have_in_hand(&call.author);
             let armed = state.faults.get(fault);
@@ -372,7 +372,7 @@ fn is_meant(
     }
 }
 
-/// Returns the deliveries of a message that the caller holds, or else all its unsettled deliveries.
+/// Returns the caller's deliveries of a message. If it has none, returns all unsettled ones.
 fn in_flight(state: &State, call: &Call, message: Option<&MessageName>) -> Vec<Delivery> {
     let Some(message) = message else {
         return Vec::new();

@@ -8,7 +8,7 @@ use rehearsal_proxy::call::{IdCandidate, Subject, is_telling};
 use super::occurrences::occurrences;
 use super::search;
 
-/// Maps IDs to messages. An ID never changes its meaning.
+/// Maps IDs to messages. Once learned, an ID always identifies the same message.
 #[derive(Debug, Default)]
 pub(crate) struct Aliases {
     known: BTreeMap<String, MessageName>,
@@ -91,7 +91,7 @@ pub(crate) fn meanings<'k>(
     if let Some(whole) = known.get(text) {
         return vec![whole];
     }
-    // In base64 a short id stands between two signs by chance.
+    // A short ID can appear by chance between two punctuation characters in base64.
     let is_encoded = search::meaningful_base64(text).is_some();
     let within = occurrences(known, text.as_bytes())
         .into_iter()
@@ -101,7 +101,7 @@ pub(crate) fn meanings<'k>(
     if !found.is_empty() {
         return found;
     }
-    // Perhaps encoded.
+    // The ID may be inside an encoded value.
     let finds = search::find(known, &search::Root::Body, text.as_bytes());
     let sure = finds
         .iter()
@@ -141,12 +141,12 @@ mod tests {
         );
         assert!(find(b"M10").is_empty());
         assert_eq!(find(b"X0190b2c4-7d1e-7c3fq"), BTreeSet::from(["M2".into()]));
-        // Pickled, packed with zlib, and in base64.
+        // Pickled, compressed with zlib, and encoded as base64.
         let packed = b"eJxrYKotZIhgZmBgyMpPKmSMEAKyDAwtDZKMkk10zVMMU3XNk43TCpmK9QDFOgmq";
         assert_eq!(find(packed), BTreeSet::from(["M2".into()]));
         assert!(
             find(b"gAJ+M1+A").is_empty(),
-            "letters of base64 name nobody"
+            "a short ID inside base64 is not a match"
         );
         let encoded = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, "{\"a\":\"M1\"}");
         assert_eq!(find(encoded.as_bytes()), BTreeSet::from(["M1".into()]));

@@ -15,7 +15,7 @@ use super::aliases::Aliases;
 pub(crate) struct CoOccurrences(BTreeMap<String, Option<MessageName>>);
 
 impl CoOccurrences {
-    /// Notes values that appeared together, such as in one row or one body.
+    /// Records values that appeared together, such as in one row or one body.
     pub(crate) fn note(&mut self, together: &[String], aliases: &Aliases) {
         let messages = aliases.of_values(together);
         if messages.is_empty() {

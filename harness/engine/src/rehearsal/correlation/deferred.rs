@@ -1,9 +1,9 @@
 //! Records whose message is not known yet.
 //!
 //! The client learns a job ID from the reply to its submission. By then the job may have been sent,
-//! received and started. Such events are recorded at once without a message, and are resolved when
-//! the ID becomes known. A fault that acted on a presumed message is checked at that point, and
-//! becomes a doubt if the presumption was wrong or is never confirmed.
+//! received and started. Such events are recorded immediately without a message, and are resolved
+//! when the ID becomes known. If a fault acted on a presumed message, the presumption is checked at
+//! that point. A presumption that is wrong or never confirmed is an ambiguous observation.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -19,9 +19,9 @@ pub(crate) struct Deferrals {
     next: u64,
     all: BTreeMap<u64, Deferred>,
     by_id: HashMap<String, Vec<u64>>,
-    /// Records by a text that may contain an ID.
+    /// Records indexed by a text that may contain an ID.
     by_text: BTreeMap<IdCandidate, Vec<u64>>,
-    /// Records of queue entries, by the entry's ID.
+    /// Records of queue messages, indexed by queue message ID.
     by_copy: HashMap<String, Vec<u64>>,
     /// Records with an ID that has just become known.
     due: Vec<u64>,
@@ -120,7 +120,7 @@ impl Deferrals {
         }
     }
 
-    /// Returns the IDs that a queue entry was sent or received with.
+    /// Returns the IDs that a queue message was sent or received with.
     pub(super) fn ids_of_copy(&self, wanted: &str) -> Vec<IdCandidate> {
         let numbers = self.by_copy.get(wanted).into_iter().flatten();
         let all = numbers.filter_map(|number| self.all.get(number));
@@ -151,7 +151,7 @@ pub(crate) enum About {
     StageHit {
         stage: StageName,
         incarnation: Incarnation,
-        /// Whether it is unknown if the statement wrote a row.
+        /// Whether the protocol hides if the statement wrote a row.
         untold: bool,
         job: Option<String>,
         /// The message that was reported to the fault triggers.
@@ -171,19 +171,20 @@ pub(crate) struct Strike {
     pub(crate) fault: String,
     pub(crate) at: String,
     pub(crate) taken_for: MessageName,
-    /// Whether `taken_for` was only presumed.
+    /// Whether `assumed_message` was only presumed, rather than identified by an ID or a delivery.
     pub(crate) presumed: bool,
 }
 
 impl Strike {
-    /// Returns a doubt if the hit belongs to another message.
+    /// Describes the mistake if the hit turned out to belong to another message.
     pub(super) fn mistaken(&self, named: &BTreeSet<MessageName>) -> Option<String> {
         if named.is_empty() || named.contains(&self.taken_for) {
             return None;
         }
         let named: Vec<&str> = named.iter().map(MessageName::as_str).collect();
         Some(format!(
-            "`{}` struck at {}, which was taken for {} and was {}: its id was told only later",
+            "the fault `{}` was injected at {} on the assumption that the call belonged to {}, \
+             but a job ID that arrived later shows that it belonged to {}",
             self.fault,
             self.at,
             self.taken_for,
@@ -191,11 +192,12 @@ impl Strike {
         ))
     }
 
-    /// Returns a doubt if the message was only presumed.
+    /// Describes the assumption if the message was only presumed.
     pub(super) fn unproven(&self) -> Option<String> {
         self.presumed.then(|| {
             format!(
-                "`{}` struck at {}, which was taken for {}, and no id in it was ever told to be one of it",
+                "the fault `{}` was injected at {} on the assumption that the call belonged to \
+                 {}, but no ID in the call ever confirmed this",
                 self.fault, self.at, self.taken_for,
             )
         })

@@ -1,11 +1,11 @@
-//! Decides which message a call, a stage hit or a queue entry belongs to.
+//! Decides which message a call, a stage hit or a queue message belongs to.
 //!
 //! # Order of precedence
 //!
 //! [`Correlator::whom`] uses the first of these rules that gives a result:
 //!
-//! 1. **Own IDs.** An ID in the relevant part of the call is known: a message name or key, a job ID,
-//!    a queue's message ID or a receipt. An ID never changes its meaning.
+//! 1. **Own IDs.** The relevant part of the call has a known ID: a message name or key, a job ID, a
+//!    queue message ID or a receipt. An ID always identifies the same message.
 //! 2. **Inherited IDs.** An ID elsewhere in the same transaction is known.
 //! 3. **Sole delivery.** The calling process holds exactly one delivery, and its message is known.
 //!
@@ -20,11 +20,11 @@
 //!    uncorrelated delivery.
 //!
 //! The results of rules 2 to 6 are provisional while a job ID is outstanding. The record is
-//! [deferred] and is corrected when one of its own IDs becomes known. A call that has only IDs
-//! that a proxy reported as unrelated belongs to no message, and neither does a hit of a fleet stage.
+//! [deferred], and is corrected when one of its own IDs becomes known. A call belongs to no message
+//! if a proxy reported all its IDs as unrelated. The same is true for a hit of a global stage.
 //!
-//! A queue entry is correlated by rule 1, or else by co-occurrence with a submission that got no
-//! reply. An entry that matches neither is reported as [unattributed] when the rehearsal ends.
+//! A queue message is correlated by rule 1, or else by co-occurrence with a submission that got no
+//! reply. If neither applies, it is reported as [unattributed] when the rehearsal ends.
 //!
 //! # Short IDs
 //!
@@ -32,8 +32,8 @@
 //!
 //! - [`is_telling`](rehearsal_proxy::call::is_telling): can a whole value be trusted as an ID, or is it a small
 //!   number?
-//! - `SHORTEST_WITHIN` in [`search`]: is an occurrence inside binary data worth suggesting to the user?
-//! - `UNMISTAKABLE` in [`aliases`]: does an occurrence count without word boundaries around it?
+//! - `MIN_EMBEDDED_LEN` in [`search`]: is a match inside binary data worth suggesting to the user?
+//! - `MIN_UNIQUE_LEN` in [`aliases`]: does a match count without word boundaries around it?
 
 mod aliases;
 mod co_occurrence;
@@ -75,7 +75,7 @@ pub(crate) type LateHit = (StageName, MessageName, Incarnation);
 #[derive(Debug)]
 pub(crate) struct Correlation {
     pub(crate) messages: BTreeSet<MessageName>,
-    /// Correlation it can only be of, where nothing names anybody.
+    /// The message that rules 4 to 6 infer when no ID is known.
     pub(crate) presumed: Option<MessageName>,
     /// The IDs that may identify a message later.
     pub(crate) open: Option<Open>,
@@ -106,7 +106,7 @@ fn exact(candidates: &[IdCandidate]) -> impl Iterator<Item = &String> {
     candidates.iter().filter_map(IdCandidate::as_exact)
 }
 
-/// Everything that is known about the identity of messages.
+/// Tracks the IDs of each message and correlates traffic with them.
 pub(crate) struct Correlator {
     manifest: Arc<Manifest>,
     journal: Journal,
@@ -178,12 +178,12 @@ impl Correlator {
         &self.declared
     }
 
-    /// Notes that an ID belongs to no message.
+    /// Records that an ID belongs to no message.
     pub(crate) fn add_unrelated(&mut self, id: String) {
         self.unrelated.insert(id);
     }
 
-    /// Notes that the harness is about to put this body on a queue.
+    /// Records that the harness is about to put this body on a queue.
     pub(crate) fn expect_foreign(&mut self, message: &MessageName, body: &str) {
         self.foreign.push((body.to_owned(), message.clone()));
     }
@@ -219,7 +219,7 @@ impl Correlator {
         late
     }
 
-    /// Records a doubt for uncorrelated traffic.
+    /// Records an ambiguous observation for each group of uncorrelated traffic.
     pub(crate) fn doubt_unresolved_traffic(&self, queues: &QueueNames) {
         let diagnosis = Diagnosis::new(&self.manifest, queues);
         let all = self.unattributed.told(self.aliases.known());
@@ -228,7 +228,7 @@ impl Correlator {
         }
     }
 
-    /// Records a doubt for each fault decision that depends on an ID that never became known.
+    /// Records an ambiguous observation for each fault decision that depends on an unresolved ID.
     pub(crate) fn doubt_unresolved_faults(&self) {
         for deferred in self.deferred.pending() {
             let struck = deferred.struck.iter().filter_map(Strike::unproven);
@@ -317,8 +317,8 @@ impl Correlator {
         self.whom(call, subject)
     }
 
-    /// Returns the parts of a call that hit a stage. A part that is unrelated to all messages hits
-    /// only fleet stages.
+    /// Returns the parts of a call that reach a stage. A part that is unrelated to all messages
+    /// reaches only global stages.
     pub(crate) fn subjects<'p>(&self, passage: &'p StageHit) -> Vec<&'p Subject> {
         let stage = self.manifest.stages.get(&passage.stage);
         let of_fleet = stage.is_some_and(Stage::is_nobodys);
@@ -329,8 +329,8 @@ impl Correlator {
             .collect()
     }
 
-    /// Returns whether a part of a call has an unrelated ID and no ID that is or may become a
-    /// message's.
+    /// Returns whether a part of a call has an unrelated ID, and no ID that could identify a
+    /// message.
     pub(crate) fn is_nobodys(&self, subject: &Subject) -> bool {
         let ids = || exact(&subject.ids).chain(exact(&subject.inherited));
         !self.unrelated.is_empty()
@@ -352,7 +352,7 @@ impl Correlator {
         })
     }
 
-    /// Notes the values that appear together in a call while a job ID is outstanding.
+    /// Records the values that appear together in a call while a job ID is outstanding.
     pub(crate) fn note_company(&mut self, call: &Call) {
         if !self.journal.is_submitting() {
             return;
@@ -383,7 +383,7 @@ impl Correlator {
         Some(message)
     }
 
-    /// Applies [`Self::adopt`] to every uncorrelated queue entry.
+    /// Applies [`Self::adopt`] to every uncorrelated queue message.
     pub(crate) fn adopt_copies(&mut self) {
         let copies = self.deferred.pending();
         let ids: Vec<Vec<IdCandidate>> = copies
@@ -395,7 +395,7 @@ impl Correlator {
         }
     }
 
-    /// Correlates a queue entry. If that fails, keeps it as unattributed traffic.
+    /// Correlates a queue message. If that fails, stores it as unattributed traffic.
     pub(crate) fn name_or_note(
         &mut self,
         call: &Call,
@@ -417,7 +417,7 @@ impl Correlator {
         message
     }
 
-    /// Notes whether a call to a service was correlated by an ID.
+    /// Records whether a call to a service was correlated by an ID.
     pub(crate) fn note_recognition(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
         if !call.request.asks().is_service_request()
             || call.author.incarnation().is_none()
@@ -442,7 +442,7 @@ impl Correlator {
         );
     }
 
-    /// Notes a write to a stub service whose job belongs to no message.
+    /// Records a write to a stub service whose job belongs to no message.
     pub(crate) fn note_strange_write(
         &mut self,
         dependency: &DependencyName,
@@ -488,14 +488,14 @@ impl Correlator {
             guessed,
             ..
         } = open;
-        // An ID may have become known since the correlation.
+        // An ID may have become known since the call was correlated.
         let known = !self.aliases.messages(ids.iter().chain(&instead)).is_empty();
         let number = self.deferred.add(Deferred {
             entries: entries.into_iter().collect(),
             ids,
             instead,
             guessed: whom.first().filter(|_| guessed).cloned(),
-            // A further ID of these messages must not count as another hit.
+            // Another ID of these messages must not count as a second hit.
             named: if guessed {
                 BTreeSet::new()
             } else {
@@ -531,7 +531,7 @@ impl Correlator {
         named.first().cloned()
     }
 
-    /// Notes faults that acted on a deferred record.
+    /// Records faults that acted on a deferred record.
     pub(crate) fn note_strikes(&mut self, number: u64, strikes: Vec<Strike>) {
         let named = self.deferred.resolution(number).cloned();
         match (named, self.deferred.get_mut(number)) {
@@ -546,7 +546,7 @@ impl Correlator {
         }
     }
 
-    /// Notes faults that could not act on a deferred record.
+    /// Records faults that could not act on a deferred record.
     pub(crate) fn note_waiting(&mut self, faults: &mut Faults, number: u64, waiting: Vec<Waiting>) {
         let named = self.deferred.resolution(number).cloned();
         match (self.deferred.get_mut(number), named) {
@@ -682,7 +682,7 @@ impl Correlator {
         }
     }
 
-    /// Records a miss for each fault whose message was identified too late.
+    /// Marks a fault as unconfirmed if its message was identified too late.
     fn missed_for(
         &self,
         faults: &mut Faults,
@@ -693,7 +693,7 @@ impl Correlator {
             let armed = faults.get(fault);
             for message in named {
                 if armed.count_unseen(message) {
-                    let reason = format!("{message} passed {at} before its id was known");
+                    let reason = format!("{message} reached {at} before its job ID was known");
                     self.journal.append(Event::Missed { fault, reason });
                 }
             }

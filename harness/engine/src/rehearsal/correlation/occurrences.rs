@@ -1,4 +1,4 @@
-//! Which known ids occur in a content, at a cost that does not grow with their number.
+//! Finds the known IDs in a piece of content, in a time that barely depends on the number of IDs.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -7,10 +7,10 @@ use rehearsal_core::ids::MessageName;
 
 use super::search::KnownIds;
 
-/// Looking one place of a text up costs about as much as searching so many bytes for one id.
+/// The cost of one prefix lookup, measured in bytes of substring search for one ID.
 const LOOKUP: usize = 1_000;
 
-/// The known ids that occur anywhere in `content`.
+/// Returns the known IDs that occur anywhere in `content`.
 pub(crate) fn occurrences<'k>(
     known: &'k KnownIds,
     content: &[u8],
@@ -28,8 +28,10 @@ pub(crate) fn occurrences<'k>(
     found
 }
 
-/// The known ids with which a text begins. Each of them sorts at or before the text, and is a
-/// prefix also of whatever sorts between the two.
+/// Returns the known IDs that are prefixes of `text`.
+///
+/// A prefix sorts at or before the text, and is also a prefix of every key between the two. The
+/// search can therefore shorten the text to its common prefix with the preceding key.
 fn prefixes<'k>(known: &'k KnownIds, mut text: &str) -> Vec<(&'k String, &'k MessageName)> {
     let mut found = Vec::new();
     while !text.is_empty() {
@@ -54,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// Few letters, so that ids overlap; two of them share their first byte.
+    /// Generates words from a small alphabet, so that IDs overlap. Two letters share a first byte.
     fn words(longest: usize) -> impl Strategy<Value = String> {
         let letter = prop::sample::select(vec!['a', 'b', 'ä', 'ö']);
         prop::collection::vec(letter, 1..longest).prop_map(String::from_iter)

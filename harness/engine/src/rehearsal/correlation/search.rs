@@ -1,48 +1,48 @@
-//! Where known ids stand in a content that nobody could name, and what it looks like.
+//! Finds known IDs in uncorrelated content, and describes the structure of that content.
 //!
-//! A content is opened as far as it can be: JSON, JSON within texts, base64, gzip, zlib,
-//! forms. What stands in it word for word leads to a place as a manifest writes it; what
-//! merely occurs within other bytes (a pickled body, say) is told without a place.
+//! The search decodes JSON, JSON nested in strings, base64, gzip, zlib and forms. An exact match
+//! yields a selector that can be copied into the manifest. An ID that is embedded in other bytes,
+//! such as a pickled body, is reported as an inexact match.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::MessageName;
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::{PathStep, Pipeline, Reading};
 use serde_json::Value;
 
 use super::occurrences::occurrences;
 
-/// How deep contents are opened.
+/// The maximum number of nested encodings to decode.
 const DEEPEST: usize = 8;
-/// How many values are looked at in one content.
+/// The maximum number of values to inspect in one piece of content.
 const MOST_VALUES: usize = 20_000;
-/// Shorter ids occur in other bytes by chance.
+/// Shorter IDs can appear in binary data by chance.
 const SHORTEST_WITHIN: usize = 6;
 
-/// What ids mean which message.
+/// The message that each known ID identifies.
 pub type KnownIds = BTreeMap<String, MessageName>;
 
-/// Where something stands that is looked into.
+/// The part of a request or queue message that is searched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Root {
     Body,
-    /// `header` or `attribute`, by name.
+    /// A `header` or an `attribute`, with its name.
     Named(&'static str, String),
 }
 
-/// A known id in a content.
+/// An occurrence of a known ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Find {
-    /// The place as a manifest writes it: `{ body: $.job }`.
+    /// The selector in manifest syntax, such as `{ body: $.job }`.
     pub place: String,
     pub id: String,
     pub message: MessageName,
-    /// Whether the place gives the id and nothing else.
+    /// Whether the selected value is exactly the ID.
     pub exact: bool,
 }
 
-/// Everything that is found in a content.
+/// Returns every occurrence of a known ID in `content`.
 pub fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<Find> {
     let mut search = Search {
         known,
@@ -54,8 +54,8 @@ pub fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<Find> {
     search.finds
 }
 
-/// The finds of several contents: the place that names most messages first, those that
-/// only occur within other bytes if there is no other.
+/// Returns one match per selector, ordered by the number of messages that the selector identifies.
+/// Inexact matches are returned only if no match is exact.
 pub fn ranked(finds: Vec<Find>) -> Vec<Find> {
     let exact = finds.iter().any(|find| find.exact);
     let mut named: BTreeMap<String, BTreeSet<MessageName>> = BTreeMap::new();
@@ -67,7 +67,7 @@ pub fn ranked(finds: Vec<Find>) -> Vec<Find> {
         }
         messages.insert(find.message);
     }
-    // A long id is no accident.
+    // Break ties by ID length, because a long ID is unlikely to match by chance.
     first.sort_by_key(|find| {
         let messages = named[&find.place].len();
         (
@@ -87,7 +87,7 @@ struct Search<'k> {
 }
 
 impl Search<'_> {
-    /// Looks into bytes that are reached by `trail`.
+    /// Searches the bytes that `pipeline` selects.
     fn open(&mut self, bytes: &[u8], trail: &mut Vec<Reading>) {
         if self.budget == 0 || trail.len() > DEEPEST {
             return;
@@ -102,14 +102,14 @@ impl Search<'_> {
         if let Ok(value @ (Value::Object(_) | Value::Array(_) | Value::String(_))) =
             serde_json::from_slice::<Value>(bytes)
         {
-            // A path looks into a body as it stands.
+            // A path applies to the body directly, without a `json` step.
             let plain = self.root == &Root::Body && trail.is_empty();
             self.within(trail, (!plain).then_some(Reading::Json), |search, trail| {
                 search.look(&value, &mut Vec::new(), trail);
             });
             return;
         }
-        if let Some((reading, unpacked)) = place::unpack(bytes) {
+        if let Some((reading, unpacked)) = lookup::unpack(bytes) {
             self.decoded(trail, reading, &unpacked);
             return;
         }
@@ -133,7 +133,7 @@ impl Search<'_> {
         });
     }
 
-    /// A pipeline of a body begins with a path.
+    /// Runs `f`, first adding the `$` path that a body pipeline must start with.
     fn begin(
         &mut self,
         trail: &mut Vec<Reading>,
@@ -192,7 +192,7 @@ impl Search<'_> {
         }
     }
 
-    /// Notes a text that is a known id and nothing else.
+    /// Records a match if the whole text is a known ID.
     fn note(&mut self, text: &str, trail: &[Reading]) -> bool {
         let Some(message) = self.known.get(text) else {
             return false;
@@ -236,17 +236,17 @@ impl Search<'_> {
     }
 }
 
-/// What a text is base64 of, if that looks like anything: words of a language are base64 too.
+/// Decodes base64 if the result looks like real data. Ordinary words are valid base64 too.
 pub(super) fn meaningful_base64(text: &str) -> Option<Vec<u8>> {
     if text.len() < 8 {
         return None;
     }
-    let bytes = place::unbase64(text.as_bytes())?;
+    let bytes = lookup::unbase64(text.as_bytes())?;
     let printable = std::str::from_utf8(&bytes)
         .is_ok_and(|text| !text.chars().any(|c| c.is_control() && !c.is_whitespace()));
-    // A pickled value begins with its protocol.
+    // A pickle starts with 0x80 and its protocol version.
     let pickled = bytes.starts_with(&[0x80]) && bytes.get(1).is_some_and(|version| *version <= 5);
-    (printable || pickled || place::unpack(&bytes).is_some()).then_some(bytes)
+    (printable || pickled || lookup::unpack(&bytes).is_some()).then_some(bytes)
 }
 
 fn as_form(text: &str) -> Option<Value> {
@@ -255,10 +255,10 @@ fn as_form(text: &str) -> Option<Value> {
             .is_some_and(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace))
     };
     let whole = !text.is_empty() && text.split('&').all(field);
-    whole.then(|| place::form(text.as_bytes()))
+    whole.then(|| lookup::form(text.as_bytes()))
 }
 
-/// What a content looks like, without what it holds: known ids alone are told.
+/// Describes the structure of `content`. The only values that it reveals are known IDs.
 pub fn shape(known: &KnownIds, content: &[u8]) -> String {
     let mut shape = shape_of(known, content, 0);
     if let Some((end, _)) = shape.char_indices().nth(300) {
@@ -290,7 +290,7 @@ fn shape_of(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
             }
             _ => {}
         }
-        if let Some((reading, unpacked)) = place::unpack(bytes) {
+        if let Some((reading, unpacked)) = lookup::unpack(bytes) {
             return format!("{reading} of {}", shape_of(known, &unpacked, depth + 1));
         }
         if let Some(unpacked) = text.and_then(meaningful_base64) {
@@ -338,7 +338,7 @@ fn shape_of_json(known: &KnownIds, value: &Value, depth: usize) -> String {
             Some(message) => format!("{number} ({message})"),
             None => "number".to_owned(),
         },
-        Value::Bool(_) => "true or false".to_owned(),
+        Value::Bool(_) => "boolean".to_owned(),
         Value::Null => "null".to_owned(),
     }
 }

@@ -1,12 +1,12 @@
 //! Traffic that could not be correlated with any message.
 //!
-//! Samples are kept until the rehearsal ends. Traffic that is still uncorrelated then is a doubt,
-//! reported once per queue or route with the manifest change that would fix it.
+//! Samples are kept until the rehearsal ends. Any traffic that is still uncorrelated then is
+//! reported once per queue or route, along with the manifest change that would fix it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::{Dependency, Manifest, Place, Recognise};
 use rehearsal_proxy::call::{IdCandidate, Request};
 use serde_json::Value;
@@ -22,13 +22,13 @@ const MOST_SAMPLES: usize = 8;
 /// The kind of uncorrelated traffic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sighting {
-    /// Handed over by a queue.
+    /// A delivery from a queue.
     Delivered { queue: String },
-    /// Taken by a queue.
+    /// A send to a queue.
     Sent { queue: String },
-    /// A write on a route that says where its job stands.
+    /// A write to a route that has a `job` selector.
     Written { route: String },
-    /// A call over HTTP, on a wire of which the manifest says where ids stand.
+    /// An HTTP call to a dependency that has selectors in `messages.correlate`.
     Called,
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Content {
     Request(Request),
 }
 
-/// One piece of traffic that was uncorrelated when it passed.
+/// One call or queue message that could not be correlated when it was observed.
 #[derive(Clone, Debug)]
 struct Sample {
     ids: Vec<IdCandidate>,
@@ -49,7 +49,7 @@ struct Sample {
 /// All traffic of one kind on one dependency.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
-    /// The ids of each, by which it may be named yet.
+    /// The candidate IDs of each item, which may still correlate it later.
     all: Vec<Vec<IdCandidate>>,
     who: BTreeSet<String>,
     samples: Vec<Sample>,
@@ -59,7 +59,7 @@ pub(crate) struct Group {
 #[derive(Debug, Default)]
 pub(crate) struct Unattributed {
     groups: BTreeMap<(DependencyName, Sighting), Group>,
-    /// Wires on which some call was named.
+    /// The dependencies with at least one call that was correlated by an ID.
     named: BTreeSet<DependencyName>,
 }
 
@@ -86,7 +86,7 @@ impl Unattributed {
         }
     }
 
-    /// Notes that a call to this dependency was correlated by an ID.
+    /// Records that a call to this dependency was correlated by an ID.
     pub(super) fn note_named(&mut self, dependency: &DependencyName) {
         if !self.named.contains(dependency) {
             self.named.insert(dependency.clone());
@@ -124,7 +124,7 @@ impl Unattributed {
                 finds: search::ranked(finds),
             });
         }
-        // A delivered entry was also sent. Report it only once.
+        // A delivered queue message was also sent. Report it only once.
         let delivered: BTreeSet<(DependencyName, String)> = told
             .iter()
             .filter_map(|telling| match &telling.kind {
@@ -154,7 +154,7 @@ pub(crate) struct Telling {
     pub(crate) count: usize,
     pub(crate) who: Vec<String>,
     pub(crate) shape: Option<String>,
-    /// Whether the place that the manifest names is empty.
+    /// Whether the manifest's selectors found no value in some sample.
     unread: bool,
     pub(crate) finds: Vec<Find>,
 }
@@ -175,9 +175,9 @@ impl Content {
     fn finds(&self, known: &KnownIds) -> Vec<Find> {
         match self {
             Self::Message(message) => {
-                let body = place::message_body(message).unwrap_or_default();
+                let body = lookup::message_body(message).unwrap_or_default();
                 let mut finds = search::find(known, &Root::Body, body.as_bytes());
-                for (name, value) in place::attributes(message) {
+                for (name, value) in lookup::attributes(message) {
                     let root = Root::Named("attribute", name.to_owned());
                     finds.extend(search::find(known, &root, &value));
                 }
@@ -197,9 +197,9 @@ impl Content {
     pub(crate) fn shape(&self, known: &KnownIds) -> String {
         match self {
             Self::Message(message) => {
-                let body = place::message_body(message).unwrap_or_default();
+                let body = lookup::message_body(message).unwrap_or_default();
                 let body = search::shape(known, body.as_bytes());
-                let attributes = place::attributes(message);
+                let attributes = lookup::attributes(message);
                 let attributes: Vec<String> = attributes
                     .into_iter()
                     .map(|(name, value)| format!("{name}: {}", search::shape(known, &value)))
@@ -229,7 +229,7 @@ impl<'a> Diagnosis<'a> {
         Self { manifest, queues }
     }
 
-    /// Describes the traffic and how to make the harness recognize it.
+    /// Describes the traffic and how to correlate it.
     pub(super) fn explain(&self, telling: &Telling) -> String {
         self.what_was_seen(telling) + &self.where_it_stands(telling)
     }
@@ -252,24 +252,24 @@ impl<'a> Diagnosis<'a> {
             Sighting::Delivered { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
-                    "`{queue}` of `{dependency}` delivered {times} what belongs to no message of the scenario, to {who}"
+                    "queue `{queue}` of `{dependency}` delivered an unknown message to {who} {times}"
                 )
             }
             Sighting::Sent { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
-                    "`{queue}` of `{dependency}` took {times} what belongs to no message of the scenario, from {who}"
+                    "{who} sent an unknown message to queue `{queue}` of `{dependency}` {times}"
                 )
             }
             Sighting::Written { route } => {
-                format!("`{dependency}` performed `{route}` {times} for no message of the scenario")
+                format!("`{dependency}` handled `{route}` for an unknown message {times}")
             }
             Sighting::Called => {
-                format!("none of the calls of {who} to `{dependency}` was recognised")
+                format!("no call from {who} to `{dependency}` could be correlated with a message")
             }
         };
         if let Some(shape) = shape {
-            seen.push_str(", like this: ");
+            seen.push_str(", for example: ");
             seen.push_str(shape);
         }
         seen
@@ -283,10 +283,10 @@ impl<'a> Diagnosis<'a> {
             ..
         } = telling;
         let (table, proposal): (String, fn(&str) -> String) = match kind {
-            Sighting::Written { route } => (format!("`job` of the route `{route}`"), |place| {
+            Sighting::Written { route } => (format!("the `job` key of route `{route}`"), |place| {
                 format!("job: {place}")
             }),
-            _ => (format!("`messages.recognise.{dependency}`"), |place| {
+            _ => (format!("`messages.correlate.{dependency}`"), |place| {
                 format!("[{place}]")
             }),
         };
@@ -298,21 +298,24 @@ impl<'a> Diagnosis<'a> {
                     _ => format!("{dependency}: {}", proposal(&find.place)),
                 };
                 format!(
-                    ". {table} {looked}; {:?}, which is {}, stands at another place: write `{proposal}`",
+                    "; {table} {looked}, but the ID {:?} of {} appears elsewhere; use `{proposal}`",
                     find.id, find.message
                 )
             }
             Some(find) => format!(
-                ". {table} {looked}; {:?}, which is {}, occurs within {}, where no place reads it: let the system also send it as a member or an attribute of its own",
+                "; {table} {looked}, but the ID {:?} of {} is embedded in {}, where no selector \
+                 can read it; make the system also send the ID in its own field or attribute",
                 find.id, find.message, find.place
             ),
             None => format!(
-                ". {table} {looked}, and no id that is known stands in it anywhere, also not within JSON, base64, gzip, zlib, forms or attributes: say there where the job's id stands, or let the scenario name what somebody else puts on the queue"
+                "; {table} {looked}, and the content has no known ID, even after decoding; add \
+                 a selector for the job ID, or name the message in the scenario if another \
+                 producer sends it"
             ),
         }
     }
 
-    /// Describes where the manifest currently looks for IDs.
+    /// Describes the selectors that the manifest currently has.
     fn places_now(&self, telling: &Telling) -> String {
         let messages = &self.manifest.messages;
         let places: Vec<String> = match &telling.kind {
@@ -325,9 +328,9 @@ impl<'a> Diagnosis<'a> {
             },
         };
         if places.is_empty() {
-            "says nothing".to_owned()
+            "is not set".to_owned()
         } else {
-            format!("says `{}`, where no known id stands", places.join("`, `"))
+            format!("is set to `{}`", places.join("`, `"))
         }
     }
 

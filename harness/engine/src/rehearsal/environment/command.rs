@@ -1,4 +1,4 @@
-//! The manifest's own commands: `build` and `prepare`.
+//! Runs the manifest's `build` and `prepare` commands.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -21,7 +21,7 @@ pub(super) fn shown(command: &Command) -> String {
         .join(" ")
 }
 
-/// Runs one command of the manifest to its end.
+/// Runs a command and waits for it to exit.
 pub(super) async fn run_command(
     manifest: &Manifest,
     command: &Command,

@@ -1,4 +1,4 @@
-//! Why the environment of a run could not be made ready.
+//! Errors that occur while setting up a run.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use rehearsal_process::container::EngineError;
 use rehearsal_process::{DriverError, ExitOutcome, RunError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
-/// The environment of a run could not be made ready.
+/// A failure to set up the environment of a run.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvironmentError {
-    /// The run could not begin.
     #[error(transparent)]
     Run(#[from] RunError),
-    /// Containers cannot be had.
+    /// The container engine is unavailable.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// A command of `build` or `prepare` could not be started.
-    #[error("`{section}` of {manifest}: {source}")]
+    /// A `build` or `prepare` command could not be started.
+    #[error("cannot run the `{section}` command in {manifest}: {source}")]
     Command {
         section: &'static str,
         manifest: String,
         source: StartError,
     },
-    /// A command of `build` or `prepare` failed.
+    /// A `build` or `prepare` command failed.
     #[error(
-        "`{section}` of {manifest}: `{command}` {outcome}\n{output}\nits whole output is in {log}"
+        "the `{section}` command `{command}` in {manifest} {outcome}\n{output}\nsee {log} for \
+         the full output"
     )]
     CommandFailed {
         section: &'static str,
@@ -35,9 +35,10 @@ pub enum EnvironmentError {
         output: String,
         log: String,
     },
-    /// A command of `build` or `prepare` took too long.
+    /// A `build` or `prepare` command timed out.
     #[error(
-        "`{section}` of {manifest}: `{command}` had not ended after {within:?}; see {log}, or raise `limits.build`"
+        "the `{section}` command `{command}` in {manifest} timed out after {within:?}; see \
+         {log}, or increase `limits.build`"
     )]
     CommandTooLong {
         section: &'static str,
@@ -46,8 +47,8 @@ pub enum EnvironmentError {
         within: Duration,
         log: String,
     },
-    /// A placeholder has no value here.
-    #[error("`{section}` of {manifest}: {source}")]
+    /// A command uses a placeholder that is not available in its section.
+    #[error("invalid `{section}` command in {manifest}: {source}")]
     Placeholder {
         section: &'static str,
         manifest: String,
@@ -57,7 +58,7 @@ pub enum EnvironmentError {
     Driver(DriverError),
     #[error(transparent)]
     Provide(#[from] ProvideError),
-    /// Queries of the manifest that the prepared databases refuse.
+    /// The prepared databases rejected queries in the manifest.
     #[error("{}", .0.plain())]
     Queries(Box<ManifestError>),
 }

@@ -1,5 +1,7 @@
-//! What all rehearsals of one run share: the record of the run, the built system, and
-//! warm servers. A rehearsal then gets a database and queues of its own in milliseconds.
+//! The resources that all rehearsals of a run share: the run's record, the built system and the
+//! servers.
+//!
+//! Because the servers keep running, a rehearsal gets its own database and queues in milliseconds.
 
 mod command;
 mod error;
@@ -36,27 +38,27 @@ use rehearsal_proxy::dependency::{DatabaseTemplate, Tell};
 use rehearsal_proxy::dependency::{Means, ProvideError};
 use rehearsal_proxy::tap::Tap;
 
-/// What a run needs to know of its surroundings.
+/// The options for setting up a run.
 #[derive(Clone, Debug)]
 pub struct EnvironmentOptions {
     pub run: RunId,
-    /// Where its reports and logs go.
+    /// The directory for reports and logs.
     pub directory: PathBuf,
-    /// Where all runs of one user keep their records.
+    /// The directory in which all of the user's runs keep their records.
     pub state_root: PathBuf,
-    /// The harness's own environment; processes get what the allow-list lets through.
+    /// The harness's environment variables. Processes inherit only those on the allowlist.
     pub ambient: Variables,
-    /// The harness's own program, which also serves queues.
+    /// The path of the harness's executable, which also runs the embedded queue server.
     pub program: PathBuf,
-    /// How that program becomes the run's watchdog.
+    /// The way to start that executable as the run's watchdog.
     pub watchdog: Reexecute,
-    /// How processes are run, if not as the manifest says.
+    /// Overrides the manifest's driver.
     pub driver: Option<DriverKind>,
-    /// Whether the system was built before.
+    /// Whether to skip the `build` commands because the system is already built.
     pub built: bool,
 }
 
-/// What all rehearsals of one run share.
+/// The resources that all rehearsals of a run share.
 pub struct Environment {
     manifest: Arc<Manifest>,
     guard: Mutex<Option<RunGuard>>,
@@ -66,25 +68,25 @@ pub struct Environment {
     rehearsals: AtomicU32,
     /// Whether a message was submitted in any rehearsal.
     submitted: AtomicBool,
-    /// Stages that somebody passed in some rehearsal.
+    /// The stages that any rehearsal has reached.
     passed: Mutex<BTreeSet<StageName>>,
-    /// What was taken from what was seen, because the manifest does not say it, in words.
+    /// Warnings about facts that were inferred from traffic because the manifest omits them.
     inferred: Mutex<BTreeSet<String>>,
 }
 
 impl Environment {
-    /// Sweeps what dead runs left, builds the system, starts the servers and prepares
-    /// the databases that rehearsals copy. `tell` gets what is happening now.
+    /// Cleans up after interrupted runs, builds the system, starts the servers and prepares the
+    /// template databases. Sends progress messages to `report`.
     ///
     /// # Errors
-    /// When anything of it fails. Nothing is left running then.
+    /// Fails if any of these steps fails. Nothing is left running in that case.
     pub async fn open(
         manifest: Arc<Manifest>,
         options: EnvironmentOptions,
         tell: Tell,
     ) -> Result<Self, EnvironmentError> {
         manifest.register_secrets(redactor());
-        // The first log that cannot be written reports the error with its path.
+        // Ignore errors here. The first log write fails with a message that includes the path.
         let _ = create_output_dir(&options.directory);
         let kind = options
             .driver
@@ -157,12 +159,13 @@ impl Environment {
         self.prepare(None, "prepare.log").await
     }
 
-    /// Lets the prepared databases look at the queries of the manifest. What is not there
-    /// may still come with the processes: it is told only if `strict`, and if anything
-    /// prepares the databases at all.
+    /// Validates the manifest's queries against the prepared databases.
+    ///
+    /// A process may create its tables at startup. A missing object is therefore an error only if
+    /// `strict` is set and the manifest has `prepare` commands.
     ///
     /// # Errors
-    /// The queries that they refuse.
+    /// Returns the queries that the databases reject.
     pub async fn check_queries(&self, strict: bool) -> Result<(), EnvironmentError> {
         let mut refused = Vec::new();
         for template in self.supply.templates() {
@@ -178,8 +181,8 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Runs the commands of `prepare` against the template databases; `instead` takes the
-    /// place of its dependency's.
+    /// Runs the `prepare` commands against the template databases. `replacement` is used instead of
+    /// the shared template of its dependency.
     async fn prepare(
         &self,
         instead: Option<&dyn DatabaseTemplate>,
@@ -219,7 +222,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Where whatever is started is registered.
+    /// Returns the registry of everything that the run has started.
     pub(super) fn registry(&self) -> &Registry {
         &self.supply.means.registry
     }
@@ -228,18 +231,18 @@ impl Environment {
         &self.manifest
     }
 
-    /// The versions of the harness and of what it started, for histories.
+    /// Returns the versions of the harness and its servers, for the history header.
     pub fn versions(&self) -> &BTreeMap<String, String> {
         &self.versions
     }
 
-    /// How processes are run.
+    /// Returns the driver that runs the processes.
     pub fn driver(&self) -> &Arc<dyn Driver> {
         &self.driver
     }
 
-    /// Stops the servers and removes all that the run made; tells what should not have
-    /// been there any more.
+    /// Stops the servers and removes everything that the run created. Returns descriptions of any
+    /// leftovers and cleanup errors.
     pub async fn close(&self) -> Vec<String> {
         self.driver.close().await;
         self.supply.close().await;
@@ -251,7 +254,7 @@ impl Environment {
         match guard {
             Some(guard) => {
                 let swept = guard.finish().await;
-                let removed = |what| format!("{what}, which was removed");
+                let removed = |what| format!("{what} (now removed)");
                 let killed = swept.killed.into_iter().map(removed);
                 killed.chain(swept.problems).collect()
             }
@@ -259,7 +262,7 @@ impl Environment {
         }
     }
 
-    /// Every dependency, for one rehearsal alone. If one cannot be had, none is left.
+    /// Provisions every dependency for one rehearsal. If one fails, the others are released.
     pub(super) async fn provide(
         &self,
         plan: &Plan,
@@ -295,8 +298,8 @@ impl Environment {
         for name in self.manifest().dependencies.keys() {
             let server = self.supply.server_for(name, tenant).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
-            // A server of its own has a template too: whatever prepares that is no visitor
-            // of the rehearsal's database.
+            // Prepare a dedicated server through a template too. Otherwise the `prepare` commands
+            // would look like clients that bypassed the proxies.
             if provided.own.is_some()
                 && let Some(template) = self.supply.template(name, &*provided.server)
             {
@@ -309,7 +312,7 @@ impl Environment {
         Ok(())
     }
 
-    /// A rehearsal has ended.
+    /// Records the stages that a finished rehearsal reached.
     pub fn note_passed(&self, history: &History) {
         let submits = |entry: &Entry| matches!(entry.event, Event::Submitting { .. });
         if history.read(|entries| entries.iter().any(submits)) {
@@ -319,20 +322,19 @@ impl Environment {
         history.tally(|tally| passed.extend(tally.stages().cloned()));
     }
 
-    /// Something was taken from what was seen, because the manifest does not say it.
+    /// Records a fact that was inferred from traffic because the manifest omits it.
     pub(super) fn note_inferred(&self, told: &str) {
         let mut inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.insert(told.to_owned());
     }
 
-    /// All that was taken from what was seen.
+    /// Returns the warnings about inferred facts.
     pub fn inferred(&self) -> Vec<String> {
         let inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.iter().cloned().collect()
     }
 
-    /// The stages that nobody ever passed, each with what it is bound to. None of a system
-    /// that was never asked for anything.
+    /// Describes the stages that no rehearsal reached. Returns nothing if no message was submitted.
     pub fn never_passed(&self) -> Vec<String> {
         if !self.submitted.load(Ordering::Relaxed) {
             return Vec::new();
@@ -343,13 +345,13 @@ impl Environment {
             .filter(|(name, _)| !passed.contains(*name))
             .map(|(name, stage)| match &stage.binding {
                 Binding::Boundary { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
-                Binding::Checkpoint(announced) => format!("`{name}` (announced as `{announced}`)"),
+                Binding::Checkpoint(announced) => format!("`{name}` (checkpoint `{announced}`)"),
             })
             .collect()
     }
 }
 
-/// Removes what dead runs left, and says so.
+/// Removes and reports the leftovers of interrupted runs.
 fn sweep(options: &EnvironmentOptions, needs_engine: bool, tell: &(dyn Fn(&str) + Send + Sync)) {
     let EnvironmentOptions {
         state_root,
@@ -359,7 +361,7 @@ fn sweep(options: &EnvironmentOptions, needs_engine: bool, tell: &(dyn Fn(&str) 
     if let Ok(report) = deployment::sweep(state_root) {
         for swept in report.swept {
             tell(&format!(
-                "removed what the interrupted run {} had left",
+                "cleaned up after the interrupted run {}",
                 swept.run
             ));
         }
@@ -371,7 +373,7 @@ fn sweep(options: &EnvironmentOptions, needs_engine: bool, tell: &(dyn Fn(&str) 
     }
 }
 
-/// Runs the commands of `build`.
+/// Runs the `build` commands.
 async fn build(
     manifest: &Manifest,
     logs: &Path,

@@ -1,4 +1,4 @@
-//! What the coordinator has done to processes: signals, and the end of what they had in hand.
+//! Carries out the coordinator's decisions: sends signals, expires deliveries and replays requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Injector for Processes {
         let processes = self.clone();
         Box::pin(async move {
             let Some(current) = processes.current(&incarnation).await else {
-                return Err(format!("{incarnation} was gone already"));
+                return Err(format!("{incarnation} had already exited"));
             };
             if signal == Signal::SIGKILL {
                 // No byte may pass between the decision and the signal.
@@ -51,10 +51,10 @@ impl Injector for Processes {
                         .signal(signal)
                         .map_err(|error| error.to_string())?;
                     if current.child.stopped().await {
-                        Ok(format!("{incarnation} (pid {pid}) is stopped"))
+                        Ok(format!("{incarnation} (pid {pid}) is suspended"))
                     } else {
                         Err(format!(
-                            "{incarnation} (pid {pid}) ended instead of stopping"
+                            "{incarnation} (pid {pid}) exited instead of being suspended"
                         ))
                     }
                 }
@@ -69,10 +69,10 @@ impl Injector for Processes {
                             .coordinator
                             .processes()
                             .set_lifecycle(&incarnation, Lifecycle::Running);
-                        Ok(format!("{incarnation} (pid {pid}) goes on"))
+                        Ok(format!("{incarnation} (pid {pid}) resumed"))
                     } else {
                         Err(format!(
-                            "{incarnation} (pid {pid}) ended instead of going on"
+                            "{incarnation} (pid {pid}) exited instead of resuming"
                         ))
                     }
                 }

@@ -1,4 +1,4 @@
-//! One instance of a role, and what runs in it.
+//! The state of one instance of a role.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -14,49 +14,48 @@ use super::super::process_error::ProcessError;
 use super::super::wiring::Wiring;
 use super::locked;
 
-/// One instance of a role, through all its incarnations.
+/// One instance of a role, across all its incarnations.
 pub(super) struct Slot {
     pub(super) role: RoleName,
     pub(super) instance: u32,
-    /// Whether it should be up.
+    /// Whether the supervisor should keep the instance running.
     pub(super) wanted: watch::Sender<bool>,
     pub(super) now: watch::Sender<Now>,
     pub(super) current: watch::Sender<Option<Current>>,
-    /// Where it runs; taken at its first start.
+    /// The host or container that the instance runs in. Allocated at its first start.
     pub(super) placement: Mutex<Option<Arc<dyn Placement>>>,
 }
 
-/// What an instance is doing.
+/// The state of an instance.
 #[derive(Clone, Debug)]
 pub(super) enum Now {
-    /// Not there.
     Down,
-    /// Dead; its connections and what it had in hand are being settled.
+    /// The process has exited, and its connections and deliveries are being cleaned up.
     Ending,
     Starting,
     Up,
-    /// It cannot be run.
+    /// The supervisor has given up.
     Broken(Arc<ProcessError>),
 }
 
-/// The running incarnation, for whoever wants to signal or reach it.
+/// A handle for signaling or connecting to the running incarnation.
 #[derive(Clone)]
 pub(super) struct Current {
     pub(super) incarnation: Incarnation,
     pub(super) child: Child,
     pub(super) gate: Arc<Gate>,
-    /// Where its clients connect, if it listens.
+    /// The address of the proxy that clients connect to, if the process listens.
     pub(super) front: Option<SocketAddr>,
-    /// Where it listens itself.
+    /// The address of the process itself.
     pub(super) reached: Option<SocketAddr>,
     pub(super) cause: Arc<Mutex<Option<DeathCause>>>,
-    /// True once its end stands in the history.
+    /// Becomes true once the exit is in the history.
     pub(super) ended: watch::Receiver<bool>,
 }
 
 impl Current {
-    /// Sends a signal that may end it, for this cause; one that was not delivered is no
-    /// excuse for a later death.
+    /// Sends a signal and records `cause` as the reason for the exit that may follow. If the signal
+    /// cannot be sent, the cause is reset so that a later crash still counts as unexpected.
     pub(super) fn signal_for(&self, signal: Signal, cause: DeathCause) -> Result<(), String> {
         let before = *locked(&self.cause);
         locked(&self.cause).get_or_insert(cause);
@@ -67,7 +66,7 @@ impl Current {
     }
 }
 
-/// The running incarnation, for its supervisor.
+/// The supervisor's resources for the running incarnation.
 pub(super) struct Running {
     pub(super) current: Current,
     pub(super) ended: watch::Sender<bool>,
@@ -80,13 +79,13 @@ impl Slot {
         format!("{}-{}", self.role, self.instance)
     }
 
-    /// Resolves once it is up, or cannot be.
+    /// Waits until the instance is up or will not start.
     pub(super) async fn up(&self) -> Result<(), ProcessError> {
         let mut now = self.now.subscribe();
         let reached = now
             .wait_for(|now| match now {
                 Now::Up | Now::Broken(_) => true,
-                // One that died, as it was expected to, and is not started again.
+                // The process exited as expected and will not be restarted.
                 Now::Down => !*self.wanted.borrow(),
                 Now::Ending | Now::Starting => false,
             })
@@ -100,8 +99,8 @@ impl Slot {
         }
     }
 
-    /// The incarnation that runs now.
-    pub(super) fn now(&self) -> Option<Current> {
+    /// Returns the running incarnation.
+    pub(super) fn handle(&self) -> Option<Current> {
         self.current.borrow().clone()
     }
 }

@@ -1,7 +1,7 @@
-//! The most recent activity of each process. Readiness and quiescence are derived from it.
+//! The most recent activity of each process. Readiness and idleness are derived from it.
 //!
-//! No SQL statement says by itself that it polls a table queue. A statement counts as a poll if it
-//! has claimed rows before, or if its author repeats it with no effect in between.
+//! Nothing in a SQL statement marks it as a poll of a table queue. A statement counts as a poll if
+//! it has claimed rows before, or if its caller repeats it with no effect in between.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -21,16 +21,16 @@ pub(crate) struct Activity {
     queues: Arc<QueueNames>,
     /// The latest receive of each consumer on each queue, by the queue's name on its server.
     receives: BTreeMap<(Incarnation, DependencyName, String), Receive>,
-    /// The sequence number of the latest call with each text, for consumers of table queues.
+    /// The sequence number of the latest call with each SQL text, for consumers of table queues.
     rounds: HashMap<(Incarnation, DependencyName, Text), u64>,
     claiming: Claiming,
     /// Processes that have made the call that shows they are ready.
     called: BTreeSet<Incarnation>,
     /// Keyed by the timer's index in the manifest.
     ticks: BTreeMap<(usize, Incarnation), Tick>,
-    /// When each author last made a call or got a reply. Receives do not count.
+    /// The time of each caller's latest call or reply, not counting receives.
     last_calls: BTreeMap<Author, Instant>,
-    /// The sequence number of the latest effect of each live author.
+    /// The sequence number of the latest effect of each live caller.
     effects: BTreeMap<Author, u64>,
     last_effect: u64,
 }
@@ -51,21 +51,21 @@ impl Activity {
         }
     }
 
-    /// Notes a call that has the sequence number `began`.
+    /// Records a call whose history entry has the sequence number `began`.
     pub(crate) fn note_call(&mut self, call: &Call, began: u64) {
         self.note_rounds(call, began);
         self.note_work(call);
         self.note_ticks(call, began);
     }
 
-    /// Notes that the author of a call is working now, unless the call is a receive.
+    /// Records that the caller is working now, unless the call is a receive.
     pub(crate) fn note_work(&mut self, call: &Call) {
         if !self.is_receive(call) {
             self.last_calls.insert(call.author.clone(), Instant::now());
         }
     }
 
-    /// Notes that a consumer has asked a queue for messages.
+    /// Records that a consumer has polled a queue.
     pub(crate) fn note_receive(
         &mut self,
         consumer: &Incarnation,
@@ -84,7 +84,7 @@ impl Activity {
         );
     }
 
-    /// Notes that a call has received a message from a queue.
+    /// Records that a call has received a message from a queue.
     pub(crate) fn note_delivery(&mut self, call: &Call, queue: &str) {
         self.note_claim(call);
         let mut receives = self.receives.iter_mut();
@@ -106,12 +106,12 @@ impl Activity {
         self.effects.remove(&Author::Process(incarnation.clone()));
     }
 
-    /// Returns the sequence number of an author's latest effect, or 0.
+    /// Returns the sequence number of a caller's latest effect, or 0.
     pub(crate) fn last_effect_of(&self, author: &Author) -> u64 {
         self.effects.get(author).copied().unwrap_or_default()
     }
 
-    /// Returns the sequence number of the latest effect of any author, or 0.
+    /// Returns the sequence number of the latest effect of any caller, or 0.
     pub(crate) fn last_effect(&self) -> u64 {
         self.last_effect
     }
@@ -144,7 +144,7 @@ impl Activity {
             .any(|(index, by)| *index == timer && by.role == *role)
     }
 
-    /// Notes whether a call shows that its author is ready.
+    /// Marks the caller as ready if the call matches its readiness condition.
     pub(crate) fn note_readiness(&mut self, call: &Call) {
         let shows_ready = call.author.incarnation().filter(|incarnation| {
             let process = self.manifest.processes.get(&incarnation.role);
@@ -182,7 +182,7 @@ impl Activity {
         }
     }
 
-    /// Notes a call that may poll a table queue.
+    /// Records a call that may poll a table queue.
     fn note_rounds(&mut self, call: &Call, began: u64) {
         let Some(incarnation) = call.author.incarnation().filter(|_| self.claims_rows(call)) else {
             return;
@@ -231,10 +231,10 @@ impl Activity {
         }
     }
 
-    /// Notes that a call has claimed a row.
+    /// Records that a call has claimed a row.
     fn note_claim(&mut self, call: &Call) {
         if self.claims_rows(call) && self.claiming.note(call) {
-            // A claim may be all the work there is, so its author is not idle.
+            // Claiming the row may be the whole job, so count it as work.
             self.last_calls.insert(call.author.clone(), Instant::now());
         }
     }
@@ -273,7 +273,6 @@ impl Activity {
 /// The latest tick of a timer. A tick counts as finished only when the next one begins.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tick {
-    /// The call that shows the latest tick.
     pub(crate) call: CallId,
     pub(crate) began: u64,
     /// The sequence number of the previous tick, which is the last finished one.
@@ -285,21 +284,22 @@ pub(crate) struct Tick {
 pub(crate) struct Receive {
     pub(crate) call: CallId,
     pub(crate) began: u64,
-    /// Still open, or ended without a message.
+    /// Whether the receive is still open or returned no messages.
     pub(crate) empty_handed: bool,
 }
 
-/// Limits the stored texts, because statements with inline values are all different.
+/// Limits memory use, because every statement with inline values has a different text.
 const MAX_TEXTS: usize = 4_096;
 
 /// The digest of the SQL of a call.
 type Text = [u8; 32];
 
-/// The calls that claimed rows.
+/// The statements that have claimed rows.
 #[derive(Debug, Default)]
 struct Claiming {
     texts: HashSet<(DependencyName, Text)>,
-    /// Whether each recent call has a text. A call is reported once for each row.
+    /// Whether each recent call has SQL text. This is cached because a call is reported once per
+    /// row.
     read: HashMap<CallId, bool>,
 }
 

@@ -55,7 +55,7 @@ impl Connections {
         self.sockets.get(&connection).map(|(ends, _)| *ends)
     }
 
-    /// Notes that a connection carries a call. Returns whether this is its first call.
+    /// Marks a connection as used. Returns whether this is its first call.
     pub(crate) fn mark_used(&mut self, connection: ConnectionId) -> bool {
         self.used.insert(connection)
     }
@@ -106,7 +106,7 @@ impl Connections {
         self.lines.retain(|(of, _), _| of != from);
     }
 
-    /// Tells each listener whether it must refuse connections, and returns the same information.
+    /// Sets whether each listener must refuse connections, and returns the listeners with that flag.
     pub(crate) fn set_refusals(&self, faults: &Faults) -> Vec<(Line, bool)> {
         let lines = self.lines.iter().map(|((from, to), (_, line))| {
             let refuses = faults.refuses(from, to);

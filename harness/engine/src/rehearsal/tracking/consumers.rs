@@ -1,4 +1,4 @@
-//! Which role consumes which queue, according to the manifest and to the observed calls.
+//! Tracks which role consumes which queue, according to the manifest and the observed calls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Consumers {
         }
     }
 
-    /// Notes that a role has asked a queue for messages.
+    /// Records that a role has polled a queue. `server_name` is the queue's name on its server.
     pub(crate) fn note_taker(
         &mut self,
         role: &RoleName,
@@ -95,8 +95,8 @@ impl Consumers {
             .collect()
     }
 
-    /// Returns descriptions of the facts that were inferred because the manifest omits them, and of
-    /// the observations that contradict it.
+    /// Returns warnings about facts that were inferred because the manifest omits them, and
+    /// descriptions of the traffic that contradicts the manifest.
     pub(crate) fn compare_with_manifest(&self) -> (Vec<String>, Vec<String>) {
         let mut inferred = Vec::new();
         let mut doubts = Vec::new();
@@ -127,15 +127,17 @@ impl Consumers {
             let seen = seen.join(" and ");
             if process.consumes.is_empty() {
                 inferred.push(format!(
-                        "the {role} asks {seen} for messages and has no `consumes`: it was taken for a consumer"
+                        "the {role} polls {seen} but has no `consumes`; treating it as a consumer"
                     ));
             } else if process.consumes.iter().any(asks) {
                 inferred.push(format!(
-                        "the {role} asks {seen} for messages too, and `consumes` says {said}: it was taken for a consumer of both"
+                        "the {role} also polls {seen}, but its `consumes` lists only {said}; \
+                         treating it as a consumer of both"
                     ));
             } else {
                 doubts.push(format!(
-                        "`consumes` of the {role} says {said}, and it asked only {seen} for messages: say there what it consumes"
+                        "the {role} polled only {seen}, but its `consumes` lists {said}; update \
+                         `consumes` in the manifest"
                     ));
             }
         }
@@ -146,7 +148,7 @@ impl Consumers {
         (inferred, doubts)
     }
 
-    /// Describes the queues that are declared `consumed: false` but were asked for messages.
+    /// Describes the queues that are declared `consumed: false` but were polled.
     fn taken_though_unconsumed(&self) -> Vec<String> {
         let takers = self.takers.iter().filter(|(role, dependency, queue)| {
             let of = self.manifest.dependencies.get(dependency);
@@ -155,12 +157,13 @@ impl Consumers {
         });
         takers.map(|(role, dependency, queue)| {
                 format!(
-                    "`{dependency}/{queue}` is said to be consumed by nobody (`consumed: false`), and the {role} asks it for messages"
+                    "the {role} polls `{dependency}/{queue}`, but the manifest declares that \
+                     queue as `consumed: false`"
                 )
             }).collect()
     }
 
-    /// Describes the databases for which the manifest does not say where IDs appear.
+    /// Describes the databases that have no entry in `messages.correlate`.
     fn inferred_binds(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let ends = manifest.terminal.values().map(|end| &end.stage);
@@ -176,7 +179,8 @@ impl Consumers {
             .collect();
         bound.into_iter().filter(|database| !manifest.messages.recognise.contains_key(*database)).map(|database| {
                 format!(
-                    "`messages.recognise` says nothing of `{database}`: every bind value that is a known id counted as one (`{database}: any-bind`)"
+                    "`messages.correlate` has no entry for `{database}`; matching IDs against \
+                     every bind value, as with `{database}: any-bind`"
                 )
             }).collect()
     }

@@ -8,18 +8,18 @@ use rehearsal_proxy::tap::Call;
 
 use crate::fault::Effect;
 
-/// Per-call state of the faults that are in progress.
+/// The per-call state of the faults that are in progress.
 #[derive(Default)]
 pub(crate) struct Interventions {
     /// Calls that are forwarded twice, with the faults responsible and the number of replies.
     duplicated: BTreeMap<CallId, (Vec<FaultId>, u32)>,
-    /// Calls that their proxy alters, with the faults responsible.
+    /// Calls that the proxy modifies, with the faults responsible.
     altered: BTreeMap<CallId, Vec<FaultId>>,
     /// Calls whose reply an outage will act on.
     reply_outages: BTreeMap<CallId, (FaultId, Effect)>,
     /// Calls that never get a reply.
     swallowed: BTreeSet<CallId>,
-    /// Calls that wait in a proxy, with their author and a description.
+    /// Calls that are held in a proxy, with their caller and a description.
     held: BTreeMap<CallId, (Author, String)>,
     /// Calls that a fault holds at a stage. Removing a call releases it.
     stage_holds: BTreeMap<CallId, Author>,
@@ -78,7 +78,7 @@ impl Interventions {
         self.held.remove(&call);
     }
 
-    /// Returns the calls that wait in a proxy, with their author and a description.
+    /// Returns the calls that are held in a proxy, with their caller and a description.
     pub(crate) fn held_calls(&self) -> impl Iterator<Item = (CallId, &Author, &str)> {
         self.held
             .iter()

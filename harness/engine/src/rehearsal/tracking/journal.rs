@@ -1,4 +1,4 @@
-//! The history of a rehearsal, and queries on the model that follows it.
+//! The history of a rehearsal, and queries on the model that is derived from it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ impl Journal {
         self.history.append(event)
     }
 
-    /// Records a doubt unless the history already has it.
+    /// Records an ambiguous observation unless the history already has it.
     pub(crate) fn doubt_once(&self, reason: &str) {
         if !self.model.read(|model| model.has_doubted(reason)) {
             self.append(Event::Doubt {
@@ -35,7 +35,7 @@ impl Journal {
         }
     }
 
-    /// Reads the model. Appending or reading again inside `look` deadlocks.
+    /// Reads the model. Appending or reading again inside `f` deadlocks.
     pub(crate) fn read<T>(&self, look: impl FnOnce(&Model) -> T) -> T {
         self.model.read(look)
     }
@@ -69,7 +69,7 @@ impl Journal {
         owner.map(of).unwrap_or_default()
     }
 
-    /// Returns the message that an author holds, if it holds exactly one delivery.
+    /// Returns the caller's in-flight message, if it has exactly one delivery.
     pub(crate) fn sole_in_hand(&self, author: &Author) -> Option<MessageName> {
         let incarnation = author.incarnation()?;
         self.deliveries(|all| all.sole_of(incarnation)?.message.clone())
@@ -80,15 +80,15 @@ impl Journal {
         self.model.read(Model::untold)
     }
 
-    /// Returns at most two of an author's deliveries, which is enough to distinguish none, one and
+    /// Returns at most two of a caller's deliveries, which is enough to distinguish none, one and
     /// several.
     pub(crate) fn glance_at_hand(&self, author: &Author) -> Vec<Delivery> {
         let of = |owner| self.deliveries(|all| all.unsettled_of(owner).take(2).cloned().collect());
         author.incarnation().map(of).unwrap_or_default()
     }
 
-    /// Returns the messages that an author holds, and those that its uncorrelated deliveries may
-    /// belong to.
+    /// Returns the messages that a caller has in flight, and those that its uncorrelated deliveries
+    /// may belong to.
     pub(crate) fn may_have_in_hand(&self, author: &Author) -> BTreeSet<MessageName> {
         let hand = self.hand(author.incarnation());
         let mut messages: BTreeSet<_> = hand.iter().filter_map(|one| one.message.clone()).collect();

@@ -14,7 +14,7 @@ pub(crate) enum Lifecycle {
     Ending,
 }
 
-/// The live processes, each with the gate that all its connections pass.
+/// The live processes, each with the gate that controls all its connections.
 #[derive(Default)]
 pub(crate) struct Lifecycles(BTreeMap<Incarnation, (Lifecycle, Arc<Gate>)>);
 
@@ -42,7 +42,7 @@ impl Lifecycles {
         }
     }
 
-    /// Marks a process as ending and shuts its gate, so that none of its bytes pass any more.
+    /// Marks a process as exiting and closes its gate, so that none of its traffic gets through.
     pub(crate) fn shut(&mut self, incarnation: &Incarnation) {
         if let Some((life, gate)) = self.0.get_mut(incarnation) {
             *life = Lifecycle::Ending;

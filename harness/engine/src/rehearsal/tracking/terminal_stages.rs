@@ -1,7 +1,7 @@
-//! Decides which hits of a terminal stage count as a durable end of a message.
+//! Decides which hits of a terminal stage really finish a message.
 //!
 //! A database reports the number of written rows for some statements and nothing for others. A hit
-//! that cannot be confirmed becomes a doubt.
+//! that cannot be confirmed is recorded as an ambiguous observation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,9 +20,9 @@ pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
     ended: BTreeSet<(StageName, MessageName)>,
-    /// The value that the latest idempotent end of a message wrote, for each subscriber.
+    /// The latest idempotent terminal write of each message, per subscriber.
     settled: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
-    /// Descriptions of ends that only a row count confirms.
+    /// Warnings about terminal stages that only a row count confirms.
     uncertain: BTreeSet<String>,
 }
 
@@ -41,7 +41,7 @@ impl TerminalStages {
         self.ended.contains(&(stage.clone(), message.clone()))
     }
 
-    /// Notes that a message has reached a stage, if the stage is terminal.
+    /// Records that a message has reached a stage, if the stage is terminal.
     pub(crate) fn note_hit(&mut self, stage: &StageName, message: &MessageName) {
         if self.manifest.is_end(stage) {
             self.ended.insert((stage.clone(), message.clone()));
@@ -52,8 +52,8 @@ impl TerminalStages {
         self.uncertain.iter()
     }
 
-    /// Returns the messages of a hit for which the hit counts. Records a doubt if an end cannot be
-    /// confirmed.
+    /// Returns the messages for which a hit counts. Records an ambiguous observation if a terminal
+    /// write cannot be confirmed.
     pub(crate) fn written(
         &mut self,
         stage: &StageName,
@@ -79,7 +79,7 @@ impl TerminalStages {
         if names_nothing && passing.iter().all(Option::is_none) {
             let how = manifest.how_to_recognise_at(stage);
             self.journal.doubt_once(&format!(
-                "the stage `{stage}` ended a message that nothing in its call names: {how}"
+                "the terminal stage `{stage}` was reached by a call that identifies no message; {how}"
             ));
         }
         let passing = match &subject.effect {
@@ -88,8 +88,8 @@ impl TerminalStages {
                 if !manifest.is_backed(stage) {
                     self.journal.doubt_once(&untold(stage, sql));
                 }
-                // If the row already existed the insert hit a conflict, or the claim will show a
-                // second row.
+                // If the row already existed, assume that the insert hit a conflict. Otherwise the
+                // reported total will show the second row.
                 self.without(&passing, |end| end == stage)
             }
             Effect::Rows(rows) => self.fresh(stage, *rows, passing),
@@ -100,7 +100,7 @@ impl TerminalStages {
         passing
     }
 
-    /// Returns whether an end only repeats the value that the message's latest end wrote.
+    /// Returns whether a terminal write repeats the value of the message's previous one.
     pub(crate) fn repeats(
         &mut self,
         stage: &StageName,
@@ -118,8 +118,8 @@ impl TerminalStages {
         latest.is_some_and(|(end, made)| end == *stage && subject.settles.as_ref() == Some(&made))
     }
 
-    /// If a statement names more messages than it wrote rows, returns those that had not ended yet.
-    /// The others hit a conflict.
+    /// Returns the unfinished messages if a statement lists more messages than it wrote rows. The
+    /// others are assumed to have hit a conflict.
     fn fresh(
         &self,
         stage: &StageName,
@@ -135,14 +135,14 @@ impl TerminalStages {
         let fresh = self.without(&passing, |end| whose(end) == own);
         if !few(fresh.len()) {
             self.journal.doubt_once(&format!(
-                "a statement of the stage `{stage}` names {} messages and wrote {rows} rows: \
-                 which of them ended is not told; let it report the rows one by one, or write \
-                 one row a statement",
+                "cannot tell which messages reached the stage `{stage}`: a statement lists {} \
+                 messages but its row count is {rows}; return the written rows, or write one \
+                 row per statement",
                 passing.len()
             ));
             return passing;
         }
-        // Rows that were there may have been written once more.
+        // If the counts differ, some existing rows may have been written again.
         if u64::try_from(fresh.len()).is_ok_and(|count| count == rows) {
             fresh
         } else {
@@ -150,7 +150,7 @@ impl TerminalStages {
         }
     }
 
-    /// Returns the messages that have not reached a stage that matches `such`.
+    /// Returns the messages that have not reached a stage that matches `predicate`.
     fn without(
         &self,
         passing: &[Option<MessageName>],
@@ -167,23 +167,23 @@ impl TerminalStages {
             .collect()
     }
 
-    /// Records a doubt if a `DO` block may have made an end that the protocol does not show. A
-    /// claim would count that end and cause a false failure.
+    /// Records an ambiguous observation if a `DO` block may have reached a terminal stage
+    /// unobserved. The reported total would include that write and cause a false failure.
     pub(crate) fn doubt_hidden(&self, call: &Call, reply: &Reply) {
         for stage in stage::hidden(&self.manifest, call, reply) {
             if self.manifest.is_end(&stage) && self.manifest.is_backed(&stage) {
                 self.journal.doubt_once(&format!(
-                    "a DO block names what the stage `{stage}` waits for, and no wire tells \
-                     whether it did it: have the statement executed by itself, or bind the \
-                     stage to one that is"
+                    "cannot tell whether the stage `{stage}` was reached, because its statement \
+                     is inside a DO block; run the statement on its own, or bind the stage to \
+                     another statement"
                 ));
             }
         }
     }
 
-    /// Records a doubt for ends that only the system could confirm, if the manifest does not ask
-    /// it: rows that are deleted again, rows that a condition selects, and rows in an unknown
-    /// schema.
+    /// Records an ambiguous observation for a terminal write that only the system could confirm,
+    /// unless the manifest asks it to. This covers rows that are deleted later, conditional
+    /// inserts, and tables in an unknown schema.
     pub(crate) fn doubt_unbacked(
         &mut self,
         reply: &Reply,
@@ -242,9 +242,9 @@ impl TerminalStages {
                 };
                 if let Some(message) = gone {
                     self.journal.doubt_once(&format!(
-                        "what the stage `{end}` wrote, which ended {message}, was deleted again \
-                         (`{}`), and nothing tells whether the end still stands: put a \
-                         `claim` behind a total that counts the stage",
+                        "cannot tell whether {message} is still finished, because `{}` may have \
+                         deleted the row that the terminal stage `{end}` wrote; add a \
+                         `reported` query to a total that counts this stage",
                         deletion.trim()
                     ));
                 }
@@ -281,7 +281,7 @@ fn text_of(stage: &Stage) -> Option<&Sql> {
     }
 }
 
-/// Returns the statement that would undo an end of this stage.
+/// Returns the statement that would undo the write of a terminal stage.
 fn deletion_of(stage: &Stage) -> Option<Sql> {
     let text = text_of(stage)?.to_string();
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -299,27 +299,28 @@ fn deletion_of(stage: &Stage) -> Option<Sql> {
 fn in_which_schema(stage: &StageName, sql: &str) -> String {
     let shown = shortened(sql);
     format!(
-        "the stage `{stage}` ends messages, and its session looks for the table of `{shown}` in a \
-         search_path of its own: name the table with its schema in the stage, or put a `claim` \
-         behind a total that counts the stage"
+        "cannot tell which schema `{shown}` writes to for the terminal stage `{stage}`, because \
+         the session sets its own search_path; qualify the table name in the stage, or add a \
+         `reported` query to a total that counts this stage"
     )
 }
 
 fn untold(stage: &StageName, sql: &str) -> String {
     let shown = shortened(sql);
     format!(
-        "the stage `{stage}` ends messages, and nothing tells which rows `{shown}` wrote, or \
-         whether it wrote any: name an `observation` of the end, put a `claim` behind a total \
-         that counts the stage, or bind it to a statement that writes by itself"
+        "cannot tell which rows `{shown}` wrote, if any, for the terminal stage `{stage}`; add \
+         an `observation` to the terminal state, add a `reported` query to a total that counts \
+         this stage, or bind the stage to a plain write statement"
     )
 }
 
-/// A matching row count does not show which messages the rows belong to.
+/// Explains that a matching row count does not show which messages the rows belong to.
 fn counted_alone(stage: &StageName, sql: &str) -> String {
     let shown = shortened(sql);
     format!(
-        "the stage `{stage}` ends messages, and a condition chooses which rows `{shown}` writes: \
-         a claim counts them and does not say whose they are; name an `observation` of the end"
+        "`{shown}` writes rows conditionally for the terminal stage `{stage}`, and the \
+         `reported` query counts them without identifying their messages; add an `observation` \
+         to the terminal state"
     )
 }
 

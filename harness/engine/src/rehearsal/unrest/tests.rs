@@ -11,7 +11,7 @@ fn told(reason: Reason) -> Told {
 
 fn held() -> Reason {
     Reason::Held {
-        what: "COMMIT of packer-1#1".to_owned(),
+        what: "COMMIT by packer-1#1".to_owned(),
     }
 }
 
@@ -122,7 +122,7 @@ fn what_has_its_end_and_is_forgotten_is_more_than_late() {
 #[test]
 fn no_reason_is_read_back_from_its_words() {
     let outage = Reason::Outage {
-        outage: "held: by the name of it".to_owned(),
+        outage: "the harness is holding a call".to_owned(),
     };
     assert!(!outage.is_own_doing());
 }

@@ -1,4 +1,4 @@
-//! What is announced and is no stage: answered, told once, and never silent.
+//! Invalid checkpoint requests get an error reply and are reported once.
 
 use super::*;
 
@@ -30,7 +30,7 @@ async fn a_misspelt_stage_is_refused_with_the_one_that_was_meant() {
     insta::assert_snapshot!(told);
     assert_eq!(doubts(&bench), [told.trim_end()]);
     assert!(bench.passages().is_empty());
-    // A system may announce it with every message.
+    // Report it only once, because a system may send the same checkpoint for every message.
     refused(&bench, &bench.announcement("weighting")).await;
     assert_eq!(doubts(&bench).len(), 1);
     refused(&bench, &bench.announcement("wrapping")).await;
@@ -67,9 +67,9 @@ async fn what_is_no_announcement_at_all_is_doubted_too() {
     let author = Author::Process(packer(1));
     bench
         .coordinator
-        .misannounced(&author, "a stage was announced with a wrong token");
+        .misannounced(&author, "invalid token");
     assert_eq!(
         doubts(&bench),
-        ["the packer announced no stage: a stage was announced with a wrong token"]
+        ["the packer sent an invalid checkpoint request: invalid token"]
     );
 }

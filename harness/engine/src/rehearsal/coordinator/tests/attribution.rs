@@ -1,4 +1,4 @@
-//! Whose message a call is about: by id, by what is in hand, or not to be told.
+//! Correlating a call with a message: by ID, by the in-flight delivery, or not at all.
 
 use super::*;
 
@@ -33,7 +33,7 @@ async fn a_trigger_s_call_that_cannot_be_attributed_is_a_doubt_and_no_guess() {
     });
     assert_eq!(judgement.verdict, rehearsal_checker::judge::Verdict::Error);
     assert!(
-        judgement.errors[0].text.contains("messages.recognise"),
+        judgement.errors[0].text.contains("messages.correlate"),
         "{:?}",
         judgement.errors
     );
@@ -49,7 +49,7 @@ async fn a_message_that_is_not_among_those_in_hand_is_ruled_out_without_doubt() 
     let _ = bench.receives(&bench.packer, &["M2", "M3"]).await;
     let call = bench.announcement("weighing");
     let _ = bench.before(&call).await;
-    assert!(!bench.fault_entries().contains(&"doubt"));
+    assert!(!bench.fault_entries().contains(&"ambiguous"));
 }
 
 #[tokio::test]
@@ -77,9 +77,9 @@ async fn a_transaction_inherits_the_message_of_its_other_statements() {
             "update orders set state = 'tried' where id = $1",
             &["job-M1"],
         ),
-        statement("insert into tries values ($1)", &["a number of its own"]),
+        statement("insert into tries values ($1)", &["unrelated-id"]),
     ];
-    let call = bench.insert("tries", "a number of its own");
+    let call = bench.insert("tries", "unrelated-id");
     let _ = bench.before(&call).await;
     let reply = Arc::new(Reply::new(PgReply {
         tags: vec!["COMMIT".to_owned()],

@@ -1,4 +1,4 @@
-//! Faults that name a call by its shape.
+//! Faults that target a call pattern.
 
 use rehearsal_core::boundary::Side;
 use rehearsal_manifest::protocol::Wanted;
@@ -79,7 +79,7 @@ async fn a_call_that_was_never_made_is_told_with_the_nearest() {
         });
     assert_eq!(
         told.unwrap(),
-        "the packer made no such call; nearest: \"insert into boxes values (?)\""
+        "the packer made no matching call; most similar calls: \"insert into boxes values (?)\""
     );
 }
 
@@ -99,7 +99,7 @@ async fn every_call_is_kept_with_its_message_and_whether_it_lasts() {
     bench.coordinator.call_survey().begin_survey();
     let call = bench.insert("boxes", "job-M1");
     bench.whole(&call).await;
-    // Its job becomes known only afterwards.
+    // The job ID becomes known only after the call.
     let bench = bench.with(&["M1"]);
     let survey = bench.coordinator.call_survey().survey();
     let [site] = survey.as_slice() else {

@@ -1,4 +1,4 @@
-//! Kills, stops and other signals at both boundaries.
+//! Signals that are sent before or after a call.
 
 use std::time::Duration;
 
@@ -20,18 +20,18 @@ async fn a_kill_before_the_call_holds_it_until_the_process_is_gone_and_drops_it(
     bench.hold_the_injector();
     let call = bench.post(&json!({ "order": "job-M1" }));
     let mut held = bench.coordinator.before(Arc::clone(&call));
-    assert!(waits(&mut held).await, "held while the process lives");
+    assert!(waits(&mut held).await, "the call is held until the process exits");
     assert!(
         bench
-            .reasons(&[])
+            .pending_work(&[])
             .iter()
-            .any(|reason| reason.starts_with("held: POST /parcels"))
+            .any(|reason| matches!(reason, Reason::Held { what } if what.starts_with("POST /parcels")))
     );
     bench.let_the_injector_go();
     assert!(matches!(held.await, Before::Discard(Discard::Close)));
     assert_eq!(
         bench.fault_entries(),
-        ["stage", "triggered", "exited", "landed", "injected"]
+        ["stage", "triggered", "exited", "confirmed", "injected"]
     );
 }
 
@@ -105,7 +105,7 @@ async fn an_aborted_transaction_passes_nothing() {
 #[tokio::test]
 async fn a_process_that_is_gone_already_makes_the_fault_miss() {
     let bench = Bench::new().with(&["M1"]);
-    *bench.hands.fails.lock().unwrap() = Some("it was gone already".to_owned());
+    *bench.hands.fails.lock().unwrap() = Some("already exited".to_owned());
     bench
         .coordinator
         .faults()
@@ -114,7 +114,7 @@ async fn a_process_that_is_gone_already_makes_the_fault_miss() {
     let _ = bench.whole(&call).await;
     assert_eq!(
         bench.fault_entries(),
-        ["stage", "triggered", "missed", "injected"]
+        ["stage", "triggered", "unconfirmed", "injected"]
     );
 }
 
@@ -137,12 +137,12 @@ async fn a_kill_goes_on_when_the_dying_caller_makes_the_tap_drop_the_held_call()
     bench.let_the_injector_go();
     bench
         .coordinator
-        .until(|| bench.fault_entries().contains(&"landed").then_some(()))
+        .until(|| bench.fault_entries().contains(&"confirmed").then_some(()))
         .await;
     assert_eq!(
         bench.reasons(&[]),
         Vec::<String>::new(),
-        "nothing is held any more"
+        "no call is still held"
     );
 }
 
@@ -164,7 +164,7 @@ async fn the_gate_is_shut_before_the_trigger_of_a_kill_stands_in_the_history() {
         .after(Arc::clone(&call), success(&call), true);
     assert!(waits(&mut held).await);
     assert!(bench.fault_entries().contains(&"triggered"));
-    assert!(gate.is_closed(), "although nobody was signalled yet");
+    assert!(gate.is_closed(), "the gate closes before the signal is sent");
     let later = bench.insert("tries", "job-M1");
     assert!(matches!(bench.before(&later).await, Before::Discard(_)));
     bench.let_the_injector_go();
@@ -203,9 +203,9 @@ async fn a_kill_that_was_decided_comes_to_pass_whoever_is_dropped_before_it() {
     ));
     bench
         .coordinator
-        .until(|| bench.fault_entries().contains(&"landed").then_some(()))
+        .until(|| bench.fault_entries().contains(&"confirmed").then_some(()))
         .await;
-    assert_eq!(bench.fault_entries(), ["triggered", "exited", "landed"]);
+    assert_eq!(bench.fault_entries(), ["triggered", "exited", "confirmed"]);
     assert_eq!(bench.asked(), [Signal::SIGKILL]);
 }
 
@@ -223,8 +223,8 @@ async fn a_stopped_process_s_call_is_held_until_it_goes_on() {
         .after(Arc::clone(&call), success(&call), true);
     assert!(waits(&mut held).await);
     assert!(
-        bench.fault_entries().contains(&"landed"),
-        "it is seen to be stopped"
+        bench.fault_entries().contains(&"confirmed"),
+        "the suspension is confirmed"
     );
     bench
         .coordinator
@@ -271,7 +271,7 @@ async fn a_reply_for_a_dead_author_counts_its_passage_and_delivers_nothing() {
         .await;
     assert!(matches!(after, After::Discard(_)));
     assert_eq!(bench.passages(), [passed("tried", Some("M1"))]);
-    assert_eq!(bench.asked(), [], "nobody is there to be killed");
+    assert_eq!(bench.asked(), [], "an exiting process is not killed again");
 }
 
 #[tokio::test]
@@ -344,9 +344,9 @@ async fn one_call_with_several_messages_is_one_death_and_every_fault_that_wanted
     let after = bench.receives(&bench.packer, &["M1", "M2"]).await;
     assert!(matches!(after, After::Discard(_)));
     assert_eq!(bench.asked(), [Signal::SIGKILL]);
-    let landed = |kind: &&&str| **kind == "landed";
+    let landed = |kind: &&&str| **kind == "confirmed";
     assert_eq!(bench.fault_entries().iter().filter(landed).count(), 2);
-    assert!(!bench.fault_entries().contains(&"missed"));
+    assert!(!bench.fault_entries().contains(&"unconfirmed"));
 }
 
 #[tokio::test]
@@ -378,7 +378,7 @@ async fn a_wire_attempt_of_a_known_call_counts_no_further_passage() {
     }
 }
 
-/// An injector that has the coordinator, as the one of a rehearsal does.
+/// An injector that holds a strong reference to the coordinator, like the real one.
 struct Holding(Coordinator);
 
 impl Injector for Holding {
@@ -423,11 +423,11 @@ async fn a_coordinator_ends_with_its_rehearsal_though_its_injector_has_it() {
         Arc::downgrade(&coordinator.0),
         Arc::downgrade(coordinator.history()),
     );
-    // The services that a coordinator has know it in their turn.
+    // Stub services also refer to the coordinator, through this slot.
     let late = super::super::Late::default();
     late.set(&coordinator);
     assert!(late.get().is_some());
     drop((bench, coordinator, injector));
     assert!(inner.upgrade().is_none() && late.get().is_none());
-    assert!(history.upgrade().is_none(), "its file stays open");
+    assert!(history.upgrade().is_none(), "the history leaked, so its file stays open");
 }

@@ -1,4 +1,4 @@
-//! Several faults at one passage: they decide together, and act in one order.
+//! Several faults that trigger on one stage hit act in a fixed order.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn bench(faults: &[(Effect, &str)]) -> Bench {
     bench
 }
 
-/// What became of each fault, by its number.
+/// Returns each fault's ID and whether it was confirmed, in history order.
 fn ends(bench: &Bench) -> Vec<(u64, bool)> {
     bench
         .entries()
@@ -154,7 +154,7 @@ async fn barriers_of_one_passage_wait_for_the_same_time() {
     let bench = bench(&[until("M1"), until("M2")]);
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     let mut before = bench.coordinator.before(bench.announcement("weighing"));
-    // In the order in which nobody waits for them.
+    // Meet the conditions in the opposite order to the holds.
     for job in ["job-M2", "job-M1"] {
         assert!(waits(&mut before).await);
         let _ = bench.whole(&bench.insert("tries", job)).await;

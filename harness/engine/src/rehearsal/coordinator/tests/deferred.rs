@@ -1,12 +1,14 @@
-//! A system that is quicker than its answer to the client: nothing waits, what passed is
-//! named as soon as ids are known, and faults strike whom it can only be.
+//! Calls that arrive before the client has learned the job ID.
+//!
+//! These calls are not held. They are correlated once the ID is known, and faults act on the
+//! presumed message in the meantime.
 
 use rehearsal_core::ids::MessageName;
 
 use super::*;
 
 impl Bench {
-    /// Messages that are being submitted and that nobody was told of.
+    /// Declares messages whose submissions have no reply yet.
     fn submitting(self, messages: &[&str]) -> Self {
         for message in messages {
             let name: MessageName = (*message).into();
@@ -28,7 +30,7 @@ impl Bench {
             .arm(fault(Signal::SIGKILL, stage, Some(message), times));
     }
 
-    /// The system writes its job down, beside the message's name.
+    /// Inserts a row that has the job ID next to the message name.
     async fn writes_down(&self, message: &str) {
         let job = format!("job-{message}");
         let sql = "insert into orders values ($1, $2, $3)";
@@ -53,7 +55,7 @@ impl Bench {
         self.entries().into_iter().filter_map(doubt).collect()
     }
 
-    /// Of each delivery and deletion whose it is.
+    /// Returns the message of each delivery and deletion.
     fn at_the_queue(&self) -> Vec<Option<String>> {
         let of = |entry: Entry| match entry.event {
             Event::Delivered { message, .. } | Event::Deleted { message, .. } => Some(message),
@@ -73,7 +75,7 @@ async fn a_passage_is_recorded_at_once_and_named_when_the_client_is_told() {
     bench.accepted("M2");
     assert_eq!(bench.passages(), [passed("tried", Some("M2"))]);
     let read = rehearsal_checker::history::read(bench.coordinator.history().path());
-    // The first entry is none of a whole history here.
+    // Reading fails because the fixture's history has no header entry.
     assert!(read.is_err());
     bench.accepted("M1");
     assert_eq!(bench.passages(), [passed("tried", Some("M2"))]);
@@ -144,7 +146,7 @@ async fn whoever_was_struck_in_another_s_stead_is_a_doubt() {
 async fn whoever_was_struck_and_is_never_told_is_a_doubt() {
     let bench = Bench::new().submitting(&["M1"]);
     bench.kills("tried", "M1");
-    let _ = bench.tries("job-of-nobody").await;
+    let _ = bench.tries("unknown-job").await;
     bench.coordinator.messages().refused(&"M1".into(), "503");
     let doubts = bench.unclear_doubts();
     insta::assert_snapshot!(doubts[0]);
@@ -155,7 +157,7 @@ async fn a_fault_that_could_not_tell_in_time_has_missed() {
     let bench = Bench::new().submitting(&["M1", "M2"]);
     bench.kills("tried", "M2");
     assert!(matches!(bench.tries("job-M2").await, After::Deliver));
-    assert_eq!(bench.unclear_doubts().len(), 1, "as long as nobody is told");
+    assert_eq!(bench.unclear_doubts().len(), 1, "the hit is ambiguous until the job ID is known");
     let bench = Bench::new().submitting(&["M1", "M2"]);
     bench.kills("tried", "M2");
     let _ = bench.tries("job-M1").await;
@@ -163,7 +165,7 @@ async fn a_fault_that_could_not_tell_in_time_has_missed() {
     bench.accepted("M1");
     assert_eq!(bench.fault_entries(), ["stage", "stage"]);
     bench.accepted("M2");
-    assert_eq!(bench.fault_entries(), ["stage", "stage", "missed"]);
+    assert_eq!(bench.fault_entries(), ["stage", "stage", "unconfirmed"]);
     assert_eq!(bench.unclear_doubts(), [""; 0]);
 }
 
@@ -200,7 +202,7 @@ async fn a_death_with_what_is_named_later_was_announced() {
     let bench = Bench::new();
     bench.coordinator.history().append(Event::Declared {
         message: "M1".into(),
-        kind: "deadly".to_owned(),
+        kind: "poison".to_owned(),
         kills: Some("packer".to_owned()),
         content: rehearsal_checker::history::Blob::of(b"plain").into(),
     });

@@ -1,8 +1,8 @@
-//! Ends of which the wire tells what they wrote, or does not.
+//! Terminal stages, with and without a row count that confirms the write.
 
 use super::*;
 
-/// A transaction of the packer with one statement that wrote so many rows.
+/// Commits one statement that reports `wrote` rows.
 async fn durable(bench: &Bench, sql: &str, binds: &[&str], wrote: Option<u64>) {
     let mut statement = statement(sql, binds);
     statement.wrote = wrote;
@@ -36,13 +36,13 @@ async fn a_row_that_one_statement_writes_twice_is_two_passages() {
     let cases: [(&str, &[&str], u64, usize); 7] = [
         (TUPLES, &["job-M1", "a", "job-M1", "a"], 2, 2),
         (THREE, &["{job-M1,job-M1}"], 2, 2),
-        // Parts of one result, also where what they differ in is not read.
+        // Two different rows for one message are one hit, even if the difference is not a bind.
         (TUPLES, &["job-M1", "a", "job-M1", "b"], 2, 1),
         (MARKED, &["job-M1", "job-M1"], 2, 1),
         (THREE, &["{job-M1,job-M1}", "{a,b}"], 2, 1),
-        // The second met a conflict.
+        // The second row hit a conflict.
         (THREE, &["{job-M1,job-M1}"], 1, 1),
-        // What is written twice names nobody.
+        // The duplicated value is not the ID of a message.
         (THREE, &["{job-M1,other,other}"], 3, 1),
     ];
     for (sql, binds, wrote, passages) in cases {
@@ -86,17 +86,17 @@ async fn an_end_of_which_nothing_tells_that_it_wrote_is_a_doubt_unless_a_claim_c
     let bench = Bench::new().with(&["M1"]);
     durable(&bench, aside, &["job-M1"], None).await;
     insta::assert_snapshot!(doubts(&bench)[0]);
-    // Once more it met a conflict: no second end.
+    // The repeated insert is assumed to hit a conflict, so it is not a second hit.
     durable(&bench, aside, &["job-M1"], None).await;
     assert_eq!(bench.passages(), [passed("shipped", Some("M1"))]);
-    // What is no end may be passed in any form.
+    // A stage that is not terminal needs no row count.
     let bench = Bench::new().with(&["M1"]);
     let tried = aside.replace("shipments", "tries");
     durable(&bench, &tried, &["job-M1"], None).await;
     assert!(doubts(&bench).is_empty());
 }
 
-/// For each passage whether it repeats the one before.
+/// Returns, for each stage hit, whether it repeats the previous one.
 fn repetitions(bench: &Bench) -> Vec<bool> {
     let entries = bench.entries().into_iter();
     let repeats = entries.filter_map(|entry| match entry.event {

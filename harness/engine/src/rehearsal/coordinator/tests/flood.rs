@@ -1,4 +1,4 @@
-//! Kills in the middle of a flood. `REHEARSE_KILLS=10000` makes that many instead of 20.
+//! Kills a process under heavy traffic. Set `REHEARSE_KILLS` to change the default of 20 kills.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -21,7 +21,7 @@ async fn no_byte_of_a_flood_reaches_the_server_once_a_kill_is_triggered() {
     }
 }
 
-/// How many bytes were written while the history had no trigger, and how many the server got.
+/// Returns the number of bytes written before the trigger and the number that the server received.
 async fn kill_in_a_flood() -> (usize, usize) {
     let bench = Bench::new().with(&["M1"]);
     let gate = Arc::new(Gate::new());
@@ -56,7 +56,7 @@ async fn flood(
     let write = || async {
         client.writable().await?;
         let written = client.try_write(&[7; 100]).unwrap_or(0);
-        // Looked at after the write, so that one which overlaps the trigger counts as late.
+        // Check after the write, so that a write that overlaps the trigger counts as late.
         if !history.read(|entries| entries.iter().any(is_trigger)) {
             in_time.fetch_add(written, Ordering::SeqCst);
         }

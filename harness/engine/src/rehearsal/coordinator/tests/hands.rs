@@ -1,4 +1,4 @@
-//! Who has which delivery, and which receipts are nobody's.
+//! Ownership of deliveries, and when a delivery becomes an orphan.
 
 use super::*;
 
@@ -19,7 +19,7 @@ async fn what_a_dead_owner_had_is_orphaned_once_its_connections_have_ended() {
         .exited(&bench.packer, None, Some("SIGKILL".to_owned()), None);
     assert!(
         bench.expired().is_empty(),
-        "not before its end was seen by the queue"
+        "deliveries do not expire until the connections have closed"
     );
     let orphans = bench.coordinator.processes().drained(&bench.packer);
     assert_eq!(receipts(&orphans), ["receipt-M1", "receipt-M2"]);
@@ -29,7 +29,7 @@ async fn what_a_dead_owner_had_is_orphaned_once_its_connections_have_ended() {
             .processes()
             .drained(&bench.packer)
             .is_empty(),
-        "once"
+        "orphans are returned only once"
     );
 }
 
@@ -59,7 +59,7 @@ async fn what_was_deleted_or_released_is_not_orphaned() {
     assert_eq!(
         receipts(&orphans),
         ["receipt-M3"],
-        "an extension dies with its owner"
+        "an extended delivery is orphaned when its owner exits"
     );
 }
 

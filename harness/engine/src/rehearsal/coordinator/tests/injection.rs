@@ -1,4 +1,4 @@
-//! What becomes of single calls that a fault waits for, and when it counts as landed.
+//! The effect of each fault on a single call, and when the fault is confirmed.
 
 use std::time::Duration;
 
@@ -92,8 +92,8 @@ async fn a_lost_request_never_arrives_and_its_stage_is_not_passed() {
         bench.before(&call).await,
         Before::Discard(Discard::Close)
     ));
-    assert_eq!(bench.fault_entries(), ["triggered", "landed", "injected"]);
-    // Once: the next one passes, and so does that of another message.
+    assert_eq!(bench.fault_entries(), ["triggered", "confirmed", "injected"]);
+    // The fault acts only once, so the retry and the other message's call both succeed.
     for job in ["job-M1", "job-M2"] {
         assert!(matches!(
             bench.whole(&bench.insert("shipments", job)).await,
@@ -111,7 +111,7 @@ async fn a_lost_reply_took_effect_and_its_stage_is_passed() {
     let bench = armed(Effect::LoseReply, "shipped");
     let call = bench.insert("shipments", "job-M1");
     assert!(matches!(bench.before(&call).await, Before::Forward));
-    assert!(landed(&bench).is_empty(), "not before its effect");
+    assert!(landed(&bench).is_empty(), "the fault is not confirmed before the reply");
     assert!(matches!(
         after(&bench, &call).await,
         After::Discard(Discard::Close)
@@ -184,7 +184,8 @@ async fn an_answer_that_the_protocol_does_not_know_misses_and_the_call_goes_on()
         bench.before(&parcel(&bench, "M1")).await,
         Before::Forward
     ));
-    assert_eq!(missed(&bench), ["`InternalError` is no status code"]);
+    assert_eq!(missed(&bench).len(), 1);
+    assert!(missed(&bench)[0].contains("`InternalError`"));
     assert!(landed(&bench).is_empty());
 }
 
@@ -242,7 +243,8 @@ async fn a_database_connection_repeats_no_call() {
     let bench = armed(Effect::Duplicate, "shipped");
     let call = bench.insert("shipments", "job-M1");
     assert!(matches!(bench.before(&call).await, Before::Forward));
-    assert_eq!(missed(&bench), ["a database connection repeats no call"]);
+    let reason = call.request.asks().check_repetition().unwrap_err();
+    assert_eq!(missed(&bench), [reason]);
 }
 
 #[tokio::test]
@@ -251,7 +253,7 @@ async fn what_a_tap_does_to_a_call_lands_when_the_tap_has_done_it() {
     let call = bench.insert("shipments", "job-M1");
     assert!(matches!(bench.before(&call).await, Before::TakeBack));
     assert!(landed(&bench).is_empty() && bench.coordinator.log().has_faults_at_work());
-    bench.coordinator.misbehaved(&call, Ok("was taken back"));
+    bench.coordinator.misbehaved(&call, Ok("rolled back"));
     assert_eq!(landed(&bench).len(), 1);
     assert!(!bench.coordinator.log().has_faults_at_work());
 
@@ -277,14 +279,14 @@ async fn one_entry_of_a_batch_is_refused_and_the_others_arrive() {
     let _ = bench.receives(&bench.packer, &["M1", "M2"]).await;
     let call = deletion(&bench, &["M1", "M2"]);
     let Before::ForwardInstead(body) = bench.before(&call).await else {
-        panic!("the queue gets what is left");
+        panic!("expected the remaining entries to be forwarded");
     };
     let body: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(body["Entries"].as_array().unwrap().len(), 1);
     assert_eq!(body["Entries"][0]["Id"], "M2");
     let reply = Arc::new(sqs(json!({ "Successful": [{ "Id": "M2" }] })));
     let After::Replace(reply) = bench.coordinator.after(call, reply, true).await else {
-        panic!("the caller is told of both");
+        panic!("expected a reply that lists both entries");
     };
     let reply = reply.get::<SqsReply>().unwrap();
     assert_eq!(reply.body["Successful"][0]["Id"], "M2");
@@ -323,7 +325,7 @@ async fn only_calls_to_a_queue_have_entries() {
     let bench = armed(Effect::RefuseEntry("InternalError".to_owned()), "shipped");
     let call = bench.insert("shipments", "job-M1");
     assert!(matches!(bench.before(&call).await, Before::Forward));
-    assert_eq!(missed(&bench), ["only calls to a queue have entries"]);
+    assert_eq!(missed(&bench), ["only queue calls have batch entries"]);
 }
 
 #[tokio::test]
@@ -333,7 +335,7 @@ async fn a_held_process_waits_until_it_is_let_go() {
     let mut before = bench.coordinator.before(bench.announcement("weighing"));
     assert!(waits(&mut before).await);
     bench.coordinator.effects().let_go(&"shop".into());
-    assert!(waits(&mut before).await, "another role is meant");
+    assert!(waits(&mut before).await, "releasing another role has no effect");
     bench.coordinator.effects().let_go(&"packer".into());
     assert!(matches!(before.await, Before::Forward));
 }
@@ -378,11 +380,12 @@ async fn a_message_reappears_only_if_somebody_has_it() {
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     let _ = bench.before(&bench.announcement("weighing")).await;
     assert_eq!(bench.expired(), BTreeSet::from(["receipt-M1".to_owned()]));
-    assert_eq!(landed(&bench), ["1 deliveries of M1 became visible"]);
+    assert_eq!(landed(&bench), ["made M1 visible again (deliveries: 1)"]);
 
     let bench = armed(Effect::Reappear, "shipped");
     let _ = bench.before(&bench.insert("shipments", "job-M1")).await;
-    assert_eq!(missed(&bench), ["nobody has M1 in hand"]);
+    let reason = crate::rehearsal::Unended::NotInHand.of(&"M1");
+    assert_eq!(missed(&bench), [reason]);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! The coordinator as a director, with synthetic calls and an injector that has no processes.
+//! Tests the coordinator with synthetic calls and a fake injector.
 
 mod announcing;
 mod attribution;
@@ -38,9 +38,10 @@ use tokio::sync::watch;
 
 use super::{Coordinator, Injector, Inner};
 use crate::fault::{Effect, Fault, Point, Times};
+use crate::rehearsal::Reason;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
-/// A coordinator with a packer that runs, and everything that was done in its name.
+/// A coordinator with one running process, the packer.
 struct Bench {
     coordinator: Coordinator,
     hands: Arc<Hands>,
@@ -48,7 +49,7 @@ struct Bench {
     _directory: tempfile::TempDir,
 }
 
-/// An injector without processes: what it is asked to do is done once it is let.
+/// An injector that records its requests. Signals complete only while it is unblocked.
 struct Hands {
     coordinator: Weak<Inner>,
     asked: Mutex<Vec<(Incarnation, Signal)>>,
@@ -129,7 +130,7 @@ fn packer(start: u32) -> Incarnation {
     }
 }
 
-/// A signal at a stage of a message, or of any.
+/// Returns a fault that sends a signal at a stage, for one message or for any.
 fn fault(signal: Signal, stage: &str, message: Option<&str>, times: Times) -> Fault {
     Fault::new(
         Effect::Signal(signal),
@@ -173,7 +174,7 @@ impl Bench {
         }
     }
 
-    /// Declares and accepts messages; the job of M1 is `job-M1`.
+    /// Declares and accepts messages. The job ID of M1 is `job-M1`.
     fn with(self, messages: &[&str]) -> Self {
         for message in messages {
             self.coordinator
@@ -206,7 +207,7 @@ impl Bench {
         })
     }
 
-    /// A statement of its own transaction.
+    /// Builds a statement that runs in its own transaction.
     fn statement(&self, sql: &str, binds: &[&str]) -> Arc<Call> {
         let statement = statement(sql, binds);
         let request = Request::new(PgRequest {
@@ -265,7 +266,8 @@ impl Bench {
         self.action(by, "ReceiveMessage", json!({}))
     }
 
-    /// A packer receives messages, each as `copy-<message>` and `receipt-<message>`.
+    /// Receives messages with the queue message ID `copy-<message>` and receipt
+    /// `receipt-<message>`.
     async fn receives(&self, by: &Incarnation, messages: &[&str]) -> After {
         let call = self.receive(by);
         let _ = self.coordinator.before(Arc::clone(&call)).await;
@@ -278,7 +280,7 @@ impl Bench {
         self.coordinator.before(Arc::clone(call)).await
     }
 
-    /// A call from its beginning to its successful reply.
+    /// Runs a call from its request to a successful reply.
     async fn whole(&self, call: &Arc<Call>) -> After {
         assert!(matches!(self.before(call).await, Before::Forward));
         self.coordinator
@@ -290,7 +292,7 @@ impl Bench {
         self.coordinator.history().entries()
     }
 
-    /// The kinds of entries that matter to a fault, in order.
+    /// Returns the kinds of the fault-related history entries, in order.
     fn fault_entries(&self) -> Vec<&'static str> {
         self.entries()
             .iter()
@@ -298,16 +300,16 @@ impl Bench {
                 Event::Stage { .. } => Some("stage"),
                 Event::Triggered { .. } => Some("triggered"),
                 Event::Exited { .. } => Some("exited"),
-                Event::Landed { .. } => Some("landed"),
-                Event::Missed { .. } => Some("missed"),
+                Event::Landed { .. } => Some("confirmed"),
+                Event::Missed { .. } => Some("unconfirmed"),
                 Event::Injected { .. } => Some("injected"),
-                Event::Doubt { .. } => Some("doubt"),
+                Event::Doubt { .. } => Some("ambiguous"),
                 _ => None,
             })
             .collect()
     }
 
-    /// Passages as stage and message.
+    /// Returns the stage and message of each stage hit.
     fn passages(&self) -> Vec<(String, Option<String>)> {
         self.entries()
             .into_iter()
@@ -330,6 +332,10 @@ impl Bench {
         self.hands.expired.lock().unwrap().iter().cloned().collect()
     }
 
+    fn pending_work(&self, starting: &[&str]) -> Vec<Reason> {
+        let starting: Vec<String> = starting.iter().map(ToString::to_string).collect();
+        self.coordinator.quiescence().busy(&starting)
+    }
     fn reasons(&self, starting: &[&str]) -> Vec<String> {
         let starting: Vec<String> = starting.iter().map(ToString::to_string).collect();
         let reasons = self.coordinator.quiescence().busy(&starting);
@@ -354,7 +360,7 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
     }
 }
 
-/// The reply that a call hopes for.
+/// Builds a successful reply to a call.
 fn success(call: &Call) -> Arc<Reply> {
     Arc::new(if let Some(request) = call.request.get::<PgRequest>() {
         Reply::new(PgReply {
@@ -398,7 +404,7 @@ fn delivering(messages: &[&str]) -> Arc<Reply> {
     Arc::new(sqs(json!({ "Messages": messages })))
 }
 
-/// Whether a future still waits after all that can run has run.
+/// Returns whether a future is still pending after the other tasks have had a chance to run.
 async fn waits<F: Future + Unpin>(future: &mut F) -> bool {
     for _ in 0..20 {
         if future.now_or_never().is_some() {

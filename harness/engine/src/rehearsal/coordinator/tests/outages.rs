@@ -1,4 +1,4 @@
-//! Outages: which calls they hit, and when they begin and end.
+//! Which calls an outage affects, and when it starts and ends.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn answered<'m>(bench: &Bench, messages: &[&'m str]) -> Vec<&'m str> {
     answered
 }
 
-/// Resolves once exactly these outages are on.
+/// Waits until exactly these outages are active.
 async fn in_force(bench: &Bench, wanted: &[&str]) {
     let coordinator = &bench.coordinator;
     let look = || (coordinator.outages().outages_in_force() == wanted).then_some(());
@@ -106,7 +106,7 @@ async fn it_lands_once_however_many_calls_it_hits() {
     answered(&bench, &["M1"; 3]).await;
     let mut entries = bench.fault_entries();
     entries.retain(|entry| *entry != "stage");
-    let expected = ["triggered", "injected", "landed", "injected", "injected"];
+    let expected = ["triggered", "injected", "confirmed", "injected", "injected"];
     assert_eq!(entries, expected);
 }
 
@@ -194,11 +194,11 @@ async fn time_counts_once_the_system_is_ready() {
     assert_eq!(
         coordinator.outages().outages_in_force(),
         ["carrier hangs, until 30ms"],
-        "the start takes as long as it takes"
+        "timers do not run during startup"
     );
     coordinator.faults().start_clocks();
-    // The one ends, the other begins.
-    in_force(&bench, &["carrier answers 503, from 30ms"]).await;
+    // The first outage ends and the second starts.
+    in_force(&bench, &["carrier responds with 503, from 30ms"]).await;
 }
 
 #[tokio::test]
@@ -207,7 +207,7 @@ async fn an_outage_that_strikes_before_the_system_is_ready_counts_from_there() {
     let brief = outage(ill(), None, Some(SOON));
     bench.coordinator.faults().inject(brief).await;
     assert!(is_answered(&bench, &parcel(&bench, "M1")).await);
-    // A start that waits for it can go on.
+    // The outage ends on its own, so it cannot block startup forever.
     in_force(&bench, &[]).await;
 }
 
@@ -274,5 +274,5 @@ async fn refusing_some_calls_does_not_miss_because_the_line_takes_connections() 
     let before = bench.before(&parcel(&bench, "M1")).await;
     assert!(matches!(before, Before::Discard(Discard::Reset)));
     let entries = bench.fault_entries();
-    assert!(entries.contains(&"landed") && !entries.contains(&"missed"));
+    assert!(entries.contains(&"confirmed") && !entries.contains(&"unconfirmed"));
 }

@@ -1,4 +1,4 @@
-//! A history file replays to the model that its rehearsal decided by.
+//! Replaying a history file gives the same model as the live run.
 
 use rehearsal_checker::history::SCHEMA;
 use rehearsal_checker::model::Model;
@@ -7,7 +7,7 @@ use super::*;
 use crate::fault::Calls;
 use crate::rehearsal::ExpectedDeath;
 
-/// The model of the file as it is now, which must be the live one.
+/// Replays the history file and asserts that the result equals the live model.
 fn replayed(bench: &Bench) -> Model {
     let entries = rehearsal_checker::history::read(bench.coordinator.history().path()).unwrap();
     let replayed = Model::replay(bench.coordinator.manifest(), &entries);
@@ -58,13 +58,16 @@ async fn a_recorded_history_replays_to_the_state_of_the_live_run() {
         .faults()
         .arm(fault(Signal::SIGKILL, "tried", Some("M1"), Times::Every));
     let _ = bench.receives(first, &["M1"]).await;
-    let in_hand = format!("M1 was last handed to {first}, and neither deleted nor given back");
-    assert!(replayed(&bench).unfinished().contains(&in_hand));
+    let is_in_flight = |model: Model| {
+        let owner = first.to_string();
+        model.unfinished().iter().any(|line| line.contains("M1") && line.contains(&owner))
+    };
+    assert!(is_in_flight(replayed(&bench)));
     let _ = bench.whole(&bench.insert("tries", "job-M1")).await;
     assert_eq!(replayed(&bench).landings(kill).landed, 1);
 
     coordinator.processes().drained(first);
-    assert!(!replayed(&bench).unfinished().contains(&in_hand));
+    assert!(!is_in_flight(replayed(&bench)));
 
     let second = packer(2);
     coordinator.processes().register(&second, &Arc::default());

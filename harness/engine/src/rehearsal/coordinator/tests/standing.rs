@@ -1,4 +1,4 @@
-//! Processes that never go on, that are expected to die, and that are cut off.
+//! Processes that are suspended permanently, expected to exit, or partitioned.
 
 use rehearsal_checker::judge::{Evidence, judge};
 
@@ -23,7 +23,7 @@ async fn one_that_stands_still_for_good_keeps_nothing_from_being_quiet() {
             .processes()
             .is_all_left_standing(&bench.packer.role)
     );
-    // What its open receive is handed after that is nobody's either.
+    // A delivery to its still-open receive has no owner either.
     let _ = bench.receives(&bench.packer, &["M1"]).await;
     assert_eq!(bench.reasons(&[]), Vec::<String>::new());
 }
@@ -90,7 +90,7 @@ fn cuts_in_doubt(bench: &Bench) -> usize {
     });
     let of_cut = judgement.unproven.iter();
     of_cut
-        .filter(|finding| finding.text.contains("is cut off from everything"))
+        .filter(|finding| finding.text.contains(&Effect::CutOff.to_string()))
         .count()
 }
 
@@ -105,7 +105,7 @@ fn a_cut_must_have_been_seen() {
     bench
         .coordinator
         .log()
-        .miss(other, "the engine tells of a network".to_owned());
+        .miss(other, "still connected to a network".to_owned());
     assert_eq!(cuts_in_doubt(&bench), 1);
     let entries = bench.entries();
     let told = |event: &Event| matches!(event, Event::CutOff { .. });

@@ -1,4 +1,4 @@
-//! What could not be named is told at the end, once for each queue or route.
+//! Uncorrelated traffic is reported at the end, once for each queue or route.
 
 use rehearsal_proxy::dependency::stub::Performed;
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::*;
 
 impl Bench {
-    /// The packer is handed this body under a `MessageId` of its own.
+    /// Delivers this body to the packer under the given `MessageId`.
     async fn receives_body(&self, copy: &str, body: &str) {
         let message =
             json!({"MessageId": copy, "ReceiptHandle": format!("r-{copy}"), "Body": body});
@@ -99,7 +99,7 @@ async fn a_write_that_does_not_say_whose_it_is_is_a_doubt() {
     bench.performs(&json!({"number": 12}), Some("12"));
     assert!(
         bench.doubts().is_empty(),
-        "a job of nobody is a broken promise, and no doubt"
+        "a write for an unknown job is a violation, not an ambiguous observation"
     );
     bench.performs(&json!({"data": {"id": "job-M1"}}), None);
     let doubts = bench.doubts();

@@ -108,7 +108,7 @@ fn a_shape_tells_no_content() {
     assert_eq!(
         shape(&known(), body.to_string().as_bytes()),
         format!(
-            r#"{{"job": "{JOB}" (M1), "more": {{"a": [true or false]}}, "n": number, "secret": text of 7 characters}}"#
+            r#"{{"job": "{JOB}" (M1), "more": {{"a": [boolean]}}, "n": number, "secret": text of 7 characters}}"#
         )
     );
     let wrapped = BASE64_STANDARD.encode(json!({"a": 1}).to_string());
