@@ -1,25 +1,23 @@
-//! What a step, or the opening of a world, can end with other than success. Three
-//! things stay apart: the system broke its promise, the user asked for something
-//! invalid, the harness or its environment failed.
+//! Errors returned by steps and by world setup.
+//!
+//! Violations by the system under test, invalid input and harness errors are separate variants
+//! because they map to different exit codes.
 
 use std::error::Error;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// One line of a comparison: a figure, what it should be, what it was.
+/// One row of a table that compares expected and actual values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// What is compared.
     pub name: String,
-    /// What it should be.
     pub expected: String,
-    /// What it was.
     pub seen: String,
 }
 
 impl Row {
-    /// Compares two values as they print.
+    /// Creates a row. Values are compared by their `Display` output.
     pub fn new(
         name: impl Into<String>,
         expected: impl fmt::Display,
@@ -32,36 +30,33 @@ impl Row {
         }
     }
 
-    /// Whether both sides read the same.
     pub fn agrees(&self) -> bool {
         self.expected == self.seen
     }
 }
 
-/// Why a step did not succeed.
+/// The reason a step did not pass.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// The system broke its promise.
+    /// The system violated an invariant or failed an assertion.
     #[error("{message}")]
     Failed {
-        /// What was broken.
         message: String,
-        /// Expected and seen, side by side. Rows that agree may be among them.
+        /// Expected and actual values. May include rows that match.
         rows: Vec<Row>,
-        /// Sequence numbers of the entries of the history that show it.
+        /// Sequence numbers of the history entries that show the failure.
         entries: Vec<u64>,
-        /// Whether nothing more is known than that it did not come in time.
+        /// Whether a timeout is the only evidence of the failure.
         late: bool,
     },
-    /// Nothing was proven: a fault did not land, or nothing of the system was seen.
+    /// A fault was not confirmed, or no calls from the system were observed.
     #[error("{0}")]
     Unproven(String),
-    /// The feature or the manifest asks for something that makes no sense.
+    /// The feature file or the manifest is invalid.
     #[error("{message}")]
     Invalid {
-        /// What makes no sense.
         message: String,
-        /// How to mend it.
+        /// A hint on how to fix the error.
         help: Option<String>,
     },
     /// The harness or its environment failed.
@@ -70,12 +65,12 @@ pub enum StepError {
 }
 
 impl StepError {
-    /// The system broke its promise.
+    /// Creates an error for a failed assertion.
     pub fn failed(message: impl Into<String>) -> Self {
         Self::differs(message, Vec::new())
     }
 
-    /// The system did not do in time what it promised; nothing more is known.
+    /// Creates an error for a system that did not respond in time.
     pub fn late(message: impl Into<String>) -> Self {
         Self::Failed {
             message: message.into(),
@@ -85,7 +80,7 @@ impl StepError {
         }
     }
 
-    /// The system broke its promise, as these figures show.
+    /// Creates an error with a table of expected and actual values.
     pub fn differs(message: impl Into<String>, rows: Vec<Row>) -> Self {
         Self::Failed {
             message: message.into(),
@@ -95,12 +90,12 @@ impl StepError {
         }
     }
 
-    /// Nothing was proven.
+    /// Creates an error that makes the scenario inconclusive.
     pub fn unproven(message: impl Into<String>) -> Self {
         Self::Unproven(message.into())
     }
 
-    /// The user asked for something that makes no sense.
+    /// Creates an error for invalid user input.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::Invalid {
             message: message.into(),
@@ -108,12 +103,12 @@ impl StepError {
         }
     }
 
-    /// The harness or its environment failed.
+    /// Wraps a failure of the harness or its environment.
     pub fn broken(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::Broken(error.into())
     }
 
-    /// Adds which entries of the history show it. Only what was broken stands there.
+    /// Attaches the history entries that show a failure. Other variants are unchanged.
     #[must_use]
     pub fn shown_by(self, shown: Vec<u64>) -> Self {
         match self {
@@ -132,7 +127,7 @@ impl StepError {
         }
     }
 
-    /// Adds how to mend it. Only an invalid request can be mended by its author.
+    /// Attaches a hint to an invalid-input error. Other variants are unchanged.
     #[must_use]
     pub fn with_help(self, help: impl Into<String>) -> Self {
         match self {
@@ -145,7 +140,7 @@ impl StepError {
     }
 }
 
-/// An error with all that caused it and is not told yet, in one line.
+/// Formats an error and its sources on one line, skipping sources that are already included.
 pub fn chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -1,31 +1,32 @@
-//! How a run ends, as its exit code. This is the only place where the codes stand.
+//! The exit codes of a run.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// How an invocation ends. The order is that of precedence: the greatest of all
-/// scenarios' is the run's.
+/// The verdict of a scenario or a run, in ascending order of precedence.
+///
+/// The verdict of a run is the maximum over its scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Exit {
-    /// All that was asked for passed.
+    /// All selected scenarios passed.
     Passed,
-    /// A fault never landed, or nothing of the system was seen.
+    /// A fault was not confirmed, or no calls from the system were observed.
     Unproven,
     /// The harness or its environment failed.
     #[serde(rename = "error")]
     Broken,
-    /// The system broke a promise.
+    /// The system violated an invariant or failed an assertion.
     Failed,
-    /// The request, a feature or the manifest is invalid.
+    /// The command line, a feature file or the manifest is invalid.
     Invalid,
-    /// Ctrl-C or SIGTERM.
+    /// The run received Ctrl-C or SIGTERM.
     Interrupted,
 }
 
 impl Exit {
-    /// Every way, in the order of the codes.
+    /// All verdicts, ordered by exit code.
     pub const ALL: [Self; 6] = [
         Self::Passed,
         Self::Failed,
@@ -35,7 +36,7 @@ impl Exit {
         Self::Interrupted,
     ];
 
-    /// The exit code of the process.
+    /// Returns the process exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Passed => 0,
@@ -47,14 +48,14 @@ impl Exit {
         }
     }
 
-    /// What the code means, for the help.
+    /// Returns the description shown in `--help` and in reports.
     pub fn meaning(self) -> &'static str {
         match self {
             Self::Passed => "all selected scenarios passed",
-            Self::Failed => "the system broke a promise",
-            Self::Invalid => "the request, a feature or the manifest is invalid",
+            Self::Failed => "the system violated an invariant or failed an assertion",
+            Self::Invalid => "the command line, a feature file or the manifest is invalid",
             Self::Broken => "the harness or its environment failed",
-            Self::Unproven => "a fault never landed, or no call of the system was witnessed",
+            Self::Unproven => "a fault was not confirmed, or no calls from the system were observed",
             Self::Interrupted => "interrupted",
         }
     }
@@ -67,7 +68,7 @@ impl fmt::Display for Exit {
             Self::Failed => "failed",
             Self::Invalid => "invalid",
             Self::Broken => "error",
-            Self::Unproven => "unproven",
+            Self::Unproven => "inconclusive",
             Self::Interrupted => "interrupted",
         })
     }

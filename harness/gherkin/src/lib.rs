@@ -1,16 +1,18 @@
-//! Feature files: read, selected, matched with the vocabulary, run.
+//! Parses, selects and runs Gherkin scenarios, and writes the reports.
 //!
 //! ```text
 //! PATH, tags … ─▶ selection ─▶ plan ─▶ runner ─▶ events ─▶ reports
 //!                    ▲           ▲        │
-//!                 features   vocabulary   └─ one thread and one world a scenario
+//!                 features  step library  └─ one thread and one world per scenario
 //! ```
 //!
-//! Everything that can be wrong with the selected features is found before anything is
-//! started. The files are read by the parser of `cucumber`. Its runner's trait does not
-//! fit: its events carry the world in an `Arc` and cannot leave a thread, while here each
-//! scenario has a thread of its own that may be abandoned; and its steps are plain
-//! function pointers, where ours are values that can capture.
+//! All errors in the selected features are reported before any scenario starts.
+//!
+//! This crate uses the parser of `cucumber` but not its runner, for two reasons:
+//!
+//! - Its events hold the world and cannot be sent between threads. Here, each scenario runs on its
+//!   own thread, which is abandoned if it hangs.
+//! - Its steps are function pointers. Here, steps are closures that capture values.
 
 mod error;
 mod exit;

@@ -6,21 +6,20 @@ use std::sync::Arc;
 
 use miette::NamedSource;
 
-/// The text of a feature file, as the parser got it.
+/// The source text of a feature file.
 #[derive(Debug)]
 pub struct FeatureText {
     /// The path as the user gave it.
     pub path: String,
     /// The content, without a byte order mark.
     pub text: String,
-    /// Where each line begins.
+    /// The byte offset of each line.
     starts: Vec<usize>,
     pub(crate) source: NamedSource<String>,
 }
 
 impl FeatureText {
-    /// Keeps a text with its path. A byte order mark is taken off; the parser would
-    /// stumble over it.
+    /// Creates the source text. Strips any byte order mark, because the parser rejects it.
     pub fn new(path: impl Into<String>, text: &str) -> Arc<Self> {
         let (path, text) = (path.into(), text.strip_prefix('\u{feff}').unwrap_or(text));
         let source = NamedSource::new(&path, text.to_owned());
@@ -35,19 +34,19 @@ impl FeatureText {
         })
     }
 
-    /// The line of a position, from 1.
+    /// Returns the 1-based line number of a byte offset.
     pub fn line(&self, position: usize) -> usize {
         self.starts.partition_point(|&start| start <= position)
     }
 
-    /// The lines from this one on (from 1), without their ends.
+    /// Returns the lines starting at the 1-based `line`, without line endings.
     pub(crate) fn lines_from(&self, line: usize) -> impl Iterator<Item = &str> {
         let start = self.starts.get(line.saturating_sub(1));
         let rest = start.map_or("", |&start| &self.text[start..]);
         rest.lines()
     }
 
-    /// Where a line's text stands, white space at its edges left out.
+    /// Returns the byte range of a line, excluding leading and trailing whitespace.
     pub(crate) fn span(&self, line: usize) -> Range<usize> {
         let Some(&start) = self.starts.get(line.saturating_sub(1)) else {
             return self.text.len()..self.text.len();
@@ -58,18 +57,17 @@ impl FeatureText {
     }
 }
 
-/// Where in a scenario a phrase may stand. `And` and `But` take the kind of the step
-/// before them.
+/// The kind of a step. `And` and `But` take the kind of the previous step.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum StepKind {
-    /// What holds beforehand.
+    /// A precondition.
     Given,
-    /// What happens.
+    /// An action.
     When,
-    /// What must be seen.
+    /// An assertion.
     Then,
 }
 
@@ -83,49 +81,47 @@ impl fmt::Display for StepKind {
     }
 }
 
-/// What a feature file says.
+/// A parsed feature file.
 #[derive(Clone, Debug)]
 pub struct Feature {
-    /// The file.
     pub text: Arc<FeatureText>,
     pub name: String,
-    /// Its scenarios, in order.
     pub scenarios: Vec<Arc<Scenario>>,
 }
 
 /// A scenario, or one row of an outline's examples.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// The file.
     pub text: Arc<FeatureText>,
     /// The feature's name.
     pub feature: String,
-    /// The rule it stands under.
+    /// The name of the enclosing Gherkin `Rule`.
     pub rule: Option<String>,
-    /// Its name; a row's values follow unless the name already has them.
+    /// The name. For an example row, the row's values are appended unless the name has
+    /// placeholders.
     pub name: String,
-    /// The line that selects it and nothing else.
+    /// The line of the scenario or example row.
     pub line: usize,
-    /// Its tags and those of what it stands in, without `@`, each once.
+    /// Its own and inherited tags, deduplicated and without `@`.
     pub tags: Vec<String>,
-    /// Its steps, background first.
+    /// The steps, starting with those of the background.
     pub steps: Vec<StepText>,
-    /// Which lines of the file mean it.
     pub(crate) extent: Extent,
 }
 
-/// The lines that mean a scenario, from the nearest to the widest.
+/// The line ranges that select a scenario, from innermost to outermost.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
-    /// The examples that its row stands in.
+    /// The `Examples` block that contains its row.
     pub(crate) examples: Option<Range<usize>>,
-    /// The scenario or outline, tags included.
+    /// The scenario or outline, including its tags.
     pub(crate) scenario: Range<usize>,
     pub(crate) rule: Option<Range<usize>>,
 }
 
 impl Scenario {
-    /// The same under another name, with these steps left out and these set up first.
+    /// Returns a copy with a name prefix, a filtered list of steps and extra `Given` steps at the
+    /// start.
     #[must_use]
     pub fn altered(
         &self,
@@ -153,44 +149,42 @@ impl Scenario {
         }
     }
 
-    /// What selects it on the command line: `features/a.feature:12`.
+    /// Returns the command-line selector, such as `features/a.feature:12`.
     pub fn selector(&self) -> String {
         format!("{}:{}", self.text.path, self.line)
     }
 }
 
-/// One step as it stands in the feature, placeholders filled in.
+/// A step in a feature file, with outline placeholders substituted.
 #[derive(Clone, Debug)]
 pub struct StepText {
-    /// The keyword as written: `And`.
+    /// The keyword as written, such as `And`.
     pub keyword: String,
-    /// What kind that makes it.
     pub kind: StepKind,
-    /// The phrase.
+    /// The text after the keyword.
     pub text: String,
     pub table: Option<Table>,
     pub doc_string: Option<DocString>,
-    /// Where it stands.
     pub line: usize,
-    /// Where exactly.
+    /// The byte range in the file.
     pub(crate) span: Range<usize>,
-    /// Where its text begins, keyword left out.
+    /// The byte offset of the text after the keyword.
     pub(crate) phrase: usize,
-    /// Whether the text is as written, with no placeholder filled in.
+    /// Whether the text is unchanged by placeholder substitution.
     pub(crate) verbatim: bool,
 }
 
-/// A data table of a step, all rows as wide as the first.
+/// The data table of a step. All rows have the same width.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// The rows, cells trimmed. Whether the first is a heading is the step's matter.
+    /// The rows, with trimmed cells. The step decides whether the first row is a header.
     pub rows: Vec<Vec<String>>,
-    /// The line of the feature file that each row stands on.
+    /// The line number of each row.
     pub lines: Vec<usize>,
 }
 
 impl Table {
-    /// The rows of a table of two columns, as pairs.
+    /// Returns the rows as pairs, or `None` unless the table has two columns.
     pub fn pairs(&self) -> Option<Vec<(&str, &str)>> {
         self.rows
             .iter()
@@ -201,7 +195,7 @@ impl Table {
             .collect()
     }
 
-    /// The first row, and each further row keyed by it.
+    /// Returns each row after the header as pairs of column name and value.
     pub fn records(&self) -> impl Iterator<Item = Vec<(&str, &str)>> {
         let heading = self.rows.first().map_or(&[][..], Vec::as_slice);
         self.rows.iter().skip(1).map(move |row| {
@@ -214,24 +208,24 @@ impl Table {
     }
 }
 
-/// A text below a step, between lines of `"""` or ```` ``` ````.
+/// A block of text below a step, delimited by `"""` or ```` ``` ````.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocString {
-    /// What follows the opening marks: `json`.
+    /// The media type after the opening delimiter, such as `json`.
     pub media_type: Option<String>,
-    /// The lines between the marks, without the marks' own indentation and without a
-    /// line break at either edge.
+    /// The lines between the delimiters, dedented and without leading or trailing line breaks.
     pub content: String,
 }
 
 impl DocString {
-    /// Reads the doc string that begins at or after `start` in the feature's text. The
-    /// parser's own value still holds the media type and the edge line breaks, and
-    /// loses indentation that belongs to the content.
+    /// Reads the first doc string at or after the byte offset `start`.
+    ///
+    /// The parser's value is not usable, because it includes the media type and the outer line
+    /// breaks, and loses indentation.
     pub(crate) fn read(text: &str, start: usize) -> Option<Self> {
         let rest = &text[start..];
-        // Looking for each of the marks in the whole rest would read a large file again and
-        // again.
+        // Search line by line. Searching the rest of the file for each delimiter would be
+        // quadratic.
         let mut offset = 0;
         let (opening, marks) = rest.split_inclusive('\n').find_map(|line| {
             let before = offset;

@@ -15,7 +15,7 @@ use rehearsal_core::redact::redactor;
 /// The largest size to which an unprivileged process can grow a pipe.
 const MAX_PIPE_SIZE: usize = 1 << 20;
 
-/// The open pipes, so that a reader that only knows the path of a log can flush them.
+/// The open pipes, so that a log can be flushed by its path.
 static PIPES: Mutex<Vec<Weak<LogPipe>>> = Mutex::new(Vec::new());
 
 /// An unmasked copy of a process's output, in memory.
@@ -65,7 +65,7 @@ impl Drop for LogWriter {
     }
 }
 
-/// A pipe from a host process to its log. A thread empties it until all writers have exited.
+/// A pipe from a host process to its log. A thread drains it until all writers have exited.
 #[derive(Debug)]
 pub(crate) struct LogPipe {
     path: PathBuf,
@@ -119,7 +119,7 @@ impl LogPipe {
             match (&self.reader).read(&mut buffer) {
                 Ok(0) => return false,
                 Ok(count) => {
-                    // A full disk loses the output. It must not block the process.
+                    // If the disk is full, drop the output instead of blocking the process.
                     let _ = writer.write_all(&buffer[..count]);
                     copied += count;
                 }
@@ -131,7 +131,7 @@ impl LogPipe {
     }
 }
 
-/// Brings a log up to date with everything that host processes have written so far.
+/// Writes all output that host processes have produced so far to the log.
 pub fn flush_log(path: &Path) {
     let pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
     for pipe in pipes.iter().filter(|pipe| pipe.path == path) {

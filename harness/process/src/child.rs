@@ -1,4 +1,4 @@
-//! One started process: what can be done to it, and how its end becomes known.
+//! A handle to a started process, for signaling it and waiting for it to exit.
 
 pub(crate) mod mark;
 pub(crate) mod spawn;
@@ -28,29 +28,30 @@ use crate::registry::RegistryError;
 use crate::variables::{self, Variables};
 use crate::{Leftover, Registry, deaths};
 
-/// What to start and where.
+/// The configuration of a process to start.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// What errors, logs and records call it: `worker-1#2`.
+    /// The name used in errors, logs and records, such as `worker-1#2`.
     pub name: String,
-    /// The program; with a `/` it is relative to `directory`, else looked up in PATH.
+    /// The program. A path with a `/` is relative to `directory`. Otherwise it is looked up in
+    /// `PATH`.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
-    /// Variables beyond the allow-list.
+    /// Variables to set in addition to the inherited allow list.
     pub environment: Variables,
-    /// The directory it works in.
+    /// The working directory.
     pub directory: PathBuf,
-    /// Where its output goes.
     pub logs: Logs,
-    /// Whom it runs as, if not as the harness's own user.
+    /// The account to run as. Defaults to the harness's user.
     pub account: Option<Account>,
-    /// The most memory it may use, in bytes. In a container more kills it; as a host
-    /// process an allocation that needs more fails.
+    /// The memory limit in bytes. A container that exceeds it is killed. For a host process, the
+    /// allocation fails.
     pub memory: Option<u64>,
-    /// Whether it gets a PID namespace of its own, where that is allowed: for servers
-    /// whose children leave their group. It is then process 1 in there, which ignores
-    /// every signal that it does not handle; never do this to a process under
-    /// rehearsal.
+    /// Whether to run in a new PID namespace, if permitted. This is for servers whose children
+    /// leave their process group.
+    ///
+    /// Never set this for a process under test: as PID 1, it would ignore every signal that it does
+    /// not handle.
     pub namespace: bool,
 }
 
@@ -66,86 +67,80 @@ impl Start {
     }
 }
 
-/// What a process is doing.
+/// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessState {
-    /// Running, or ready to.
     Running,
-    /// Stopped by SIGSTOP or the like.
+    /// Suspended by a signal such as SIGSTOP.
     Stopped,
-    /// Dead and reaped; its group is dead too.
+    /// Exited and reaped. The rest of its process group has been killed.
     Exited(ExitOutcome),
 }
 
-/// A process could not be started.
+/// An error from starting a process.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Program or directory is missing, may not be executed, or the kernel refused.
+    /// The program or its working directory is missing or unusable.
     #[error("cannot start `{name}`: {reason}")]
     Launch {
         name: String,
-        /// What is wrong, and with which file.
         reason: String,
-        /// What the kernel said.
         #[source]
         source: io::Error,
     },
-    /// Its log could not be opened.
-    #[error("cannot start `{name}`: its log {} cannot be written: {source}", path.display())]
+    #[error("cannot start `{name}`: cannot write its log {}: {source}", path.display())]
     Log {
         name: String,
         path: PathBuf,
         source: io::Error,
     },
-    /// The container engine refused.
     #[error("cannot start `{name}` in a container: {source}")]
     Engine {
         name: String,
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// It could not be recorded, so it was killed again.
+    /// The process could not be registered for cleanup, so it was killed.
     #[error("cannot start `{name}`: {source}")]
     Record { name: String, source: RegistryError },
 }
 
-/// A signal could not be delivered.
+/// An error from sending a signal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignalError {
-    /// There is nothing left to signal.
+    /// The process has already exited.
     #[error("cannot send {signal} to `{name}`: it {outcome}")]
     Gone {
         name: String,
         signal: Signal,
         outcome: ExitOutcome,
     },
-    /// It is process 1 of its container, for which the kernel throws such signals away.
+    /// The kernel discards the signal because the process is PID 1 of its container.
     #[error(
-        "{signal} to `{name}` has no effect: as process 1 of its container it only gets signals that it handles"
+        "{signal} has no effect on `{name}`: it is PID 1 of its container and has no handler \
+         for this signal"
     )]
     Ignored { name: String, signal: Signal },
-    /// The kernel refused.
-    #[error("cannot send {signal} to `{name}` (pid {pid}): {source}")]
+    #[error("cannot send {signal} to `{name}` (PID {pid}): {source}")]
     Refused {
         name: String,
         signal: Signal,
         pid: Pid,
-        /// What the kernel said.
         source: Errno,
     },
 }
 
-/// One started process. Clones are handles of the same one; when the last is dropped
-/// it is killed.
+/// A handle to a started process. Clones refer to the same process, which is killed when the last
+/// one is dropped.
 #[derive(Clone, Debug)]
 pub struct Child {
     shared: Arc<Shared>,
     _last: Arc<KillOnDrop>,
 }
 
-/// How signals reach a process, whatever it runs in.
+/// Delivers signals to a host process or a container.
 pub(crate) trait Control: Send + Sync + std::fmt::Debug + 'static {
-    /// Delivers a signal to the process itself, or to all that came of it. `ENOTSUP`
-    /// where the kernel would throw it away.
+    /// Signals the process, and also its descendants if `group` is set. Returns `ENOTSUP` if the
+    /// kernel would discard the signal.
     fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno>;
 }
 
@@ -157,8 +152,8 @@ pub(crate) struct Shared {
     pub(crate) logs: Logs,
     pub(crate) control: Box<dyn Control>,
     pub(crate) state: watch::Sender<ProcessState>,
-    /// Whether the pid was given back. Held while signalling and while reaping, so
-    /// that no signal can reach a later process with the same pid.
+    /// Whether the process has been reaped. The lock is held while signaling and reaping, so that a
+    /// signal never reaches a process that reuses the PID.
     pub(crate) reaped: Mutex<bool>,
 }
 
@@ -172,7 +167,7 @@ impl Drop for KillOnDrop {
 }
 
 impl Child {
-    /// The handle of a process that a driver started and watches.
+    /// Creates the handle for a process that a driver has started.
     pub(crate) fn of(shared: &Arc<Shared>) -> Self {
         Self {
             _last: Arc::new(KillOnDrop(Arc::clone(shared))),
@@ -180,33 +175,30 @@ impl Child {
         }
     }
 
-    /// What errors, logs and records call it.
+    /// Returns the name used in errors, logs and records.
     pub fn name(&self) -> &str {
         &self.shared.name
     }
 
-    /// Its pid. After its end the number may belong to somebody else: never signal
-    /// it except through this handle.
+    /// Returns the PID. It can be reused after the process exits, so only send signals through this
+    /// handle.
     pub fn pid(&self) -> Pid {
         self.shared.pid
     }
 
-    /// When it started.
     pub fn started(&self) -> StartTime {
         self.shared.started
     }
 
-    /// Where its output goes.
     pub fn logs(&self) -> &Logs {
         &self.shared.logs
     }
 
-    /// What it is doing now.
     pub fn state(&self) -> ProcessState {
         *self.shared.state.borrow()
     }
 
-    /// How it ended, if it did.
+    /// Returns the exit status, or `None` if the process has not exited.
     pub fn outcome(&self) -> Option<ExitOutcome> {
         match self.state() {
             ProcessState::Exited(outcome) => Some(outcome),
@@ -214,24 +206,24 @@ impl Child {
         }
     }
 
-    /// Sends a signal to the process itself.
+    /// Sends a signal to the process only.
     ///
     /// # Errors
-    /// When it is gone, or the kernel refuses.
+    /// Fails if the process has exited or the signal cannot be delivered.
     pub fn signal(&self, signal: Signal) -> Result<(), SignalError> {
         self.shared.deliver(signal, false)
     }
 
-    /// Sends a signal to the process and all in its group.
+    /// Sends a signal to the whole process group.
     ///
     /// # Errors
-    /// When it is gone, or the kernel refuses.
+    /// Fails if the process has exited or the signal cannot be delivered.
     pub fn signal_group(&self, signal: Signal) -> Result<(), SignalError> {
         self.shared.deliver(signal, true)
     }
 
-    /// Resolves once the process is dead and reaped and nothing of its group is left.
-    /// Any number may wait.
+    /// Waits until the process has been reaped and its process group is gone. Several tasks can
+    /// wait at once.
     pub fn exited(&self) -> impl Future<Output = ExitOutcome> + Send + use<> {
         let mut state = self.shared.state.subscribe();
         async move {
@@ -240,19 +232,19 @@ impl Child {
                 .await;
             match exited.as_deref() {
                 Ok(ProcessState::Exited(outcome)) => *outcome,
-                // The watching thread publishes an end before it drops the sender.
+                // Unreachable in practice: the watcher publishes the exit before dropping the
+                // sender.
                 _ => ExitOutcome::Unknown,
             }
         }
     }
 
-    /// Resolves once the kernel reports the process stopped (true), or dead (false).
+    /// Waits until the process is suspended. Returns `false` if it exits first.
     pub async fn stopped(&self) -> bool {
         self.reached(ProcessState::Stopped).await
     }
 
-    /// Resolves once the kernel reports the process running again (true), or dead
-    /// (false).
+    /// Waits until the process is running. Returns `false` if it exits first.
     pub async fn running(&self) -> bool {
         self.reached(ProcessState::Running).await
     }
@@ -265,17 +257,17 @@ impl Child {
         reached.is_ok_and(|state| *state == wanted)
     }
 
-    /// Kills it with its group and waits for its end.
+    /// Kills the process group and waits for the process to exit.
     pub async fn kill(&self) -> ExitOutcome {
-        // Refused only when it is gone already.
+        // This only fails if the process has already exited.
         let _ = self.signal_group(Signal::SIGKILL);
         self.exited().await
     }
 
-    /// Asks it to end with SIGTERM, and kills it after `grace`.
+    /// Sends SIGTERM, and kills the process if it has not exited after `grace`.
     pub async fn stop(&self, grace: Duration) -> ExitOutcome {
         if self.signal(Signal::SIGTERM).is_ok() {
-            // A stopped process takes the signal only once it goes on.
+            // A suspended process only handles the signal after it resumes.
             let _ = self.signal(Signal::SIGCONT);
             if let Ok(outcome) = tokio::time::timeout(grace, self.exited()).await {
                 return outcome;
@@ -284,10 +276,10 @@ impl Child {
         self.kill().await
     }
 
-    /// Starts a process of a run and records it there.
+    /// Starts a host process and registers it for cleanup.
     ///
     /// # Errors
-    /// When it cannot be started; nothing is left running then.
+    /// Fails if the process cannot be started or registered. Nothing is left running in that case.
     pub async fn start(start: Start, registry: &Registry) -> Result<Self, StartError> {
         let ties = if start.namespace {
             Ties::Namespace
@@ -364,7 +356,7 @@ impl Shared {
         }
     }
 
-    /// Publishes what the process is doing, if that is new.
+    /// Publishes a state change, unless the process has already exited.
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(crate) fn publish(&self, state: ProcessState) {
         self.state.send_if_modified(|known| {
@@ -376,7 +368,7 @@ impl Shared {
         });
     }
 
-    /// Publishes the end: no signal is delivered any more.
+    /// Publishes the exit. No signals are delivered after this.
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(crate) fn end(&self, outcome: ExitOutcome) {
         *self.reaped.lock().unwrap_or_else(PoisonError::into_inner) = true;
@@ -410,7 +402,7 @@ impl Shared {
             })
     }
 
-    /// Publishes every change of the process's state until its end.
+    /// Publishes each state change until the process exits.
     fn watch(&self, mark: Option<Mark>, pipes: &[Arc<LogPipe>]) {
         let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
         let look = WaitPidFlag::WEXITED
@@ -434,7 +426,7 @@ impl Shared {
                     }
                 }
                 Err(Errno::EINTR) => {}
-                // Dead. EINVAL is a death by a signal that nix has no name for.
+                // The process exited. EINVAL means that it was killed by a signal unknown to `nix`.
                 Ok(_) | Err(_) => break,
             }
         }
@@ -448,12 +440,13 @@ impl Shared {
         self.state.send_replace(ProcessState::Exited(outcome));
     }
 
-    /// Kills what is left of the group, and what left it: a daemon that goes on would do
-    /// the work of a process that counts as dead. The group's leader is dead and not
-    /// reaped yet, so its number cannot have become somebody else's.
+    /// Kills the rest of the process group and any descendants that left it. A surviving daemon
+    /// would keep doing the work of a process that is supposed to be dead.
+    ///
+    /// The group leader has not been reaped yet, so its PID cannot have been reused.
     fn end_offspring(&self, mark: Option<Mark>) {
         let is_meant = |pid| {
-            // Only what is younger can have come of it.
+            // A descendant cannot be older than the process.
             let escaped = |mark: Mark| mark.is_on(pid) && procfs::is_since(pid, self.started);
             getpgid(Some(pid)) == Ok(self.pid) || mark.is_some_and(escaped)
         };
@@ -463,11 +456,11 @@ impl Shared {
     }
 }
 
-/// How long members of a dead process's group may take to die of SIGKILL. Only a
-/// process stuck in the kernel takes longer, and it cannot be helped.
+/// The time to wait for a process group to exit after SIGKILL. Only a process that is stuck in the
+/// kernel takes longer.
 const GROUP_DEATH: Duration = Duration::from_secs(2);
 
-/// A child of this process, signalled by its pid.
+/// A direct child of the harness, signaled by its PID.
 #[derive(Debug)]
 struct OwnChild(Pid);
 
@@ -489,7 +482,7 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
     let (out_writer, err_writer) = logs.open()?;
     let (out_pipe, stdout) = LogPipe::open(&logs.stdout, out_writer).map_err(failed)?;
     if logs.stdout == logs.stderr {
-        // One pipe keeps the order of the two streams.
+        // Sharing one pipe preserves the order of the two streams.
         let stderr = stdout.try_clone().map_err(failed)?;
         return Ok((vec![out_pipe], stdout, stderr));
     }
@@ -497,7 +490,7 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
     Ok((vec![out_pipe, err_pipe], stdout, stderr))
 }
 
-/// Starts a process from a thread of its own, which then watches it to its end.
+/// Starts a process from a dedicated thread, which then watches it until it exits.
 async fn launch_watched(
     launch: Launch,
     name: String,
@@ -517,15 +510,15 @@ async fn launch_watched(
                     return;
                 }
             };
-            // Our own child and not reaped: it has an entry, dead or alive.
+            // An unreaped child always has a `/proc` entry, even if it has already exited.
             let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
             let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
-            // A caller that gave up drops the handle, which kills the process.
+            // If the caller is gone, the handle is dropped, which kills the process.
             let _ = tell.send(Ok(Child::of(&shared)));
             shared.watch(mark, &pipes);
         })?;
     told.await
-        .unwrap_or_else(|_| Err(io::Error::other("the thread that starts it ended")))
+        .unwrap_or_else(|_| Err(io::Error::other("the launcher thread exited unexpectedly")))
 }
 
 fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
@@ -537,45 +530,46 @@ fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
         );
     }
     if file.as_os_str().is_empty() {
-        return "the name of its program is empty".to_owned();
+        return "the program name is empty".to_owned();
     }
     match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
             if !file.as_os_str().as_encoded_bytes().contains(&b'/') =>
         {
             format!(
-                "there is no program `{program}` in its `PATH`, or its first line names an interpreter that is not there; a file beside the manifest is `./{program}`"
+                "`{program}` was not found in `PATH`, or its `#!` interpreter is missing; use \
+                 `./{program}` for a file next to the manifest"
             )
         }
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
             if let Some(interpreter) = interpreter(&directory.join(file)) {
                 return format!(
-                    "the first line of `{program}` names `{interpreter}`, and there is no such program here"
+                    "the interpreter `{interpreter}` in the `#!` line of `{program}` was not found"
                 );
             }
             format!(
-                "there is no program `{program}` (looked for from {}); is it built?",
+                "`{program}` was not found in {}; check that it has been built",
                 directory.display()
             )
         }
         io::ErrorKind::PermissionDenied if directory.join(file).is_dir() => {
-            format!("`{program}` is a directory, and no program")
+            format!("`{program}` is a directory, not a program")
         }
         io::ErrorKind::PermissionDenied => {
-            format!("`{program}` may not be executed: {error}; `chmod +x` lets it")
+            format!("cannot execute `{program}`: {error}; make it executable with `chmod +x`")
         }
         _ => format!("`{program}`: {error}"),
     }
 }
 
-/// What the first line of a script says shall run it, where it is one.
+/// Returns the interpreter in a script's `#!` line.
 fn interpreter(script: &Path) -> Option<String> {
     let mut line = Vec::new();
     let script = File::open(script).ok()?;
     let mut script = io::BufReader::new(io::Read::take(script, 512));
     io::BufRead::read_until(&mut script, b'\n', &mut line).ok()?;
     let line = String::from_utf8_lossy(line.strip_prefix(b"#!")?);
-    // To the kernel a carriage return is a part of the name.
+    // The kernel treats a carriage return as part of the name.
     let name = line.split([' ', '\t', '\n']).find(|it| !it.is_empty())?;
     Some(name.replace('\r', "\\r"))
 }
@@ -587,7 +581,7 @@ mod tests {
     #[test]
     fn why_a_program_is_not_found_goes_by_how_it_is_named() {
         let directory = tempfile::tempdir().unwrap();
-        std::fs::write(directory.path().join("dos"), "#!/bin/sh\r\ntrue\r\n").unwrap();
+        std::fs::write(directory.path().join("crlf"), "#!/bin/sh\r\ntrue\r\n").unwrap();
         let why = |program: &str| {
             reason(
                 &io::ErrorKind::NotFound.into(),
@@ -595,8 +589,8 @@ mod tests {
                 directory.path(),
             )
         };
-        assert!(why("./dos").contains(r"names `/bin/sh\r`"));
-        assert!(why("dos").contains("in its `PATH`"));
+        assert!(why("./crlf").contains(r"interpreter `/bin/sh\r`"));
+        assert!(why("crlf").contains("not found in `PATH`"));
         assert!(why("").contains("is empty"));
     }
 }

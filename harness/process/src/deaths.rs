@@ -1,4 +1,4 @@
-//! The end of processes that are not our children.
+//! Kills and waits for processes that are not children of the harness.
 
 use std::os::fd::AsFd as _;
 use std::thread;
@@ -11,13 +11,13 @@ use nix::unistd::Pid;
 use super::procfs;
 use crate::kernel;
 
-/// How long one wait takes at most: somebody may have been born meanwhile.
+/// The longest wait before scanning again, because a process may have forked in the meantime.
 const RELOOK: Duration = Duration::from_millis(50);
-/// Between two looks where the kernel has no handles for processes (before Linux 5.3).
+/// The polling interval on kernels without pidfds (before Linux 5.3).
 const TICK: Duration = Duration::from_millis(1);
 
-/// Kills all that this is true of, and waits until none of them is alive, or for so long;
-/// `strike` comes before each look. Blocks.
+/// Kills all matching processes and blocks until they have exited or the timeout expires. Calls
+/// `before_scan` before each scan.
 pub(crate) fn end_all(within: Duration, is_meant: impl Fn(Pid) -> bool, mut strike: impl FnMut()) {
     let begun = Instant::now();
     loop {
@@ -34,14 +34,15 @@ pub(crate) fn end_all(within: Duration, is_meant: impl Fn(Pid) -> bool, mut stri
     }
 }
 
-/// Waits until all of these are dead, reaped or not, or it is time to look again.
+/// Blocks until all these processes have exited or it is time to scan again. Zombies count as
+/// exited.
 pub(crate) fn wait(pids: &[Pid]) {
     let begun = Instant::now();
     let mut handles = 0;
     for pid in pids {
         let handle = match kernel::open_process(*pid) {
             Ok(handle) => handle,
-            // Dead and reaped.
+            // The process has already been reaped.
             Err(nix::errno::Errno::ESRCH) => {
                 handles += 1;
                 continue;
@@ -51,7 +52,7 @@ pub(crate) fn wait(pids: &[Pid]) {
         handles += 1;
         let left = RELOOK.saturating_sub(begun.elapsed());
         let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
-        // Readable once it is dead. An interrupted wait is only a shorter one.
+        // A pidfd becomes readable on exit. An interrupted poll only shortens the wait.
         let _ = poll(
             &mut [PollFd::new(handle.as_fd(), PollFlags::POLLIN)],
             timeout,

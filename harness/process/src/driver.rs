@@ -1,8 +1,8 @@
-//! How the processes of a system are run: the one thing that differs between the ways
-//! to run a deployment. All of them give the same handle of a started process.
+//! The traits that abstract over where processes run. Every driver returns the same [`Child`]
+//! handle.
 //!
 //! ```text
-//! DriverKind ── open ──▶ Driver: one for the run
+//! DriverKind ── open ──▶ Driver: one per run
 //!                          └─ placement ──▶ Placement: where one instance runs
 //!                                             └─ start ──▶ Child: one incarnation
 //! ```
@@ -18,69 +18,66 @@ use crate::child::{Child, Start, StartError};
 
 pub use rehearsal_core::driver::Room;
 
-/// Runs processes, somewhere.
+/// Runs the processes of one run.
 pub trait Driver: Send + Sync + 'static {
-    /// The address of this machine at which its processes reach what the harness
-    /// listens with.
+    /// Returns the host address at which the driver's processes can reach the proxies.
     fn near_side(&self) -> IpAddr;
 
-    /// A placement that nobody has. It is free again once it is dropped.
+    /// Reserves a placement, which is released when it is dropped.
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>>;
 
-    /// Removes all that was made for processes, once all of them are dead.
+    /// Removes the driver's resources. Call this after all its processes have exited.
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 }
 
-/// Where one instance runs, through all its incarnations. It is reached at the same
-/// address as long as it keeps its placement.
+/// The environment of one instance. Its address stays the same across incarnations.
 pub trait Placement: Debug + Send + Sync + 'static {
-    /// Starts a process here, where no other runs.
+    /// Starts a process. A placement runs only one process at a time.
     fn start<'a>(
         &'a self,
         start: Start,
         room: &'a Room,
     ) -> BoxFuture<'a, Result<Child, StartError>>;
 
-    /// Where a process that is to listen does so. A new port each time.
+    /// Allocates a new port for the process to listen on.
     fn port(&self) -> io::Result<Port>;
 
-    /// Whether its process shares the host's network. A placement with a network of its
-    /// own also has the three methods below.
+    /// Returns whether the process shares the host's network. If it does not, the placement must
+    /// also implement the three methods below.
     fn is_host(&self) -> bool {
         true
     }
 
-    /// Cuts the process off from everything: what it sends is lost without an answer,
-    /// as is what is sent to it. It keeps its address.
+    /// Silently drops all traffic to and from the process. It keeps its address.
     fn cut_off(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Err(PlacementError::Host) })
     }
 
-    /// Whether it is seen to be cut off.
+    /// Returns whether the partition is confirmed to be in effect.
     fn is_cut_off(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
         Box::pin(async { Ok(false) })
     }
 
-    /// Ends [`Placement::cut_off`]. Connections that lived through it go on. Harmless
-    /// otherwise.
+    /// Heals a partition, if there is one. Connections that have not timed out resume.
     fn join(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Ok(()) })
     }
 }
 
-/// A driver that is being opened.
+/// The future that opens a driver.
 pub type Opened<'a> = BoxFuture<'a, Result<Arc<dyn Driver>, DriverError>>;
 
-/// An error of a driver's own.
+/// A driver-specific error.
 pub type DriverError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A placement could not be cut off or joined.
+/// An error from creating or healing a partition.
 #[derive(Debug, thiserror::Error)]
 pub enum PlacementError {
     #[error(
-        "a process of the host cannot be cut off: run with `--driver containers`, or use an outage of each dependency"
+        "cannot partition a host process; use `--driver containers`, or inject an outage of \
+         each dependency"
     )]
     Host,
     #[error(transparent)]
@@ -88,17 +85,17 @@ pub enum PlacementError {
 }
 
 impl PlacementError {
-    /// Whether the process shares the host's network.
+    /// Returns whether the error occurred because the process shares the host's network.
     pub fn is_host(&self) -> bool {
         matches!(self, Self::Host)
     }
 }
 
-/// Where a process listens, seen from both sides.
+/// The addresses of a listening process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// What it binds.
+    /// The address that the process binds.
     pub listen: SocketAddr,
-    /// Where this machine reaches it.
+    /// The address that the harness connects to.
     pub reached: SocketAddr,
 }

@@ -1,4 +1,4 @@
-//! The registry of drivers: the only place that names all of them.
+//! The list of available drivers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,41 +10,40 @@ use crate::driver::Opened;
 use crate::host;
 use crate::registry::Registry;
 
-/// A way to run a deployment. Two of one name are the same.
+/// A driver that can be selected by name. Equality compares only the name.
 #[derive(Clone, Copy)]
 pub struct DriverKind {
-    /// How manifests, command lines and the tags of scenarios write it.
+    /// The name used in manifests, on the command line and in scenario tags.
     pub name: &'static str,
-    /// Whether [`Opening::engine`] must be there.
+    /// Whether [`Opening::engine`] is required.
     pub needs_engine: bool,
-    /// Makes the driver of a run.
+    /// Creates the driver for a run.
     pub open: fn(Opening<'_>) -> Opened<'_>,
 }
 
 impl DriverKind {
-    /// As processes of this machine.
+    /// Runs processes on the host.
     pub const PROCESSES: Self = Self {
         name: driver::PROCESSES,
         needs_engine: false,
         open: |opening| host::open(opening.registry),
     };
 
-    /// Each in a container of its own.
+    /// Runs each process in its own container.
     pub const CONTAINERS: Self = Self {
         name: driver::CONTAINERS,
         needs_engine: true,
         open: |it| container::open(it.engine, it.rooms, it.tell),
     };
 
-    /// Those that can be chosen by name.
     const KNOWN: &[Self] = &[Self::PROCESSES, Self::CONTAINERS];
 
-    /// Their names.
+    /// The names of all drivers.
     pub const ALL: &[&str] = driver::DRIVERS;
 
     /// Returns the driver that a validated manifest names.
     pub fn of_manifest(name: &str) -> Self {
-        name.parse().expect("a manifest names a known driver")
+        name.parse().expect("manifest validation rejects unknown drivers")
     }
 }
 
@@ -81,20 +80,20 @@ impl FromStr for DriverKind {
         let found = Self::KNOWN.iter().find(|kind| kind.name == written);
         found.copied().ok_or_else(|| {
             let known = Self::ALL.join(" or ");
-            format!("there is no driver `{written}`: it is {known}")
+            format!("unknown driver `{written}`: expected {known}")
         })
     }
 }
 
-/// What a driver is opened with.
+/// The inputs for opening a driver.
 #[derive(Clone, Copy)]
 pub struct Opening<'a> {
-    /// Whatever is started or made is registered here, so that it goes with the run.
+    /// The registry of resources to clean up when the run ends.
     pub registry: &'a Registry,
     /// The container engine, if the run has one.
     pub engine: Option<&'a Engine>,
-    /// Of each process of the manifest.
+    /// The container settings of each process in the manifest.
     pub rooms: &'a [&'a Room],
-    /// Gets what is happening now.
+    /// A callback for progress messages.
     pub tell: &'a (dyn Fn(&str) + Send + Sync),
 }

@@ -1,4 +1,4 @@
-//! How a process ended.
+//! The exit status of a process.
 
 use std::fmt;
 use std::os::unix::process::ExitStatusExt;
@@ -7,26 +7,26 @@ use std::process::ExitStatus;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
-/// How a process ended, as the kernel told it.
+/// The exit status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ExitOutcome {
-    /// It ended by itself.
+    /// The process exited with this code.
     Code(i32),
-    /// A signal ended it. A number, because real-time signals have no name.
+    /// The process was killed by this signal. It is a number because real-time signals have no
+    /// name.
     Signal(i32),
-    /// It is gone and the kernel kept no status, which happens only where SIGCHLD is
-    /// ignored.
+    /// The status is unavailable, for example because SIGCHLD was ignored.
     Unknown,
 }
 
 impl ExitOutcome {
-    /// Whether it ended by itself with code 0.
+    /// Returns whether the process exited with code 0.
     pub fn is_success(self) -> bool {
         self == Self::Code(0)
     }
 
-    /// Whether this signal ended it.
+    /// Returns whether the process was killed by this signal.
     pub fn is_signal(self, signal: Signal) -> bool {
         self == Self::Signal(signal as i32)
     }
@@ -50,7 +50,7 @@ impl fmt::Display for ExitOutcome {
                 Ok(signal) => write!(f, "was killed by {signal}"),
                 Err(_) => write!(f, "was killed by signal {number}"),
             },
-            Self::Unknown => f.write_str("is gone without an exit status"),
+            Self::Unknown => f.write_str("exited with an unknown status"),
         }
     }
 }

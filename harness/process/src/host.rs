@@ -1,4 +1,4 @@
-//! The driver `processes`: processes of this machine, each in its own group.
+//! The `processes` driver, which runs each process on the host in its own process group.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -9,7 +9,7 @@ use rehearsal_core::driver::Room;
 
 use super::{Child, Driver, Opened, Placement, Port, Registry, Start, StartError, free_port};
 
-/// This machine: the driver, and each of its placements.
+/// The host, which acts as both the driver and every placement.
 #[derive(Clone, Debug)]
 struct Host(Registry);
 

@@ -1,5 +1,7 @@
-//! The system calls that only Linux has. Elsewhere each fails with `ENOSYS`, so that the commands
-//! that only read files can be built; a run is refused there before it needs any of them.
+//! Linux-only system calls.
+//!
+//! On other platforms they return `ENOSYS`, so that the commands that only read files still build.
+//! A run is rejected there before it needs any of them.
 
 #![expect(
     unsafe_code,
@@ -28,7 +30,7 @@ mod calls {
     use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
     use socket2::{SockFilter, SockRef};
 
-    /// A handle that becomes readable when the process dies, and never means another process.
+    /// Opens a pidfd. It becomes readable when the process exits, and is not affected by PID reuse.
     pub(crate) fn open_process(pid: Pid) -> nix::Result<OwnedFd> {
         let pid = rustix::process::Pid::from_raw(pid.as_raw()).ok_or(Errno::EINVAL)?;
         let handle = pidfd_open(pid, PidfdFlags::NONBLOCK);
@@ -50,16 +52,17 @@ mod calls {
         waitid(Id::Pid(pid), flags)
     }
 
-    /// The next child of this thread is the first process of new PID and IPC namespaces.
+    /// Makes the next child of this thread the first process in new PID and IPC namespaces.
     pub(crate) fn unshare_pids() -> nix::Result<()> {
         unshare(CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWIPC)
     }
 
-    /// Starts a process that runs `child` on `stack`, in this memory or in a copy of it, and
-    /// waits until it has made its exec or is dead. If `child` returns, it exits with 127.
+    /// Starts a process that runs `child` on `stack`, and waits until it calls `exec` or exits. If
+    /// `child` returns, the process exits with code 127.
     ///
     /// # Safety
-    /// This thread blocks all signals. `child` is async-signal-safe, and fits into `stack`.
+    /// The calling thread must block all signals. `child` must be async-signal-safe and must not
+    /// overflow `stack`.
     pub(crate) unsafe fn vfork(
         child: impl Fn(),
         stack: &mut [u8],
@@ -71,31 +74,34 @@ mod calls {
             child();
             127
         });
-        // SAFETY: the caller's promise; what the child borrows outlives it, since this
-        // thread stands still meanwhile.
+        // SAFETY: guaranteed by the caller. The child's borrows stay valid because this thread is
+        // suspended until the child calls `exec` or exits.
         unsafe { clone(child, stack, flags, Some(libc::SIGCHLD)) }
     }
 
-    /// Why this process did not become the program; allocates nothing. With glibc, a file
-    /// that is neither a binary nor begins with `#!` goes to the shell.
+    /// Replaces this process with `program`, and only returns on failure. Does not allocate.
+    ///
+    /// With glibc, a file that is not a binary and has no `#!` line is run by the shell.
     ///
     /// # Safety
-    /// Both lists point to C strings, and end with a null.
+    /// Both slices must be null-terminated arrays of valid C strings.
     pub(crate) unsafe fn exec(
         program: &CStr,
         arguments: &[*const c_char],
         variables: &[*const c_char],
     ) -> Errno {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { libc::execvpe(program.as_ptr(), arguments.as_ptr(), variables.as_ptr()) };
         Errno::last()
     }
 
-    /// For the child of a [`vfork`]: the C library's calls would ask the parent's threads to
-    /// follow. Supplementary groups are dropped.
+    /// Switches user and group, and drops supplementary groups.
+    ///
+    /// Uses raw system calls, because in the child of a [`vfork`] the libc wrappers would also
+    /// switch the parent's threads.
     pub(crate) fn change_account(user: Uid, group: Gid) -> nix::Result<()> {
         match set_thread_groups(&[]) {
-            // A user namespace may forbid it even to its root.
+            // A user namespace can forbid this even for root.
             Ok(()) | Err(rustix::io::Errno::PERM) => {}
             Err(error) => return Err(errno(error)),
         }
@@ -107,35 +113,36 @@ mod calls {
         nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)
     }
 
-    /// Sets the hard limit, in bytes.
+    /// Sets the hard `RLIMIT_RSS` limit, in bytes.
     pub(crate) fn limit_resident_set(hard: u64) -> nix::Result<()> {
         let soft = getrlimit(Resource::RLIMIT_RSS).map_or(hard, |(soft, _)| soft.min(hard));
         setrlimit(Resource::RLIMIT_RSS, soft, hard)
     }
 
-    /// The hard limit of a process, in bytes. `EPERM` for one of another account.
+    /// Returns a process's hard `RLIMIT_RSS` limit in bytes, or `EPERM` if another user owns it.
     pub(crate) fn resident_limit(pid: Pid) -> nix::Result<u64> {
         let mut limit = libc::rlimit64 {
             rlim_cur: 0,
             rlim_max: 0,
         };
         let (pid, unchanged) = (pid.as_raw(), std::ptr::null());
-        // SAFETY: it writes to `limit` alone.
+        // SAFETY: the call only writes to `limit`.
         let told = unsafe { libc::prlimit64(pid, libc::RLIMIT_RSS, unchanged, &raw mut limit) };
         Errno::result(told).map(|_| limit.rlim_max)
     }
 
-    /// Frees a range of bytes; the file keeps its length.
+    /// Deallocates a byte range without changing the file's length.
     pub(crate) fn punch_hole(file: &File, offset: i64, length: i64) -> nix::Result<()> {
         let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
         fallocate(file, flags, offset, length)
     }
 
-    /// Sets a packet filter (`socket(7)`, `SO_ATTACH_FILTER`) that drops what begins a
-    /// handshake: SYN without ACK, in byte 13 of the TCP header. Its sender sends it again.
+    /// Attaches a packet filter that drops new handshakes (SYN without ACK), so that clients
+    /// retransmit them. See `SO_ATTACH_FILTER` in socket(7).
     pub fn drop_new_handshakes(listener: &TcpListener) -> io::Result<()> {
         SockRef::from(listener).attach_filter(&[
-            // Load the byte; keep SYN and ACK; SYN alone: drop all; else: keep all.
+            // Load the TCP flags (byte 13) and mask SYN and ACK. Drop the packet if only SYN is
+            // set.
             SockFilter::new(0x30, 0, 0, 13),
             SockFilter::new(0x54, 0, 0, 0x12),
             SockFilter::new(0x15, 0, 1, 0x02),

@@ -1,17 +1,16 @@
-//! Starts the processes of the system under rehearsal, does things to them, and leaves
-//! nothing behind.
+//! Starts and signals the processes of the system under test, and cleans up after them.
 //!
 //! ```text
-//! RunGuard ── Registry: what must be gone at the end, on disk
+//! RunGuard ── Registry: an on-disk list of resources to clean up
 //!    │           ▲ records
-//!    │        Child: one started process; its own group, a thread that watches it
+//!    │        Child: one process, with its own process group and watcher thread
 //!    │
 //!    │           ▲ starts
-//!    │        Driver: processes of the host, or containers
+//!    │        Driver: host processes or containers
 //!    │
-//!    ├─ finish: kills and removes what is recorded or bears the run's id
-//!    ├─ watchdog: does the same when the harness was killed
-//!    └─ sweep: does the same at the next start, when the watchdog was killed too
+//!    ├─ finish: kills and removes everything that is recorded or has the run ID
+//!    ├─ watchdog: does the same if the harness is killed
+//!    └─ sweep: does the same at the next start, if the watchdog was also killed
 //! ```
 
 mod capture;

@@ -1,9 +1,8 @@
-//! A bound on what is kept of a process's output: the oldest and the newest, and between
-//! them a line that tells of the cut.
+//! Limits the size of a log by keeping its start and end and dropping the middle.
 //!
-//! The log is open for appending, and the process must not wait for it. So what lies in the
-//! middle is given back to the file system from under it (a hole; offsets stay), and the
-//! hole is closed once the run is over and nobody writes any more.
+//! The process keeps appending and must not be blocked, so the middle is freed by punching a hole
+//! in the file, which preserves offsets. The file is compacted after the run, when it has no more
+//! writers.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -17,34 +16,32 @@ use std::time::Duration;
 use super::output::Logs;
 use crate::kernel;
 
-/// Between two looks at a log. Telling of changes would take one of the user's few
-/// instances of inotify for each.
+/// The interval for checking log sizes. Polling avoids the low per-user limit on inotify instances.
 const TICK: Duration = Duration::from_millis(500);
 
-/// How much of a log is kept, in bytes.
+/// The size limits of a log, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bound {
-    /// A log that takes no more room than this is left alone.
+    /// Logs that use no more disk space than this are not truncated.
     pub(crate) most: u64,
     pub(crate) oldest: u64,
     pub(crate) newest: u64,
 }
 
-/// For every process of a run.
 pub(crate) const USUAL: Bound = Bound {
     most: 32 << 20,
     oldest: 4 << 20,
     newest: 12 << 20,
 };
-/// Holes begin and end where the file system's blocks do.
+/// The file system block size, to which holes are aligned.
 const BLOCK: u64 = 4096;
 
-/// The logs of a run with something cut out of them. Clones share it.
+/// The logs of a run that have been truncated. Clones share the same set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CutLogs(Arc<Mutex<BTreeSet<PathBuf>>>);
 
 impl CutLogs {
-    /// Keeps the logs of a process bounded until it has ended.
+    /// Enforces the size limit on a process's logs until it exits.
     pub(crate) fn keep(&self, logs: Logs, ended: impl Future + Send + 'static) {
         let cut_logs = self.clone();
         tokio::spawn(async move {
@@ -65,31 +62,31 @@ impl CutLogs {
     }
 
     fn look(&self, path: &Path, bound: Bound) {
-        // Where the file system cannot do it, or the log is gone, nothing is cut.
+        // Ignore errors, such as a deleted log or a file system that does not support holes.
         if matches!(cut(path, bound), Ok(true)) {
             let mut cut = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             cut.insert(path.to_owned());
         }
     }
 
-    /// Closes the holes. Nobody writes to the logs any more.
+    /// Removes the holes from the logs. Call this after all writers have exited.
     pub(crate) fn close(&self) {
         let cut = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         for path in cut {
-            // One that cannot be closed is a log with zeros in it.
+            // If this fails, the log just contains a range of zeros.
             let _ = close(&path, USUAL);
         }
     }
 }
 
-/// Where the part in the middle begins and ends.
+/// Returns the start and end offsets of the range to drop.
 fn middle(length: u64, bound: Bound) -> (u64, u64) {
     let begin = bound.oldest / BLOCK * BLOCK;
     let end = length.saturating_sub(bound.newest) / BLOCK * BLOCK;
     (begin, end.max(begin))
 }
 
-/// Makes a hole in a log that takes too much room. True if it did.
+/// Punches a hole in a log that is over the limit. Returns whether it did.
 fn cut(path: &Path, bound: Bound) -> io::Result<bool> {
     let file = OpenOptions::new().write(true).open(path)?;
     let seen = file.metadata()?;
@@ -105,10 +102,10 @@ fn cut(path: &Path, bound: Bound) -> io::Result<bool> {
 }
 
 fn told(bytes: u64) -> String {
-    format!("\n[about {bytes} bytes of output were cut out here]\n")
+    format!("\n[about {bytes} bytes of output were omitted]\n")
 }
 
-/// Puts the oldest and the newest of a log with a hole together.
+/// Rewrites a log without its hole.
 fn close(path: &Path, bound: Bound) -> io::Result<()> {
     let mut log = File::open(path)?;
     let (begin, end) = middle(log.metadata()?.len(), bound);
@@ -150,12 +147,12 @@ mod tests {
             .open(&path)
             .unwrap();
         log.write_all(lines(0, 1_000).as_bytes()).unwrap();
-        assert!(!cut(&path, SMALL).unwrap(), "there is room");
+        assert!(!cut(&path, SMALL).unwrap(), "the log is below the limit");
         for round in 1..4 {
             log.write_all(lines(round * 100_000, (round + 1) * 100_000).as_bytes())
                 .unwrap();
             if !cut(&path, SMALL).unwrap() {
-                // The file system of this machine knows no holes.
+                // This file system does not support holes.
                 return;
             }
             assert!(fs::metadata(&path).unwrap().blocks() * 512 <= SMALL.most);
@@ -167,7 +164,7 @@ mod tests {
         assert!(text.starts_with("line 0000000\n"));
         assert!(text.ends_with("line 0399999\nthe last line\n"));
         assert_eq!(
-            text.matches("bytes of output were cut out here]").count(),
+            text.matches("bytes of output were omitted]").count(),
             1
         );
         assert!(!text.contains('\0'));

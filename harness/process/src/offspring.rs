@@ -1,4 +1,4 @@
-//! One child of a started process, found by a connection that it holds.
+//! Finds and kills the descendant process that holds a given connection.
 
 use std::collections::BTreeSet;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -13,46 +13,43 @@ use super::procfs;
 use super::sockets::{self, Ends};
 use crate::kernel;
 
-/// How long it may take to die of SIGKILL, in milliseconds.
+/// The time to wait for an exit after SIGKILL.
 const DEATH: u16 = 10_000;
 
-/// A process below a started one.
+/// A descendant of a started process.
 #[derive(Debug)]
 pub struct Offspring {
-    /// Its pid on this machine.
+    /// The PID on the host.
     pub pid: Pid,
-    /// The connections that no other process holds: they end with it.
+    /// The connections that only this process holds, which close when it exits.
     pub connections: BTreeSet<Ends>,
     handle: OwnedFd,
 }
 
-/// Why no child was killed.
+/// An error from finding or killing a descendant.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OffspringError {
-    /// The started process holds the connection.
-    #[error("the connection of this call belongs to the main process, not to one of its children")]
+    #[error("the call was made by the main process, not by a child process")]
     Parent,
-    /// Several children hold it.
-    #[error("{0} children share the connection of this call, so it is not known which made it")]
+    #[error("cannot identify the caller because {0} child processes share its connection")]
     Shared(usize),
-    /// Nobody can be seen to hold it.
     #[error(
-        "no child was seen to hold the connection of this call: it is gone, or this user may not read its entry in /proc (in a container that takes root and a local engine)"
+        "cannot find the child process that made the call: it has exited, or its /proc entry is \
+         not readable (containers require root and a local engine)"
     )]
     Unseen,
-    /// The kernel refused.
-    #[error("the child with pid {0} cannot be killed: {1}")]
+    #[error("cannot kill child process {0}: {1}")]
     Refused(Pid, Errno),
-    /// It is stuck in the kernel.
-    #[error("the child with pid {0} got SIGKILL and was not seen to die")]
+    /// The process is probably stuck in the kernel.
+    #[error("child process {0} did not exit after SIGKILL")]
     Alive(Pid),
 }
 
 impl Offspring {
-    /// The one process below `parent` that holds a connection. Blocks.
+    /// Finds the descendant of `parent` that holds a connection. Blocks.
     ///
     /// # Errors
-    /// When there is not exactly one, or the parent holds it too.
+    /// Fails unless exactly one descendant holds the connection and the parent does not.
     pub fn holding(parent: &Child, connection: Ends) -> Result<Self, OffspringError> {
         let root = parent.pid();
         if !procfs::is_running(root, parent.started()) {
@@ -72,7 +69,7 @@ impl Offspring {
         };
         let handle =
             kernel::open_process(pid).map_err(|error| OffspringError::Refused(pid, error))?;
-        // A second look, with the handle open: the pid may have changed hands before.
+        // Check again with the handle open, because the PID may have been reused before that.
         let mut own = sockets::held_by(pid);
         if !own.contains(inode) {
             return Err(OffspringError::Unseen);
@@ -86,10 +83,10 @@ impl Offspring {
         })
     }
 
-    /// Kills it alone, and blocks until it is dead.
+    /// Kills only this process and blocks until it exits.
     ///
     /// # Errors
-    /// When it was not seen to die.
+    /// Fails if the signal cannot be sent or the process does not exit in time.
     pub fn kill(&self) -> Result<(), OffspringError> {
         kernel::signal_process(&self.handle, Signal::SIGKILL)
             .map_err(|error| OffspringError::Refused(self.pid, error))?;

@@ -1,13 +1,13 @@
-//! The limit of open files, which is 1024 on most machines until a process asks for more.
+//! Raises the limit on open files, which defaults to 1024 on most machines.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Processes inherit the limit, and some size their tables by it: it is not raised further.
+/// The target limit. It is capped because child processes inherit it, and some allocate tables of
+/// that size.
 const ENOUGH: u64 = 65_536;
 
-/// Lets this process have enough open files, as far as it may: a connection through a tap needs
-/// up to three, and where none is left nobody is answered any more. Where that is refused it has
-/// what it had.
+/// Raises the soft limit on open files as far as permitted, ignoring errors. Each proxied
+/// connection needs up to three file descriptors.
 pub fn raise_file_limit() {
     if let Ok((now, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(ENOUGH).max(now), most);

@@ -10,24 +10,22 @@ use rehearsal_core::redact::redactor;
 
 use super::capture::{LogWriter, RawOutput, flush_log, lock};
 
-/// How much of a log's end is searched for its last lines.
+/// The number of bytes to read from the end of a log to find its last lines.
 const TAIL: u64 = 16 * 1024;
-/// Between two looks at a log that is waited on. Telling of changes (inotify) would
-/// take one of the user's few instances per wait.
+/// The interval for polling a log. Polling avoids the low per-user limit on inotify instances.
 const TICK: Duration = Duration::from_millis(5);
 
-/// Where one incarnation's output goes.
+/// The log files of one incarnation.
 #[derive(Clone, Debug)]
 pub struct Logs {
-    /// Standard output.
     pub stdout: PathBuf,
-    /// Standard error; may be the same file.
+    /// May be the same file as `stdout`.
     pub stderr: PathBuf,
     raw_stdout: Option<RawOutput>,
 }
 
 impl Logs {
-    /// Both into one file.
+    /// Logs both streams to one file.
     pub fn together(path: impl Into<PathBuf>) -> Self {
         let stdout = path.into();
         Self {
@@ -37,7 +35,7 @@ impl Logs {
         }
     }
 
-    /// Logs `<base>.out` and `<base>.err` for a command whose output is its result.
+    /// Logs to `<base>.out` and `<base>.err`, and also captures standard output in memory.
     pub fn capturing(base: &Path) -> Self {
         Self {
             stdout: base.with_extension("out"),
@@ -46,14 +44,15 @@ impl Logs {
         }
     }
 
-    /// The unmasked standard output so far. Empty unless created by [`Logs::capturing`].
+    /// Returns the unmasked standard output so far. It is empty unless created by
+    /// [`Logs::capturing`].
     pub fn captured(&self) -> Vec<u8> {
         flush_log(&self.stdout);
         let raw = self.raw_stdout.as_ref();
         raw.map(|raw| lock(raw).clone()).unwrap_or_default()
     }
 
-    /// The files, each once.
+    /// Returns the distinct log paths.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
         let other = (self.stderr != self.stdout).then_some(self.stderr.as_path());
         std::iter::once(self.stdout.as_path()).chain(other)
@@ -73,17 +72,17 @@ impl Logs {
         ))
     }
 
-    /// The last `count` lines of either file, standard output's first.
+    /// Returns the last `count` lines of each file, starting with standard output.
     pub fn last_lines(&self, count: usize) -> Vec<String> {
         self.paths()
             .flat_map(|path| last_lines(path, count).unwrap_or_default())
             .collect()
     }
 
-    /// Resolves with the first whole line, in either file, that contains `text`.
+    /// Waits for a complete line that contains `text` in either file, and returns it.
     ///
     /// # Errors
-    /// When a log cannot be read.
+    /// Fails if a log cannot be read.
     pub async fn line_containing(&self, text: &str) -> io::Result<String> {
         let text = &*redactor().text(text);
         if self.stdout == self.stderr {

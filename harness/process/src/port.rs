@@ -1,8 +1,8 @@
-//! Ports for processes that listen.
+//! Allocates ports for processes to listen on.
 //!
-//! A port that the kernel would hand out by itself (for `bind(0)` or an outgoing
-//! connection) may be gone between the look and the process's own bind. These come from
-//! below that range, so only a program that asks for exactly this port can take it.
+//! The kernel can assign an ephemeral port to another socket before the process binds it. These
+//! ports are below the ephemeral range, so only a program that asks for that exact port can take
+//! one.
 
 use std::fs;
 use std::io;
@@ -13,21 +13,20 @@ use std::sync::PoisonError;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-/// The lowest port given out.
 const LOWEST: u16 = 12_000;
-/// Where the kernel's own range begins unless it says otherwise.
+/// The default start of the kernel's ephemeral port range.
 const EPHEMERAL: u16 = 32_768;
 
 static NEXT: Mutex<Option<u16>> = Mutex::new(None);
 
-/// A loopback port that nobody listens on, different each time until all were given out.
+/// Returns an unused loopback port. Ports are not repeated until the whole range has been used.
 ///
 /// # Errors
-/// When every port of the range is in use.
+/// Fails if every port in the range is in use.
 pub fn free_port() -> io::Result<u16> {
     let highest = ephemeral_start().saturating_sub(1).max(LOWEST + 1);
     let mut next = NEXT.lock().unwrap_or_else(PoisonError::into_inner);
-    // Different harnesses on one machine begin at different places.
+    // Start at a random port, so that concurrent harnesses rarely collide.
     let start = next.unwrap_or_else(|| StdRng::from_os_rng().random_range(LOWEST..=highest));
     let mut port = start;
     loop {

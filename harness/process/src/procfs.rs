@@ -1,5 +1,5 @@
-//! What `/proc` says about processes that are not our children: the only way to find
-//! those that left their group, and to tell a process from a later one with its pid.
+//! Reads process information from `/proc`, to find processes that left their group and to detect
+//! PID reuse.
 
 use std::fs;
 use std::io;
@@ -9,43 +9,42 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-/// When a process started, in clock ticks since the machine did. With the pid it names
-/// one process of this boot.
+/// A process's start time, in clock ticks since boot. Together with the PID, it uniquely identifies
+/// a process within one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StartTime(pub u64);
 
-/// The fields of `/proc/PID/stat` that matter here.
+/// Selected fields of `/proc/PID/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
-    /// `R`, `S`, `T` (stopped), `Z` (dead, not reaped) …
+    /// The state code, such as `R`, `S`, `T` (stopped) or `Z` (zombie).
     pub state: char,
     pub parent: Pid,
-    /// Its process group.
+    /// The process group ID.
     pub group: Pid,
-    /// When it started.
     pub started: StartTime,
 }
 
 impl Stat {
-    /// Stopped, by a signal or by whoever traces it.
+    /// Returns whether the process is stopped by a signal or a tracer.
     pub fn is_stopped(&self) -> bool {
         matches!(self.state, 'T' | 't')
     }
 
-    /// Dead, though its parent has not asked for its status yet.
+    /// Returns whether the process has exited but has not been reaped.
     pub fn is_dead(&self) -> bool {
         matches!(self.state, 'Z' | 'X' | 'x')
     }
 }
 
-/// What is known of a process, if there is one with this pid.
+/// Reads a process's status, or returns `None` if it does not exist.
 pub fn stat(pid: Pid) -> Option<Stat> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse_stat(line: &str) -> Option<Stat> {
-    // The command's name stands in parentheses and may hold blanks and parentheses.
+    // The command name is in parentheses and can itself contain spaces and parentheses.
     let fields: Vec<&str> = line
         .get(line.rfind(')')? + 1..)?
         .split_ascii_whitespace()
@@ -58,15 +57,15 @@ fn parse_stat(line: &str) -> Option<Stat> {
     })
 }
 
-/// Whether the kernel throws a signal for a process away: as process 1 of a namespace it
-/// gets SIGKILL, SIGSTOP and what it handles.
+/// Returns whether the kernel would discard a signal. PID 1 of a namespace only receives SIGKILL,
+/// SIGSTOP, SIGCONT and signals that it handles.
 pub fn ignores(pid: Pid, signal: Signal) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     ignores_by_status(&status, signal)
 }
 
 fn ignores_by_status(status: &str, signal: Signal) -> bool {
-    // Its number here, and in each namespace below.
+    // `NSpid` lists the PID in this namespace and then in each nested one.
     let mut numbers = field(status, "NSpid")
         .unwrap_or_default()
         .split_whitespace();
@@ -81,37 +80,37 @@ fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// Whether a set of signals has this one; none if there is no such set.
+/// Returns whether a signal mask contains `signal`, or `None` if the field is missing.
 fn has(status: &str, set: &str, signal: Signal) -> Option<bool> {
     let mask = u64::from_str_radix(field(status, set)?.trim(), 16).ok()?;
     Some(mask >> (signal as i32 - 1) & 1 == 1)
 }
 
-/// Whether this very process still runs (a dead one that nobody reaped does not).
+/// Returns whether the process with this PID and start time is alive. Zombies are not.
 pub fn is_running(pid: Pid, started: StartTime) -> bool {
     stat(pid).is_some_and(|stat| stat.started == started && !stat.is_dead())
 }
 
-/// Whether there is such a process, and it started then or later.
+/// Returns whether the process exists and started at or after the given time.
 pub(crate) fn is_since(pid: Pid, then: StartTime) -> bool {
     stat(pid).is_some_and(|stat| stat.started >= then)
 }
 
-/// Every process that can be seen now.
+/// Returns the status of every visible process.
 pub fn processes() -> Vec<(Pid, Stat)> {
     let told = |pid| Some((pid, stat(pid)?));
     pids().into_iter().filter_map(told).collect()
 }
 
-/// The same, and no file of theirs is read.
+/// Returns the PID of every visible process, without reading its files.
 pub(crate) fn pids() -> Vec<Pid> {
     let entries = fs::read_dir("/proc").into_iter().flatten();
     let numbers = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     numbers.map(Pid::from_raw).collect()
 }
 
-/// Whether a process was started with this variable in its environment. What may not
-/// be read does not have it.
+/// Returns whether a process was started with this environment variable. Returns `false` if its
+/// environment is not readable.
 pub fn has_variable(pid: Pid, name: &str, value: &str) -> bool {
     let expected = format!("{name}={value}");
     fs::read(format!("/proc/{pid}/environ")).is_ok_and(|environment| {
@@ -121,17 +120,17 @@ pub fn has_variable(pid: Pid, name: &str, value: &str) -> bool {
     })
 }
 
-/// The directory a process works in.
+/// Returns a process's working directory.
 pub fn directory(pid: Pid) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/cwd")).ok()
 }
 
-/// The file a process executes.
+/// Returns the path of a process's executable.
 pub fn program(pid: Pid) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }
 
-/// A process and everything below it, parents first.
+/// Returns a process and its descendants, parents first.
 pub fn tree(root: Pid) -> Vec<Pid> {
     let all = processes();
     let mut tree = vec![root];
@@ -147,7 +146,7 @@ pub fn tree(root: Pid) -> Vec<Pid> {
     tree
 }
 
-/// Which start of the machine this is; start times of another one mean nothing.
+/// Returns the boot ID. Start times are only comparable within one boot.
 pub fn boot() -> io::Result<String> {
     Ok(
         fs::read_to_string(Path::new("/proc/sys/kernel/random/boot_id"))?

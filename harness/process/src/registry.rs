@@ -1,11 +1,12 @@
-//! The record of what a run leaves behind if it is not cleaned up: written to disk
-//! before (directories) or as soon as (processes) a thing exists, so that somebody else
-//! can clean up after a harness that was killed.
+//! The on-disk list of a run's resources, which allows another process to clean up if the harness
+//! is killed.
+//!
+//! Directories are recorded before they are created, and processes right after they start.
 //!
 //! ```text
-//! <state root>/lock          held while runs begin and while a sweep picks dead ones
-//! <state root>/<run>/harness     who runs it; locked for as long as that process lives
-//! <state root>/<run>/leftovers   one JSON object a line
+//! <state root>/lock              held while a run starts or a sweep looks for dead runs
+//! <state root>/<run>/harness     identifies the harness; locked while it is alive
+//! <state root>/<run>/leftovers   one JSON object per line
 //! ```
 
 use std::fs::{self, File, OpenOptions};
@@ -22,62 +23,56 @@ use crate::log_bound::CutLogs;
 use crate::procfs::StartTime;
 use crate::variables::Variables;
 
-/// The file whose lock says that a run is alive.
+/// The file that is locked while the run is alive.
 pub(crate) const HARNESS: &str = "harness";
 
-/// The file that lists what to clean up.
+/// The file that lists the resources to clean up.
 pub(crate) const LEFTOVERS: &str = "leftovers";
 
-/// A thing that must be gone when its run is over.
+/// A resource to clean up when its run ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum Leftover {
-    /// A process, with its group.
+    /// A process and its process group.
     Process {
-        /// What the run called it.
         name: String,
         pid: i32,
-        /// When it started: another process with that pid is not meant.
+        /// The start time, which guards against PID reuse.
         started: StartTime,
     },
-    /// All processes of a server that hide from their group and from their
-    /// environment: those that execute this program in this directory.
+    /// All processes that run this program in this directory. This covers servers whose processes
+    /// leave their group and overwrite their environment.
     Server {
-        /// What the run called it.
         name: String,
-        /// The file they execute.
         program: PathBuf,
-        /// The directory they work in.
         directory: PathBuf,
     },
-    /// Every container, network and volume at a container engine that bears the run's
-    /// label. Recorded before the first of them is made.
+    /// All containers, networks and volumes that have the run's label. Recorded before any is
+    /// created.
     Engine {
-        /// The engine's address: `unix:///var/run/docker.sock`.
+        /// The engine's address, such as `unix:///var/run/docker.sock`.
         host: String,
     },
-    /// A directory with all that is in it. Its name must start with `rehearse-<run>-`.
+    /// A directory and its contents. Its name must start with `rehearse-<run>-`.
     Directory { path: PathBuf },
 }
 
-/// Something could not be recorded.
+/// An error from registering a resource.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
-    /// The record cannot be written.
-    #[error("the run's record {} cannot be written: {source}", path.display())]
+    #[error("cannot write the run's cleanup record {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    /// A directory cannot be made.
-    #[error("the directory {} cannot be made: {source}", path.display())]
+    #[error("cannot create directory {}: {source}", path.display())]
     Directory { path: PathBuf, source: io::Error },
     /// Another user could replace the directory.
     #[error(transparent)]
     NotPrivate(#[from] PrivateDirError),
-    /// Removing it could destroy what is not the run's.
-    #[error("{} is not recorded for removal: its name must start with `rehearse-{run}-`", path.display())]
+    /// The directory may not belong to the run, so it is not safe to remove.
+    #[error("cannot register {} for cleanup: its name must start with `rehearse-{run}-`", path.display())]
     NotOurs { path: PathBuf, run: RunId },
 }
 
-/// What a run leaves behind. Clones write to the same record.
+/// Records the resources of a run. Clones write to the same file.
 #[derive(Clone, Debug)]
 pub struct Registry(Arc<RegistryInner>);
 
@@ -114,13 +109,13 @@ impl Registry {
         &self.0.run
     }
 
-    /// Where the record stands. Removed with the run.
+    /// Returns the directory of the record, which is removed when the run ends.
     pub fn directory(&self) -> &Path {
         &self.0.directory
     }
 
-    /// Where the certificates are that the run's processes trust, if it has any. Containers see
-    /// them at the same path.
+    /// Returns the directory of certificates that the run's processes trust, if any. It is mounted
+    /// at the same path in containers.
     pub(crate) fn certificates(&self) -> Option<PathBuf> {
         let certificates = self.0.certificates.lock();
         certificates.unwrap_or_else(PoisonError::into_inner).clone()
@@ -142,20 +137,19 @@ impl Registry {
             .clone())
     }
 
-    /// What was cut out of the run's logs.
     pub(crate) fn cut_logs(&self) -> &CutLogs {
         &self.0.cut_logs
     }
 
-    /// The environment that the allow-list is applied to.
+    /// Returns the harness's environment, before the allow list is applied.
     pub fn ambient(&self) -> &Variables {
         &self.0.ambient
     }
 
-    /// Records a thing. Do it before a directory is made.
+    /// Records a resource. Register a directory before creating it.
     ///
     /// # Errors
-    /// When it cannot be written, or a directory is not recognisably the run's.
+    /// Fails if the record cannot be written, or if a directory's name lacks the run's prefix.
     pub fn register(&self, leftover: &Leftover) -> Result<(), RegistryError> {
         if let Leftover::Directory { path } = leftover
             && !is_ours(path, &self.0.run)
@@ -179,11 +173,10 @@ impl Registry {
         file.write_all(&line).map_err(failed)
     }
 
-    /// Makes `rehearse-<run>-<label>` below `parent`, readable by its owner only, and
-    /// records it.
+    /// Registers and creates the private directory `rehearse-<run>-<label>` in `parent`.
     ///
     /// # Errors
-    /// When it exists already, or cannot be made or recorded.
+    /// Fails if the directory already exists or cannot be created or registered.
     pub fn make_directory(&self, parent: &Path, label: &str) -> Result<PathBuf, RegistryError> {
         let path = parent.join(format!("rehearse-{}-{label}", self.0.run));
         self.register(&Leftover::Directory { path: path.clone() })?;
@@ -197,7 +190,7 @@ impl Registry {
     }
 }
 
-/// Whether a directory bears the run's id in its own name.
+/// Returns whether a path is absolute and its name has the run's prefix.
 pub(crate) fn is_ours(path: &Path, run: &RunId) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     path.is_absolute()
@@ -205,7 +198,8 @@ pub(crate) fn is_ours(path: &Path, run: &RunId) -> bool {
         && name.is_some_and(|name| name.starts_with(&format!("rehearse-{run}-")))
 }
 
-/// Who runs a run. For people; the lock on the file is what counts.
+/// The identity of the harness process. Liveness is determined by the file lock, not by these
+/// fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Harness {
     pub(crate) pid: i32,

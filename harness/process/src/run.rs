@@ -1,5 +1,4 @@
-//! One run of the harness on this machine, from its record on disk to the last thing
-//! it removes.
+//! The lifetime of a run on this machine, from creating its record to the final cleanup.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -16,29 +15,30 @@ use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
 use crate::watchdog::{Reexecute, Watchdog};
 
-/// What a run needs to know of the machine.
+/// The options for starting a run.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
     pub run: RunId,
-    /// Where runs keep their records, one folder each; made if missing. The same for
-    /// all runs of one user, or the sweep will not find them.
+    /// The directory with one record per run, created if missing. All runs of a user must share it
+    /// so that a sweep can find them.
     pub state_root: PathBuf,
-    /// The harness's own environment; processes get what the allow-list lets through.
+    /// The harness's environment. Processes inherit only the variables on the allow list.
     pub ambient: Variables,
-    /// How to start the watchdog.
+    /// The command that starts the watchdog.
     pub watchdog: Reexecute,
 }
 
-/// A run could not begin.
+/// An error from starting a run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// Exact kills and the promise to leave nothing behind rest on Linux.
+    /// Precise kills and reliable cleanup depend on Linux.
     #[error(
-        "running a system needs Linux: use a container or a virtual machine; `check`, `steps`, `judge`, `show` and `report` work here"
+        "running a system requires Linux; use a container or a virtual machine (`check`, \
+         `steps`, `analyze`, `show` and `report` work on any platform)"
     )]
     NotLinux,
-    /// Its record cannot be made.
-    #[error("run `{run}` cannot begin: its record {} cannot be made: {source}; is the directory writable?", path.display())]
+    #[error("cannot start run `{run}`: cannot create {}: {source}; check that the parent directory is \
+     writable", path.display())]
     Record {
         run: RunId,
         path: PathBuf,
@@ -47,28 +47,24 @@ pub enum RunError {
     /// The state directory is not private.
     #[error(transparent)]
     StateDirectory(#[from] PrivateDirError),
-    /// Another run has that id.
-    #[error("run `{run}` cannot begin: {} exists already; choose another run id", path.display())]
+    #[error("cannot start run `{run}`: {} already exists; choose another run ID", path.display())]
     Taken { run: RunId, path: PathBuf },
-    /// The id would not make a safe directory name.
-    #[error("`{run}` cannot be a run's id: use 6 to 64 letters, digits and hyphens")]
+    /// The ID is not a safe directory name.
+    #[error("invalid run ID `{run}`: use 6 to 64 letters, digits and hyphens")]
     Id { run: RunId },
-    /// The record cannot be written.
-    #[error("run `{run}` cannot begin: {source}")]
+    #[error("cannot start run `{run}`: {source}")]
     Registry { run: RunId, source: RegistryError },
-    /// The watchdog cannot be started.
-    #[error("run `{run}` cannot begin: its watchdog {} cannot be started: {source}", program.display())]
+    #[error("cannot start run `{run}`: cannot start the watchdog {}: {source}", program.display())]
     Watchdog {
         run: RunId,
-        /// What was to be executed.
         program: PathBuf,
         source: io::Error,
     },
 }
 
-/// A run under way. Cleans up in [`RunGuard::finish`]; if it is only dropped, it does
-/// the same and keeps quiet about problems; if the harness is killed, the watchdog
-/// does it, and if that is killed too, the next sweep.
+/// Cleans up a run's resources in [`RunGuard::finish`], or on drop without reporting errors.
+///
+/// If the harness is killed, the watchdog cleans up. If that is also killed, the next sweep does.
 #[must_use = "dropping it ends the run"]
 #[derive(Debug)]
 pub struct RunGuard {
@@ -76,21 +72,21 @@ pub struct RunGuard {
     lifeline: Option<Lifeline>,
 }
 
-/// What must live as long as the run.
+/// The resources that are held for the duration of the run.
 #[derive(Debug)]
 struct Lifeline {
     directory: PathBuf,
     watchdog: Watchdog,
-    /// Its lock tells sweeps that the run is alive.
+    /// The locked file that shows sweeps that the run is alive.
     harness: File,
 }
 
 impl RunGuard {
-    /// Makes the run's record and starts its watchdog. Does not sweep: see
+    /// Creates the run's record and starts its watchdog. To clean up earlier runs, call
     /// [`sweep::sweep`].
     ///
     /// # Errors
-    /// When record or watchdog cannot be had.
+    /// Fails if the record cannot be created or the watchdog cannot be started.
     pub fn begin(options: RunOptions) -> Result<Self, RunError> {
         let RunOptions {
             run,
@@ -118,7 +114,7 @@ impl RunGuard {
             },
         };
         PrivateDir::create(&state_root)?;
-        // Without it a sweep could find the folder before its lock is taken.
+        // Hold the root lock so that a sweep cannot see the directory before its own lock is taken.
         let root_lock = sweep::lock_root(&state_root).map_err(failed)?;
         let created = fs::DirBuilder::new().mode(0o700).create(&directory);
         created.map_err(failed)?;
@@ -151,13 +147,12 @@ impl RunGuard {
         self.registry.run()
     }
 
-    /// Where things to remove are recorded.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// Kills and removes whatever of the run is left, and tells what that was: after
-    /// an orderly end nothing but directories.
+    /// Kills and removes the run's remaining resources and returns a list of them. After a normal
+    /// shutdown, only directories remain.
     pub async fn finish(mut self) -> SweptRun {
         let run = self.registry.run().clone();
         let lifeline = self.lifeline.take();
@@ -171,7 +166,7 @@ impl RunGuard {
         cleaning
             .ok()
             .flatten()
-            .unwrap_or_else(|| SweptRun::failed(run, "the cleaning thread panicked"))
+            .unwrap_or_else(|| SweptRun::failed(run, "the cleanup thread panicked"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where a process listens and which connections it holds, read from `/proc`.
+//! Reads a process's listening sockets and connections from `/proc`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,13 +8,13 @@ use nix::unistd::{Pid, Uid};
 
 use super::procfs;
 
-/// `TCP_LISTEN` of the kernel.
+/// The kernel's `TCP_LISTEN` state.
 const LISTENS: &str = "0A";
 
-/// A TCP connection as its client sees it: its own address, then its peer's.
+/// The local and remote addresses of a TCP connection, from the client's side.
 pub type Ends = (SocketAddr, SocketAddr);
 
-/// A line of the kernel's table of sockets.
+/// One row of the kernel's socket table.
 struct Socket {
     ends: Ends,
     listens: bool,
@@ -22,7 +22,7 @@ struct Socket {
     inode: u64,
 }
 
-/// The addresses on which a process or its offspring takes TCP connections.
+/// Returns the TCP addresses that a process or its descendants listen on.
 pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
     let own: BTreeSet<u64> = procfs::tree(root).into_iter().flat_map(held_by).collect();
     table(root)
@@ -31,9 +31,9 @@ pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
         .collect()
 }
 
-/// The connections in the network namespace of a process, each with its inode.
+/// Returns the inode of each connection in a process's network namespace.
 pub(crate) fn connections(pid: Pid) -> BTreeMap<Ends, u64> {
-    // The kernel gives its table out in pieces, and may skip a line if it changes in between.
+    // Read the table twice, because the kernel can skip a row if it changes during a read.
     table(pid)
         .chain(table(pid))
         .filter(|socket| !socket.listens && socket.inode != 0)
@@ -41,7 +41,7 @@ pub(crate) fn connections(pid: Pid) -> BTreeMap<Ends, u64> {
         .collect()
 }
 
-/// Whether a client belongs to the current user, to a descendant of this process, or to a
+/// Returns whether a client belongs to the current user, to a descendant of this process, or to a
 /// container. Blocks.
 pub fn is_trusted(client: Ends) -> bool {
     // An address that cannot be bound here is in the network namespace of a container.
@@ -50,7 +50,7 @@ pub fn is_trusted(client: Ends) -> bool {
         return true;
     }
     let this = Pid::this();
-    // The kernel may skip a line of its table. A closed socket has no inode and no owner.
+    // Retry because the kernel can skip a row. A closed socket has no inode and no owner.
     let mut sockets = (0..3).flat_map(|_| table(this));
     let found = sockets.find(|it| it.inode != 0 && (plain(it.ends.0), plain(it.ends.1)) == client);
     found.is_some_and(|socket| {
@@ -66,12 +66,12 @@ pub async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAdd
     trusted.await.unwrap_or(false)
 }
 
-/// An IPv6 socket may carry IPv4.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 fn plain(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// The inodes of the sockets that a process has open.
+/// Returns the inodes of a process's open sockets.
 pub(crate) fn held_by(pid: Pid) -> BTreeSet<u64> {
     let open = fs::read_dir(format!("/proc/{pid}/fd"))
         .into_iter()
@@ -84,7 +84,7 @@ pub(crate) fn held_by(pid: Pid) -> BTreeSet<u64> {
     .collect()
 }
 
-/// The TCP sockets in the network namespace of a process.
+/// Returns the TCP sockets in a process's network namespace.
 fn table(pid: Pid) -> impl Iterator<Item = Socket> {
     ["tcp", "tcp6"].into_iter().flat_map(move |table| {
         let text = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
@@ -107,7 +107,7 @@ fn socket(line: &str) -> Option<Socket> {
     })
 }
 
-/// The kernel writes each word of an address in the byte order of the machine.
+/// Parses a hex address, in which each 32-bit word is in native byte order.
 fn ip_of(text: &str) -> Option<IpAddr> {
     let word = |at: usize| u32::from_str_radix(text.get(at..at + 8)?, 16).ok();
     if text.len() == 8 {

@@ -1,4 +1,4 @@
-//! Cleans up after runs whose harness is dead.
+//! Cleans up the resources of runs whose harness has exited.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -16,27 +16,28 @@ use crate::registry::{HARNESS, Harness, LEFTOVERS, Leftover, is_ours};
 use crate::variables::{RUN_ID_VARIABLE, Variables};
 use crate::{container, deaths, procfs};
 
-/// How long processes may take to die of SIGKILL.
+/// The time to wait for processes to exit after SIGKILL.
 const DEATH: Duration = Duration::from_secs(5);
 
-/// What a sweep did.
+/// The result of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SweepReport {
-    /// Dead runs, with what was cleaned up for each.
+    /// The runs that were cleaned up.
     pub swept: Vec<SweptRun>,
-    /// Runs that are alive and were left alone.
+    /// The runs that are still active and were skipped.
     pub alive: Vec<RunId>,
 }
 
-/// What was cleaned up for one run.
+/// The result of cleaning up one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweptRun {
     pub run: RunId,
-    /// Processes that were still running, as `name (pid)`.
+    /// The processes that were killed, as `name (pid)`, and the container resources that were
+    /// removed.
     pub killed: Vec<String>,
-    /// Directories that were still there.
+    /// The directories that were removed.
     pub removed: Vec<PathBuf>,
-    /// What could not be done. The run's record is kept then, for the next sweep.
+    /// Cleanup errors. If there are any, the run's record is kept for the next sweep.
     pub problems: Vec<String>,
 }
 
@@ -51,11 +52,10 @@ impl SweptRun {
     }
 }
 
-/// Cleans up after every run below `state_root` whose harness is dead. Live runs are
-/// not touched. Blocks.
+/// Cleans up every run in `state_root` whose harness has exited. Blocks.
 ///
 /// # Errors
-/// When the state root is not private or cannot be read. A root that does not exist is clean.
+/// Fails if the state root is not private or cannot be read. A missing root is not an error.
 pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
     let mut report = SweepReport::default();
     if PrivateDir::open(state_root)
@@ -88,7 +88,8 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
 
 enum Claim {
     Alive,
-    /// The lock keeps other sweeps away. None if its harness died before it wrote one.
+    /// Holds the lock to exclude other sweeps. `None` if the harness exited before creating the
+    /// file.
     Dead(Option<File>),
 }
 
@@ -105,7 +106,7 @@ fn claim(directory: &Path) -> io::Result<Claim> {
     }
 }
 
-/// Taken by every run that begins and by every sweep that looks.
+/// Takes the lock that serializes starting runs and scanning for dead ones.
 pub(crate) fn lock_root(state_root: &Path) -> io::Result<File> {
     let file = OpenOptions::new()
         .create(true)
@@ -125,8 +126,10 @@ fn run_of(directory: &Path) -> RunId {
     )
 }
 
-/// Kills and removes all that a run left, its record last. The caller has made sure
-/// that nobody else does, and that the harness is dead or is the caller itself.
+/// Kills and removes a run's resources, and finally its record.
+///
+/// The caller must have exclusive access, and must either be the run's harness or know that it has
+/// exited.
 pub(crate) fn clean(directory: &Path) -> SweptRun {
     let run = run_of(directory);
     let mut swept = SweptRun {
@@ -138,8 +141,8 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
     let (leftovers, unreadable) = read(&directory.join(LEFTOVERS));
     swept.problems.extend(unreadable);
     let run = swept.run.clone();
-    // First: processes in containers are seen from here, too, and would be killed one
-    // by one.
+    // Remove containers first. Their processes are visible on the host and would otherwise be
+    // killed one by one.
     remove_containers(&leftovers, directory, &mut swept);
     end_processes(&leftovers, same_boot(directory), Some(&run), &mut swept);
     for leftover in &leftovers {
@@ -157,7 +160,7 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
         && error.kind() != io::ErrorKind::NotFound
     {
         swept.problems.push(format!(
-            "{} cannot be removed: {error}",
+            "cannot remove {}: {error}",
             directory.display()
         ));
     }
@@ -175,9 +178,8 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
     }
 }
 
-/// What bears the label of a run below `state_root` that has no record any more: somebody
-/// removed it, or the machine forgot it. Nothing is done to it but to say how it is
-/// removed. Empty where there is no engine. Blocks.
+/// Lists container resources whose run no longer has a record in `state_root`, each with the
+/// command that removes it. Returns nothing if there is no engine. Blocks.
 pub fn unrecorded(state_root: &Path, ambient: &Variables) -> Vec<String> {
     let host = container::host(ambient);
     let socket = host.strip_prefix("unix://");
@@ -192,8 +194,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
         return (Vec::new(), Vec::new());
     };
     let (mut leftovers, mut problems) = (Vec::new(), Vec::new());
-    // What follows the last line's end is a line that a dying harness did not finish:
-    // the thing it announces was not made yet, or is a process that carries the run's id.
+    // Ignore an incomplete last line from a killed harness. Its resource either does not exist yet,
+    // or is a process that can be found by its run ID.
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
     for line in whole.lines() {
         match serde_json::from_str(line) {
@@ -206,7 +208,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
     (leftovers, problems)
 }
 
-/// Start times of another boot say nothing about this one's processes.
+/// Returns whether the run started in the current boot. If not, its recorded start times are
+/// meaningless.
 fn same_boot(directory: &Path) -> bool {
     let harness = fs::read(directory.join(HARNESS)).ok();
     let harness: Option<Harness> = harness.and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -234,7 +237,7 @@ fn end_processes(
             let names: Vec<&str> = alive.iter().map(|(_, name)| name.as_str()).collect();
             swept
                 .problems
-                .push(format!("still alive after SIGKILL: {}", names.join(", ")));
+                .push(format!("still running after SIGKILL: {}", names.join(", ")));
             return;
         }
         let pids: Vec<Pid> = alive.iter().map(|(pid, _)| *pid).collect();
@@ -252,7 +255,7 @@ fn end_processes(
     }
 }
 
-/// Every process of the run that is still alive, with what to call it.
+/// Returns the PID and display name of each live process of the run.
 fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pid, String)> {
     let mark = run.map(Mark::of);
     let bears_run = |pid: Pid| {
@@ -290,8 +293,8 @@ fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pi
     found
 }
 
-/// Kills all processes of a server that is to be dead, see [`Leftover::Server`], and
-/// removes the memory they shared. Blocks.
+/// Kills all processes of a server (see [`Leftover::Server`]) and removes its shared memory.
+/// Blocks.
 pub fn end_server(program: &Path, directory: &Path) {
     let (program, directory) = (program.to_owned(), directory.to_owned());
     let server = Leftover::Server {
@@ -304,9 +307,11 @@ pub fn end_server(program: &Path, directory: &Path) {
     remove_shared_memory(&directory);
 }
 
-/// A Postgres server that was killed outside of a namespace of its own leaves a small
-/// System V segment. Its key and number stand in the server's lock file; the kernel's
-/// list tells whether there still is such a one and nobody uses it.
+/// Removes the System V segment that PostgreSQL leaks if it is killed outside its own IPC
+/// namespace.
+///
+/// The segment's key and ID are in the server's lock file. It is only removed if no process is
+/// attached.
 fn remove_shared_memory(data: &Path) {
     let lock = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
     let listed = fs::read_to_string("/proc/sysvipc/shm").unwrap_or_default();
@@ -324,7 +329,7 @@ fn remove_shared_memory(data: &Path) {
         fields.first() == Some(&key) && fields.get(1) == Some(&id) && fields.get(6) == Some(&"0")
     });
     if abandoned {
-        // Where there is no `ipcrm`, 56 bytes stay until the machine restarts.
+        // Without `ipcrm`, the 56-byte segment remains until the next reboot.
         let mut remove = Command::new("ipcrm");
         remove
             .args(["-m", id])
@@ -335,7 +340,8 @@ fn remove_shared_memory(data: &Path) {
     }
 }
 
-/// Whether `path` is in a place where the harness creates directories, and belongs to this user.
+/// Returns whether `path` belongs to this user and is in a location where the harness creates
+/// directories.
 fn is_removable(path: &Path, record: &Path) -> bool {
     let temporary = std::env::temp_dir();
     // The watchdog has no TMPDIR, but the state root is in the temporary directory.
@@ -357,7 +363,7 @@ fn remove(path: &Path, record: &Path, swept: &mut SweptRun) {
     }
     if !is_ours(path, &swept.run) || !is_removable(path, record) {
         swept.problems.push(format!(
-            "{} is not a directory of this run and was not removed",
+            "skipped {} because it does not belong to this run",
             path.display()
         ));
         return;
@@ -367,6 +373,6 @@ fn remove(path: &Path, record: &Path, swept: &mut SweptRun) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => swept
             .problems
-            .push(format!("{} cannot be removed: {error}", path.display())),
+            .push(format!("cannot remove {}: {error}", path.display())),
     }
 }

@@ -1,16 +1,16 @@
-//! The environment a process gets: nothing of the harness's own but an allow-list,
-//! what the manifest says, and the run's id.
+//! Builds a process's environment from an allow list of inherited variables, the manifest and the
+//! run ID.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 
 use rehearsal_core::ids::RunId;
 
-/// Carries the run's id into every process, and down to what those start in turn.
+/// The variable that passes the run ID to every process and its descendants.
 pub const RUN_ID_VARIABLE: &str = "REHEARSE_RUN_ID";
 
-/// What a program needs to run at all on somebody's machine. Proxy variables and
-/// credentials are left out on purpose: a process must reach nothing but its taps.
+/// The inherited variables that programs commonly need. Proxy settings and credentials are
+/// excluded, because a process must only connect to the harness's proxies.
 const ALLOWED: [&str; 13] = [
     "PATH",
     "HOME",
@@ -27,17 +27,17 @@ const ALLOWED: [&str; 13] = [
     "SSL_CERT_FILE",
 ];
 
-/// Variables, by name.
+/// Environment variables, by name.
 pub type Variables = BTreeMap<OsString, OsString>;
 
-/// Whether a variable of the harness's environment is passed on.
+/// Returns whether processes inherit this variable from the harness.
 pub fn is_allowed(name: &OsStr) -> bool {
     name.to_str()
         .is_some_and(|name| ALLOWED.contains(&name) || name.starts_with("LC_"))
 }
 
-/// What a process is started with: the allowed part of `ambient`, then `given`, then
-/// the run's id.
+/// Merges the allowed inherited variables, the configured variables and the run ID. Later ones take
+/// precedence.
 pub(crate) fn compose(
     ambient: impl IntoIterator<Item = (OsString, OsString)>,
     given: &Variables,

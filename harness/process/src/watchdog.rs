@@ -1,5 +1,5 @@
-//! A process that outlives the harness by a moment. It holds one end of a pipe; when
-//! the other end closes, however the harness ended, it cleans up after the run.
+//! A helper process that cleans up if the harness is killed. It reads from a pipe, which closes
+//! however the harness exits.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -14,20 +14,20 @@ use crate::registry::HARNESS;
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
 
-/// How to start the watchdog: the harness's own program with a hidden subcommand that
-/// calls [`guard`]. The run's folder is added as the last argument.
+/// The command that starts the watchdog: the harness's own binary with a hidden subcommand that
+/// calls [`guard`].
 #[derive(Clone, Debug)]
 pub struct Reexecute {
     pub program: PathBuf,
-    /// Its arguments before the folder.
+    /// The arguments, to which the run directory is appended.
     pub arguments: Vec<OsString>,
 }
 
-/// The body of the watchdog: waits until `harness` ends, which is when the harness is
-/// dead or its run is over, and then cleans up what is left. None if nothing was.
+/// Runs the watchdog: waits until the `harness` pipe closes, and then cleans up the run. Returns
+/// `None` if it was already cleaned up.
 ///
 /// # Errors
-/// When the run's lock cannot be taken.
+/// Fails if the run's lock cannot be taken.
 pub fn guard(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<SweptRun>> {
     io::copy(&mut harness, &mut io::sink())?;
     PrivateDir::open(run_directory).map_err(io::Error::other)?;
@@ -37,11 +37,11 @@ pub fn guard(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<
         Err(error) => return Err(error),
     };
     lock.lock()?;
-    // A sweep may have been quicker.
+    // A sweep may have cleaned up in the meantime.
     Ok(run_directory.is_dir().then(|| sweep::clean(run_directory)))
 }
 
-/// The harness's handle of its watchdog.
+/// The harness's handle to its watchdog.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     pid: Pid,
@@ -54,7 +54,7 @@ impl Watchdog {
         let mut arguments = reexecute.arguments.clone();
         arguments.push(run_directory.into());
         let (stdin, pipe) = io::pipe()?;
-        // No run id in its environment: it must not find itself.
+        // Omit the run ID from its environment so that it does not kill itself.
         let launch = Launch {
             program: reexecute.program.clone(),
             arguments,
@@ -72,7 +72,7 @@ impl Watchdog {
         Ok(Self { pid, pipe })
     }
 
-    /// Lets it go once the run is cleaned up, and waits until it has.
+    /// Closes the pipe and waits for the watchdog to exit. Call this after cleaning up the run.
     pub(crate) fn dismiss(self) {
         drop(self.pipe);
         reap(self.pid);

@@ -1,25 +1,25 @@
-//! Parses large feature files in pieces. The parser takes time by the square of a file's
-//! lines; a piece is as long as the file may be, and so all is linear.
+//! Parses large feature files in chunks.
+//!
+//! The Gherkin parser takes quadratic time in the number of lines. Parsing a bounded number of
+//! scenarios at a time keeps the total linear.
 
 use cucumber::gherkin::{Feature, GherkinEnv, ParseError, Scenario, Span};
 
-/// Smaller files are parsed as they are.
+/// Files smaller than this many bytes are parsed in one pass.
 const LARGE: usize = 32 * 1024;
-/// How many scenarios a piece has.
 const SCENARIOS: usize = 100;
-/// What stands before each piece but the first.
-const HEAD: &str = "Feature: piece\n";
+/// Prepended to each chunk after the first to make it a valid feature.
+const HEAD: &str = "Feature: chunk\n";
 
-/// Parses a feature file.
 pub(crate) fn parse(text: &str) -> Result<Feature, ParseError> {
-    // What is wrong with a piece is told of the whole.
+    // If a chunk is invalid, parse the whole file so that the error has the right position.
     match in_pieces(text) {
         Some(feature) => Ok(feature),
         None => Feature::parse(text, GherkinEnv::default()),
     }
 }
 
-/// Nothing if the file is small, has parts above its scenarios, or a piece is no feature.
+/// Returns `None` if the file is small, cannot be split safely, or has an invalid chunk.
 fn in_pieces(text: &str) -> Option<Feature> {
     if text.len() < LARGE {
         return None;
@@ -44,9 +44,9 @@ fn in_pieces(text: &str) -> Option<Feature> {
     (whole.scenarios.len() == begins.len()).then_some(whole)
 }
 
-/// The first scenario of a large file that is no Gherkin, or what stands before all of them:
-/// a text to look into, and how many lines of the file stand before it (a head of its own
-/// among them is one less).
+/// Finds the first invalid scenario, or an invalid preamble, in a large file.
+///
+/// Returns it as a standalone feature, with the offset that maps its line numbers back to the file.
 pub(crate) fn faulty(text: &str) -> Option<(String, usize)> {
     if text.len() < LARGE {
         return None;
@@ -66,8 +66,9 @@ pub(crate) fn faulty(text: &str) -> Option<(String, usize)> {
         .map(|(piece, start)| (piece, line(start).saturating_sub(1)))
 }
 
-/// Where each scenario begins, with the tags and comments right above it; nothing if the
-/// file is not in English or has rules.
+/// Returns the byte offset of each scenario, including the tags and comments directly above it.
+///
+/// Returns `None` if the file has rules or a `language` directive.
 fn beginnings(text: &str) -> Option<Vec<usize>> {
     let mut begins = Vec::new();
     let mut quoted: Option<&str> = None;
@@ -104,7 +105,7 @@ fn beginnings(text: &str) -> Option<Vec<usize>> {
     Some(begins)
 }
 
-/// A scenario of a piece, at its place in the file.
+/// Converts a scenario's spans from chunk offsets to file offsets.
 fn moved(scenario: &mut Scenario, by: usize) {
     let shift = |span: &mut Span| {
         span.start = span.start + by - HEAD.len();
@@ -202,7 +203,7 @@ mod tests {
             reads.min().unwrap_or(Duration::MAX)
         };
         let (small, large) = (took(500), took(4000));
-        // By the square it would be 64 times as long.
+        // Quadratic parsing would take 64 times as long.
         assert!(large < small * 24, "{small:?} and {large:?}");
     }
 }

@@ -1,9 +1,8 @@
-//! Lines that should have begun something and are misspelt: headings that count as
-//! description, and what a line that is no Gherkin was probably meant as.
+//! Detects misspelled Gherkin keywords and suggests fixes for lines that do not parse.
 
 use crate::scenario::FeatureText;
 
-/// What begins a part of a file, in English.
+/// The English section keywords.
 const HEADINGS: [&str; 8] = [
     "Feature",
     "Background",
@@ -17,12 +16,12 @@ const HEADINGS: [&str; 8] = [
 
 const STEPS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 
-/// The heading that a line was probably meant as, if it is none as it stands.
+/// Returns the heading that `line` is probably a typo of, or `None` if it is already valid.
 fn meant(line: &str) -> Option<&'static str> {
     let line = line.trim();
     let head = match line.split_once(':') {
         Some((head, _)) => head.trim_end(),
-        // A heading whose colon was forgotten.
+        // The colon may be missing.
         None => HEADINGS
             .into_iter()
             .filter(|heading| {
@@ -42,8 +41,10 @@ fn meant(line: &str) -> Option<&'static str> {
     (distance(&nearest) <= 2).then_some(nearest)
 }
 
-/// Headings that the parser took as description, with their lines: what comes next is a
-/// step or a row, as below a heading and not below prose.
+/// Returns the line number and intended keyword of each misspelled heading.
+///
+/// The parser treats these lines as free-form description. A line is only reported if a step or a
+/// table row follows it.
 pub(crate) fn misspelt(text: &FeatureText) -> Vec<(usize, &'static str)> {
     let english = |line: &str| {
         let language = line.trim_start().strip_prefix('#').map(str::trim_start);
@@ -79,29 +80,29 @@ pub(crate) fn misspelt(text: &FeatureText) -> Vec<(usize, &'static str)> {
     found
 }
 
-/// How to mend a line that is no Gherkin where it stands.
+/// Returns a hint for a line that does not parse.
 pub(crate) fn help(line: &str) -> Option<String> {
     let line = line.trim();
     if line.starts_with('|') && !line.ends_with('|') {
         return Some("end each row of a table with `|`".to_owned());
     }
     if line.starts_with('|') {
-        return Some("a table stands below a step, or below `Examples:`".to_owned());
+        return Some("a table must follow a step or `Examples:`".to_owned());
     }
     if let Some(fence) = ["\"\"\"", "```"].iter().find(|it| line.starts_with(**it)) {
         return Some(format!(
-            "the text that begins here is never closed: write `{fence}` on a line below it"
+            "this doc string is not closed; add a closing `{fence}` line"
         ));
     }
     if line.starts_with("Feature:") {
-        return Some("a file holds one feature: put this one into a file of its own".to_owned());
+        return Some("a file can contain only one feature; move this one to its own file".to_owned());
     }
     if let Some(heading) = meant(line) {
         return Some(format!("did you mean `{heading}: …`?"));
     }
     let word = line.split_whitespace().next()?;
     if STEPS.contains(&word) {
-        return Some("steps stand below a `Scenario:` or a `Background:`".to_owned());
+        return Some("a step must be inside a `Scenario:` or `Background:`".to_owned());
     }
     let distance = |step: &&str| {
         let (step, word) = (step.to_lowercase(), word.to_lowercase());
@@ -148,13 +149,13 @@ mod tests {
     fn a_line_that_is_no_gherkin_says_how_it_is_mended() {
         for (line, told) in [
             ("  | a | 3 ", "end each row of a table with `|`"),
-            ("\"\"\"", "write `\"\"\"` on a line below it"),
-            ("Feature: G", "a file of its own"),
+            ("\"\"\"", "add a closing `\"\"\"` line"),
+            ("Feature: G", "only one feature"),
             ("Scenaro: S", "did you mean `Scenario: …`?"),
             ("Scenario S", "did you mean `Scenario: …`?"),
             ("Whn it", "did you mean `When …`?"),
             ("given: it", "did you mean `Given …`?"),
-            ("Then it", "steps stand below"),
+            ("Then it", "a step must be inside"),
         ] {
             let help = help(line).unwrap_or_default();
             assert!(help.contains(told), "{line}: {help}");

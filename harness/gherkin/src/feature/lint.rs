@@ -1,4 +1,4 @@
-//! The traps of Gherkin: what the parser takes silently and nobody meant.
+//! Detects likely errors that the Gherkin parser accepts silently, and locates syntax errors.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use super::{chunk, heading};
 use crate::scenario::FeatureText;
 use crate::vocabulary::parameter::nearest;
 
-/// The lines on which the rows of a table stand that begins at `start`. Blank lines and
-/// comments may stand between them.
+/// Returns the line number of each row of the table at byte offset `start`. Blank lines and
+/// comments between rows are skipped.
 pub(crate) fn row_lines(text: &FeatureText, start: usize, rows: usize) -> Vec<usize> {
     let first = text.line(start);
     (first..)
@@ -21,7 +21,7 @@ pub(crate) fn row_lines(text: &FeatureText, start: usize, rows: usize) -> Vec<us
         .collect()
 }
 
-/// What is wrong with a file that the parser took.
+/// Lints a file that parsed successfully.
 pub(crate) fn problems(text: &Arc<FeatureText>, feature: &gherkin::Feature) -> Vec<Problem> {
     let mut lint = Lint {
         text,
@@ -90,7 +90,7 @@ impl Lint<'_> {
         }
     }
 
-    /// The parser cuts rows that are wider than the first.
+    /// Checks row widths, because the parser silently truncates rows that are wider than the first.
     fn table(&mut self, table: &gherkin::Table) {
         let expected = table.row_width();
         for line in row_lines(self.text, table.span.start, table.rows.len()) {
@@ -130,7 +130,7 @@ impl Lint<'_> {
         }
     }
 
-    /// A step with a misspelt keyword, if it is the first, is taken as description.
+    /// Checks for a first step with a misspelled keyword, which the parser treats as description.
     fn description(&mut self, start: usize, description: Option<&str>) {
         const KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
         if description.is_none() {
@@ -161,7 +161,7 @@ impl Lint<'_> {
     }
 }
 
-/// The names between `<` and `>`.
+/// Returns the names between `<` and `>`.
 fn placeholders(text: &str) -> impl Iterator<Item = &str> {
     text.split('<').skip(1).filter_map(|rest| {
         let name = &rest[..rest.find('>')?];
@@ -170,7 +170,7 @@ fn placeholders(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// How many cells a row has as written.
+/// Counts the cells in the source text of a row.
 fn cells(row: &str) -> usize {
     let mut bars = 0_usize;
     let mut escaped = false;
@@ -184,8 +184,9 @@ fn cells(row: &str) -> usize {
     bars.saturating_sub(1)
 }
 
-/// Where the fault of an unreadable file is: on the first line after the longest run of
-/// lines that can be read. The parser's own place is that of its last attempt.
+/// Locates a syntax error at the first line after the longest prefix that parses.
+///
+/// The parser's own position is not useful, because it points to the last alternative it tried.
 pub(crate) fn locate_fault(text: &Arc<FeatureText>) -> Vec<Problem> {
     let Some((piece, before)) = chunk::faulty(&text.text) else {
         return locate(text);
@@ -293,7 +294,7 @@ mod tests {
             found(wide),
             [(
                 5,
-                "the row has 3 cells, the table's first row has 2".to_owned()
+                "expected 2 cells in this row, found 3".to_owned()
             )]
         );
         let narrow = "Feature: F\n  Scenario: S\n    Given it\n      | a | b |\n      | 1 |\n    Then it is\n";
@@ -301,7 +302,7 @@ mod tests {
             found(narrow),
             [(
                 5,
-                "the row has 1 cells, the table's first row has 2".to_owned()
+                "expected 2 cells in this row, found 1".to_owned()
             )]
         );
     }
@@ -314,7 +315,7 @@ mod tests {
             found.iter().map(|(line, _)| *line).collect::<Vec<_>>(),
             [4, 8, 12]
         );
-        assert_eq!(found[1].1, "the examples have no column `limits`");
+        assert_eq!(found[1].1, "the `Examples` table has no column `limits`");
     }
 
     #[test]
@@ -330,9 +331,9 @@ mod tests {
         let text = "Feature: F\n  Scenario: S\n    Given it\n    Whan it runs\n    Then it is\n";
         assert_eq!(
             found(text),
-            [(4, "this line is no Gherkin here".to_owned())]
+            [(4, "invalid Gherkin syntax".to_owned())]
         );
-        assert_eq!(found("")[0].1, "there is no feature in the file");
+        assert_eq!(found("")[0].1, "no feature found in this file");
         assert_eq!(found("\n# language: xx\nFeature: F\n")[0].0, 2);
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a feature file and unfolds it into scenarios.
+//! Parses a feature file and expands its backgrounds and outlines into scenarios.
 
 pub(crate) mod chunk;
 pub(crate) mod heading;
@@ -16,10 +16,10 @@ use self::problem::Problem;
 use crate::StepKind;
 use crate::scenario::{DocString, Extent, Feature, FeatureText, Scenario, StepText, Table};
 
-/// Reads one feature file's text.
+/// Parses and lints a feature file.
 ///
 /// # Errors
-/// All that is wrong with it.
+/// Returns every problem found in the file.
 pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
     let parsed = chunk::parse(&text.text).map_err(|_| lint::locate_fault(text))?;
     let problems = lint::problems(text, &parsed);
@@ -47,8 +47,7 @@ pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
     })
 }
 
-/// Names tell scenarios apart in every report, so a name that stands in a file again
-/// gets its line.
+/// Appends the line number to duplicate names, because reports identify scenarios by name.
 fn tell_apart(scenarios: &mut [Scenario]) {
     let mut known: HashSet<String> = HashSet::with_capacity(scenarios.len());
     for scenario in scenarios {
@@ -133,7 +132,10 @@ impl Reading<'_> {
         scenarios
     }
 
-    /// The steps of one block. The parser takes each `*` as Given, and what continues one.
+    /// Converts the steps of one block.
+    ///
+    /// The parser classifies `*`, and any `And` or `But` after it, as `Given`. These steps take the
+    /// kind of the previous step instead.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut before = StepKind::Given;
         let mut starred = false;
@@ -150,8 +152,9 @@ impl Reading<'_> {
         read.collect()
     }
 
-    /// Whether a keyword means what the step before means, in any language: elsewhere in
-    /// the file it stands for something else than Given.
+    /// Returns whether the step's keyword means `And` or `But`, in any language.
+    ///
+    /// A keyword qualifies if the file also uses it for a step that is not a `Given`.
     fn continues(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);
@@ -199,12 +202,13 @@ impl Reading<'_> {
         }
     }
 
-    /// The parser gives a last line the end of line that it lacks, and counts it.
+    /// Clamps the end of a span, because the parser counts a final newline even if the file has
+    /// none.
     fn end(&self, span: gherkin::Span) -> usize {
         span.end.min(self.text.text.len())
     }
 
-    /// The lines of a block, the tags and comments right above it included.
+    /// Returns the lines of a block, including the tags and comments directly above it.
     fn lines(&self, span: gherkin::Span) -> Range<usize> {
         let mut first = self.text.line(span.start);
         let leads = |line: usize| {
@@ -232,7 +236,7 @@ impl Tags {
     }
 }
 
-/// The values of one row of the examples.
+/// One row of an `Examples` table.
 struct ExampleRow<'a> {
     heading: &'a [String],
     cells: &'a [String],
@@ -246,7 +250,7 @@ impl ExampleRow<'static> {
 }
 
 impl ExampleRow<'_> {
-    /// Fills in placeholders in one pass, so that a value never becomes one.
+    /// Substitutes placeholders in one pass, so that a value is never treated as a placeholder.
     fn fill(&self, text: &str) -> String {
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;
@@ -296,7 +300,7 @@ mod tests {
             "\u{feff}@all\r\nFeature: Limits\r\n  Background:\r\n    Given a deployment\r\n\r\n  @outline\r\n  Scenario Outline: gives up\r\n    Given the limit is <limit>\r\n      | a | <limit> |\r\n\r\n    @some\r\n    Examples:\r\n      | limit | left |\r\n      # the default\r\n      | 3     | <limit> |\r\n      | 5     | 0 |\r\n",
         );
         let [first, second] = feature.scenarios.as_slice() else {
-            panic!("two rows")
+            panic!("expected two rows")
         };
         assert_eq!(first.name, "gives up (limit: 3, left: <limit>)");
         assert_eq!((first.line, second.line), (15, 16));
@@ -333,7 +337,7 @@ mod tests {
             "Feature: F\n  Background:\n    Given one\n  Scenario: plain\n    When it runs\n  @slow\n  Rule: R\n    Background:\n      Given two\n    Scenario: ruled\n      When it runs\n        \"\"\"\n        text\n        \"\"\"\n",
         );
         let [plain, ruled] = feature.scenarios.as_slice() else {
-            panic!("two scenarios")
+            panic!("expected two scenarios")
         };
         assert_eq!(plain.steps.len(), 2);
         let texts: Vec<&str> = ruled.steps.iter().map(|step| step.text.as_str()).collect();

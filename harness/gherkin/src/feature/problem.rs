@@ -1,4 +1,4 @@
-//! What is wrong with a feature file: what, where, and how to mend it.
+//! Diagnostics for feature files.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,13 +10,12 @@ use crate::scenario::FeatureText;
 use crate::vocabulary::parameter::NotAValue;
 use crate::{Meant, StepKind};
 
-/// One problem of a feature file.
+/// An error in a feature file.
 #[derive(Debug)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// The file.
     pub text: Arc<FeatureText>,
-    /// Where in the file.
+    /// The byte range in the file.
     pub span: Range<usize>,
 }
 
@@ -29,119 +28,95 @@ impl Problem {
         }
     }
 
-    /// The place as a user types it: `features/a.feature:12`.
+    /// Returns the location in command-line form, such as `features/a.feature:12`.
     pub fn place(&self) -> String {
         format!("{}:{}", self.text.path, self.text.line(self.span.start))
     }
 }
 
-/// What is wrong.
+/// The kinds of error in a feature file.
 #[derive(Debug, thiserror::Error)]
 pub enum ProblemKind {
-    /// The parser does not understand this line.
-    #[error("this line is no Gherkin here")]
+    #[error("invalid Gherkin syntax")]
     Unreadable {
-        /// How to mend it, where the line tells.
+        /// A hint derived from the contents of the line.
         help: Option<String>,
     },
-    /// The language that the file asks for is unknown.
-    #[error("the language of the file is not supported")]
+    #[error("unsupported Gherkin language")]
     Language,
-    /// No `Feature:` at all.
-    #[error("there is no feature in the file")]
+    #[error("no feature found in this file")]
     NoFeature,
-    /// A row of another width than the table's first.
-    #[error("the row has {cells} cells, the table's first row has {expected}")]
+    #[error("expected {expected} cells in this row, found {cells}")]
     UnevenRow {
-        /// How many it has.
         cells: usize,
-        /// How many the first has.
+        /// The number of cells in the first row.
         expected: usize,
     },
-    /// Examples without a row.
-    #[error("the examples have a heading but no row, so nothing would run")]
+    #[error("the `Examples` table has no data rows")]
     NoRows,
-    /// An outline without examples.
-    #[error("the outline has no examples, so nothing would run")]
+    #[error("this scenario outline has no examples")]
     NoExamples,
-    /// A placeholder that no column fills.
-    #[error("the examples have no column `{name}`")]
+    /// A placeholder without a matching column.
+    #[error("the `Examples` table has no column `{name}`")]
     NoColumn {
-        /// The placeholder.
         name: String,
-        /// The column that reads most like it.
+        /// The most similar column name.
         nearest: Option<String>,
     },
-    /// Nothing to do.
-    #[error("the scenario has no steps, so it would pass without doing anything")]
+    #[error("this scenario has no steps")]
     NoSteps,
-    /// A step whose keyword is misspelt counts as description.
-    #[error("this line would be taken as description: its keyword is not `{keyword}`")]
+    /// A step with a misspelled keyword, which the parser treats as description.
+    #[error("this line would be ignored because it does not start with `{keyword}`")]
     Keyword {
-        /// The keyword that was probably meant.
+        /// The suggested keyword.
         keyword: String,
     },
-    /// A heading that is misspelt counts as description.
-    #[error("this line would be taken as description: it begins with no `{keyword}:`")]
+    /// A misspelled heading, which the parser treats as description.
+    #[error("this line would be ignored because it does not start with `{keyword}:`")]
     Heading {
-        /// The heading that was probably meant.
+        /// The suggested heading.
         keyword: &'static str,
     },
-    /// No phrase fits.
-    #[error("no step of the vocabulary reads `{text}`")]
+    #[error("undefined step `{text}`")]
     Undefined {
-        /// The step.
         text: String,
-        /// Where it stands.
         kind: StepKind,
-        /// The phrases that read most like it, the nearest first.
+        /// Similar step expressions, best match first.
         nearest: Vec<String>,
         /// What it means, if that is known.
         meant: Option<Meant>,
     },
-    /// Several phrases fit.
-    #[error("several steps of the vocabulary read `{text}`")]
+    #[error("ambiguous step `{text}`")]
     Ambiguous {
-        /// The step.
         text: String,
         phrases: Vec<String>,
     },
-    /// The phrase may not stand here.
-    #[error("`{text}` is a {is} step; here it stands as {stands}")]
+    #[error("`{text}` is a {is} step, but is used as a {stands} step")]
     OtherKind {
-        /// The step.
         text: String,
         is: StepKind,
-        /// What it stands as.
         stands: StepKind,
     },
-    /// A name that is not known.
     #[error("unknown {kind} `{text}`")]
     UnknownName {
-        /// What it should name.
+        /// The kind of name, such as `stage`.
         kind: String,
-        /// The name.
         text: String,
-        /// The name that reads most like it.
+        /// The most similar known name.
         nearest: Option<String>,
-        /// All names.
         known: Vec<String>,
     },
-    /// A value that cannot be read.
-    #[error("`{text}` is no {kind}")]
+    #[error("`{text}` is not a valid {kind}")]
     BadValue {
-        /// What it should be.
         kind: String,
         text: String,
-        /// What it should look like.
+        /// A description of the expected format.
         form: &'static str,
     },
-    /// A check of the whole scenario found it.
+    /// An error from a step check or a scenario check.
     #[error("{message}")]
     Complaint {
-        /// What is wrong.
         message: String,
-        /// How to mend it.
         help: Option<String>,
     },
 }
@@ -162,45 +137,46 @@ impl ProblemKind {
     fn help(&self) -> Option<String> {
         Some(match self {
             Self::Unreadable { help } => help.clone().unwrap_or_else(|| {
-                "a step begins with Given, When, Then, And or But; what stands before the first \
-                 `Feature:` can only be tags and comments"
+                "a step must start with Given, When, Then, And or But, and only tags and \
+                 comments can precede `Feature:`"
                     .to_owned()
             }),
-            Self::Language => "write `# language: en`, or another that Gherkin has".to_owned(),
-            Self::NoFeature => "begin the file with `Feature: …`".to_owned(),
+            Self::Language => "use `# language: en` or another language that Gherkin supports".to_owned(),
+            Self::NoFeature => "start the file with `Feature: …`".to_owned(),
             Self::UnevenRow { .. } => {
-                "give each row of a table as many cells as its first".to_owned()
+                "every row must have the same number of cells as the first row".to_owned()
             }
-            Self::NoRows => "add a row for each example, or take the examples away".to_owned(),
+            Self::NoRows => "add at least one row below the header, or remove the table".to_owned(),
             Self::NoExamples => {
-                "add `Examples:` with a heading and rows, or call it `Scenario`".to_owned()
+                "add an `Examples:` table, or change the keyword to `Scenario`".to_owned()
             }
             Self::NoColumn { nearest, .. } => meant(nearest.as_deref())
-                .unwrap_or_else(|| "add the column to the examples' heading".to_owned()),
-            Self::NoSteps => "add steps, or take the scenario away".to_owned(),
-            Self::Keyword { keyword } => format!("write `{keyword} …`"),
-            Self::Heading { keyword } => format!("write `{keyword}: …`"),
+                .unwrap_or_else(|| "add the column to the `Examples` table".to_owned()),
+            Self::NoSteps => "add a step, or remove the scenario".to_owned(),
+            Self::Keyword { keyword } => format!("did you mean `{keyword} …`?"),
+            Self::Heading { keyword } => format!("did you mean `{keyword}: …`?"),
             Self::Undefined { nearest, meant, .. } => {
                 let told = meant.as_ref().map_or_else(String::new, Meant::told);
                 let meant = match nearest.as_slice() {
                     [] => String::new(),
-                    [nearest] => format!("the nearest phrase is `{nearest}`\n"),
+                    [nearest] => format!("did you mean `{nearest}`?\n"),
                     [first, others @ ..] => {
                         let others = others.iter().map(|other| format!("\n  or `{other}`"));
                         let others: String = others.collect();
-                        format!("the nearest phrase is `{first}`{others}\n")
+                        format!("did you mean `{first}`{others}?\n")
                     }
                 };
                 format!(
-                    "{told}{meant}`rehearse steps` lists all phrases, `rehearse steps WORD` searches them"
+                    "{told}{meant}run `rehearse steps` to list all steps, or `rehearse steps \
+                     WORD` to search"
                 )
             }
             Self::Ambiguous { phrases, .. } => {
-                let mut lines = vec!["say it so that only one of these is meant:".to_owned()];
+                let mut lines = vec!["reword the step so that it matches only one of these definitions:".to_owned()];
                 lines.extend(phrases.iter().map(|phrase| format!("- `{phrase}`")));
                 lines.join("\n")
             }
-            Self::OtherKind { is, .. } => format!("put it where a {is} step belongs"),
+            Self::OtherKind { is, .. } => format!("move it to the {is} section of the scenario"),
             Self::UnknownName {
                 kind,
                 nearest,
@@ -208,16 +184,16 @@ impl ProblemKind {
                 ..
             } => {
                 let all = if known.is_empty() {
-                    format!("no {kind} is known")
+                    format!("no {kind} is defined")
                 } else {
-                    format!("known are {}", quoted(known))
+                    format!("expected one of {}", quoted(known))
                 };
                 match meant(nearest.as_deref()) {
                     Some(meant) => format!("{meant} ({all})"),
                     None => all,
                 }
             }
-            Self::BadValue { form, .. } => format!("write {form}"),
+            Self::BadValue { form, .. } => format!("expected {form}"),
             Self::Complaint { help, .. } => help.clone()?,
         })
     }
@@ -294,7 +270,7 @@ pub struct Problems {
 
 fn count(problems: usize) -> String {
     match problems {
-        1 => "there is a problem in the features; nothing was started".to_owned(),
-        more => format!("there are {more} problems in the features; nothing was started"),
+        1 => "found 1 error in the feature files; no scenarios were run".to_owned(),
+        more => format!("found {more} errors in the feature files; no scenarios were run"),
     }
 }

@@ -1,4 +1,4 @@
-//! Which scenarios run: places, tags, names, a share of them, and in which order.
+//! Selects and orders scenarios by path, tag, name and shard.
 
 mod error;
 #[cfg(test)]
@@ -23,29 +23,27 @@ use crate::scenario::{Feature, FeatureText, Scenario};
 
 pub use self::error::SelectionError;
 
-/// What a user asks to run. Each part narrows the others.
+/// The filters that choose which scenarios run. A scenario must pass all of them.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// Where to look; nothing means nowhere.
+    /// The paths to search. An empty list selects nothing.
     pub places: Vec<Selector>,
-    /// Tags that must hold.
+    /// Tag expressions, all of which must match.
     pub tags: Vec<TagExpression>,
-    /// Names must match one of these.
+    /// Name patterns, at least one of which must match.
     pub names: Vec<Regex>,
-    /// A share of the scenarios.
     pub shard: Option<Shard>,
-    /// In which order they start.
     pub order: Order,
 }
 
-/// Where to look for scenarios.
+/// A path argument on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selector {
-    /// A feature file, or a directory with all below it.
+    /// A feature file, or a directory to search recursively.
     Path(PathBuf),
-    /// What a line of a file means: a scenario, a row, a rule, a feature.
+    /// The scenario, example row, rule or feature at a line of a file.
     Line(PathBuf, usize),
-    /// A file with a place on each line, as a run leaves it behind.
+    /// A file with one selector per line, such as `rerun.txt`.
     List(PathBuf),
 }
 
@@ -57,7 +55,7 @@ impl FromStr for Selector {
             return Ok(Self::List(list.into()));
         }
         let tidy = |path: &str| PathBuf::from(path.strip_prefix("./").unwrap_or(path));
-        // A column may follow, as in places that are printed with errors.
+        // Ignore a trailing column, so that locations can be pasted from error messages.
         let numbered = |text: &str| {
             text.rsplit_once(':')
                 .is_some_and(|(_, number)| number.parse::<usize>().is_ok())
@@ -78,7 +76,7 @@ impl FromStr for Selector {
     }
 }
 
-/// A tag expression: `@slow and not @docker`.
+/// A tag expression, such as `@slow and not @docker`.
 #[derive(Clone, Debug)]
 pub struct TagExpression(TagOperation);
 
@@ -94,12 +92,12 @@ impl FromStr for TagExpression {
     }
 }
 
-/// The `number`-th of `of` shares: `2/3`.
+/// One shard of the scenarios, written as `2/3`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Shard {
-    /// Which, from 1.
+    /// The shard's number, starting at 1.
     pub number: usize,
-    /// Of how many.
+    /// The total number of shards.
     pub of: usize,
 }
 
@@ -119,13 +117,13 @@ impl FromStr for Shard {
     }
 }
 
-/// In which order scenarios start.
+/// The order in which scenarios start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Order {
-    /// As written, files by name.
+    /// Source order, with files sorted by name.
     #[default]
     Defined,
-    /// Shuffled by this seed.
+    /// Shuffled with this seed.
     Random(u64),
 }
 
@@ -150,12 +148,11 @@ impl FromStr for Order {
 }
 
 impl Selection {
-    /// Reads the features and picks the scenarios. Paths are relative to the current
-    /// directory.
+    /// Reads the feature files and returns the selected scenarios. Paths are relative to the
+    /// current directory.
     ///
     /// # Errors
-    /// Whatever is wrong with the selection or any feature file in it, and if nothing
-    /// is selected.
+    /// Fails if a selector or a feature file is invalid, or if no scenario matches.
     pub fn pick(&self) -> Result<Vec<Arc<Scenario>>, SelectionError> {
         let mut places = Vec::new();
         for place in &self.places {
@@ -227,7 +224,7 @@ impl Selection {
         Ok(picked)
     }
 
-    /// Whether scenarios are left out of the places.
+    /// Returns whether a tag, name or shard filter is set.
     pub fn narrows(&self) -> bool {
         !self.tags.is_empty() || !self.names.is_empty() || self.shard.is_some()
     }
@@ -241,7 +238,7 @@ impl Selection {
     }
 }
 
-/// The features read so far, each once.
+/// The features parsed so far, so that each file is parsed once.
 #[derive(Default)]
 struct Library {
     features: Vec<(PathBuf, Option<Feature>)>,
@@ -325,8 +322,8 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
     Ok(files)
 }
 
-/// What a line means: a row of the examples, all rows of the examples whose heading it
-/// is, a scenario with all its rows, a rule, or the feature.
+/// Returns the scenarios of the innermost element at `line`: an example row, an `Examples` table, a
+/// scenario, a rule or the feature.
 fn on_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
     let some = |fits: &dyn Fn(&Scenario) -> bool| {
         let found: Vec<_> = feature

@@ -1,19 +1,19 @@
-//! What a CI system asks of a run, beside files.
+//! Detects CI integrations from environment variables.
 
 use std::env;
 use std::path::PathBuf;
 
-/// What a CI system asks of a run.
+/// The CI integrations that are enabled for a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ci {
-    /// Whether its output may hold annotations of GitHub Actions.
+    /// Whether to print GitHub Actions annotations.
     pub annotations: bool,
-    /// The file whose content is shown beside the job.
+    /// The file that the CI system displays as the job summary.
     pub summary: Option<PathBuf>,
 }
 
 impl Ci {
-    /// As the environment of this process says: `GITHUB_ACTIONS`, `GITHUB_STEP_SUMMARY`.
+    /// Reads `GITHUB_ACTIONS` and `GITHUB_STEP_SUMMARY`.
     pub fn of_process() -> Self {
         let set = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
         Self {

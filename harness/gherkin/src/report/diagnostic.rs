@@ -1,4 +1,4 @@
-//! Errors with their places, as text.
+//! Renders `miette` diagnostics as text.
 
 use std::error::Error;
 use std::fmt;
@@ -11,7 +11,7 @@ use rehearsal_core::redact::printable;
 /// A width at which no line wraps.
 const UNWRAPPED: usize = 1 << 20;
 
-/// An error as a person reads it: what, where, how to mend it.
+/// Renders an error with its source snippets and hints, masking any secrets.
 pub fn diagnostic(report: &Report, colour: bool, width: Option<usize>) -> String {
     // Check without wrapping, which could split a secret across lines.
     let unwrapped = rendered(report, false, Some(UNWRAPPED)).replace("\r\n", "\n");
@@ -39,8 +39,7 @@ fn rendered(report: &Report, colour: bool, width: Option<usize>) -> String {
     }
 }
 
-/// Renders an error, and below it those that belong to it: each with a sign of its own
-/// and no heading that says once more that it is one.
+/// Renders an error followed by its related errors, without `miette`'s extra `Error:` headings.
 fn render(
     handler: &GraphicalReportHandler,
     error: &dyn Diagnostic,
@@ -56,7 +55,7 @@ fn render(
     Ok(())
 }
 
-/// An error without those that belong to it, and without causes that it names itself.
+/// A view of an error that hides its related errors, and its source if the message already has it.
 #[derive(Clone, Copy)]
 struct Alone<'e> {
     error: &'e dyn Diagnostic,
@@ -118,7 +117,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug, thiserror::Error, Diagnostic)]
-    #[error("the file has 2 mistakes")]
+    #[error("the file has 2 errors")]
     struct Whole {
         #[source_code]
         text: String,
@@ -128,7 +127,7 @@ mod tests {
 
     #[derive(Debug, thiserror::Error, Diagnostic)]
     #[error("this is wrong: {cause}")]
-    #[diagnostic(help("mend it"))]
+    #[diagnostic(help("fix it"))]
     struct Mistake {
         #[label("here")]
         at: (usize, usize),
@@ -148,11 +147,11 @@ mod tests {
         });
         let text = diagnostic(&report, false, None);
         let count = |what: &str| text.matches(what).count();
-        assert_eq!(count("the file has 2 mistakes"), 1, "{text}");
+        assert_eq!(count("the file has 2 errors"), 1, "{text}");
         assert_eq!(count("this is wrong"), 2, "{text}");
         assert_eq!(count("one two"), 2, "{text}");
         assert_eq!(count("here"), 2, "{text}");
-        assert_eq!(count("mend it"), 2, "{text}");
+        assert_eq!(count("fix it"), 2, "{text}");
         assert_eq!(count("Error:"), 0, "{text}");
         assert_eq!(count(&std::fmt::Error.to_string()), 2, "{text}");
     }

@@ -1,5 +1,4 @@
-//! Reports as files: written beside their place and moved there, so that a reader never
-//! sees half of one.
+//! Writes report files atomically, so that readers never see a partial report.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -9,30 +8,26 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::Uid;
 
-/// A report cannot be written.
+/// An error from writing a report.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum ReportError {
-    #[error("cannot write the report `{}`: {source}", .path.display())]
-    #[diagnostic(help("`--reports DIR` and `--report KIND=PATH` choose other places"))]
+    #[error("cannot write report `{}`: {source}", .path.display())]
+    #[diagnostic(help("use `--reports DIR` or `--report KIND=PATH` to choose another location"))]
     File {
-        /// Its place.
         path: PathBuf,
         source: io::Error,
     },
-    /// What it should hold cannot be written down.
-    #[error("cannot make the report `{}`: {reason}", .path.display())]
+    #[error("cannot serialize report `{}`: {reason}", .path.display())]
     Content {
-        /// Its place.
         path: PathBuf,
         reason: String,
     },
-    /// The terminal.
     #[error("cannot write to the terminal: {0}")]
     Output(#[from] io::Error),
 }
 
-/// Writes a whole file at once. What stands there and is no file (a device, a pipe, a
-/// link) is written to and stays what it is.
+/// Replaces a file atomically. An existing device, pipe or symlink is written to instead of
+/// replaced.
 pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     let failed = |source| ReportError::File {
         path: path.to_owned(),
@@ -59,7 +54,7 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     Ok(())
 }
 
-/// Another user could use a link in the path to choose the file that is overwritten.
+/// Rejects symlinks owned by other users, who could use them to redirect the write.
 fn reject_foreign_links(path: &Path) -> io::Result<()> {
     for ancestor in path.ancestors() {
         if let Ok(entry) = fs::symlink_metadata(ancestor)
@@ -75,7 +70,7 @@ fn reject_foreign_links(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A pipe that nobody reads is refused, not waited for.
+/// Writes to an existing path. Fails instead of blocking on a pipe that has no reader.
 fn write_through(path: &Path, existing: &fs::Metadata, content: &str) -> io::Result<()> {
     let mut flags = OFlag::O_NONBLOCK;
     if !existing.is_symlink() {
@@ -99,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_link_of_another_user_is_not_followed() {
-        // Only root can give a link away.
+        // Only root can change the owner of a link.
         if !Uid::effective().is_root() {
             return;
         }

@@ -1,17 +1,16 @@
-//! Annotations of GitHub Actions: each scenario that did not pass, and each warning, at its line.
+//! GitHub Actions annotations for warnings and for scenarios that did not pass.
 
 use std::io::Write;
 
 use super::{Report, ReportError};
 use crate::{Exit, RunEvent, RunResult};
 
-/// Writes workflow commands, which the runner reads from the output of a step.
+/// Writes workflow commands, which the Actions runner reads from a step's output.
 pub struct Annotations<W> {
     to: W,
 }
 
 impl<W: Write + Send> Annotations<W> {
-    /// Writes there.
     pub fn new(to: W) -> Self {
         Self { to }
     }
@@ -57,12 +56,12 @@ impl<W: Write + Send> Annotations<W> {
     }
 }
 
-/// As the runner reads a property back.
+/// Escapes a property value of a workflow command.
 fn property(text: &str) -> String {
     data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
-/// As the runner reads a message back.
+/// Escapes the message of a workflow command.
 fn data(text: &str) -> String {
     text.replace('%', "%25")
         .replace('\r', "%0D")

@@ -1,4 +1,4 @@
-//! `junit.xml`: one suite a feature, one case a scenario or row of its examples.
+//! `junit.xml`: one test suite per feature, and one test case per scenario or example row.
 
 use std::fmt::Write as _;
 
@@ -9,14 +9,13 @@ use super::terminal::table;
 use super::{Destination, Report, ReportError};
 use crate::{Evidence, Exit, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 
-/// Writes the XML that CI systems read.
+/// The JUnit report.
 pub struct Junit {
     to: Destination,
     repeat: Repeat,
 }
 
 impl Junit {
-    /// Writes there.
     pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
@@ -29,7 +28,7 @@ impl Junit {
         let status = match outcome.verdict {
             _ if !outcome.ran => {
                 let mut status = TestCaseStatus::skipped();
-                status.set_message("the run ended before it");
+                status.set_message("the run ended before this scenario started");
                 status
             }
             Exit::Passed => TestCaseStatus::success(),
@@ -41,7 +40,7 @@ impl Junit {
         let mut case = TestCase::new(scenario.name.as_str(), status);
         case.set_classname(scenario.path.as_str());
         case.set_time(outcome.took);
-        case.add_property(("place", scenario.selector().as_str()));
+        case.add_property(("location", scenario.selector().as_str()));
         for figure in &outcome.figures {
             case.add_property((figure.name.as_str(), figure.value.as_str()));
         }
@@ -66,7 +65,7 @@ impl Junit {
         if let Some(cause) = cause {
             status.set_message(cause.message.lines().next().unwrap_or_default());
         }
-        // Some readers show the attribute, others the body.
+        // Some viewers show only the message attribute and others only the body, so set both.
         let mut body = String::new();
         for evidence in &outcome.evidence {
             let _ = writeln!(body, "{}: {}", evidence.verdict, evidence.message);
@@ -81,12 +80,12 @@ impl Junit {
             }
         }
         if !outcome.excerpt.is_empty() {
-            let _ = writeln!(body, "what led there:\n{}", outcome.excerpt.join("\n"));
+            let _ = writeln!(body, "relevant events:\n{}", outcome.excerpt.join("\n"));
         }
         if let Some(history) = &outcome.history {
             let _ = writeln!(body, "history: {}", history.display());
         }
-        let _ = writeln!(body, "repeat: {}", self.repeat.of(scenario));
+        let _ = writeln!(body, "rerun: {}", self.repeat.of(scenario));
         status.set_description(body);
         status
     }
@@ -105,7 +104,7 @@ impl Junit {
             suites[position].1.add_test_case(case);
         }
         if !result.evidence.is_empty() {
-            // What went wrong outside of any scenario must not leave a green report.
+            // Errors outside any scenario must also fail the report.
             let mut suite = TestSuite::new("run");
             for evidence in &result.evidence {
                 let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);

@@ -1,4 +1,4 @@
-//! What stays of runs: of this one as much as is asked for, of earlier ones the last few.
+//! Deletes old runs and prunes the files of passed scenarios.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,21 +16,21 @@ use serde::Deserialize;
 use super::{Report, ReportError};
 use crate::{Exit, RunEvent, ScenarioOutcome};
 
-/// What is kept of the scenarios of a run. What did not pass is always kept whole.
+/// The retention policy for passed scenarios. Other scenarios always keep all their files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keep {
-    /// Everything of every scenario.
+    /// Keep all files.
     All,
-    /// Of what passed the history, compressed, and what the report draws.
+    /// Keep the timeline and a compressed history.
     #[default]
     Failed,
-    /// Of what passed only what the report draws.
+    /// Keep only the timeline.
     None,
 }
 
-/// A word says not what to keep.
+/// An invalid `--keep` value.
 #[derive(Debug, thiserror::Error)]
-#[error("`{0}` says not what to keep; write `all`, `failed` or `none`")]
+#[error("invalid value `{0}`: expected `all`, `failed` or `none`")]
 pub struct KeepError(String);
 
 impl FromStr for Keep {
@@ -46,13 +46,13 @@ impl FromStr for Keep {
     }
 }
 
-/// So many earlier runs are kept of those that passed, and as many of those that did not.
+/// The number of runs to keep. Passed runs and other runs are counted separately.
 const RUNS: usize = 10;
 
-/// A run that did not say for so long that it is still going on is not.
+/// A run whose summary has not been updated for this long is assumed to have crashed.
 const CUT_OFF: Duration = Duration::from_hours(24);
 
-/// Keeps what is asked for and removes the rest.
+/// Applies the retention policy as a run progresses.
 pub struct Keeper {
     reports: PathBuf,
     keep: Keep,
@@ -61,7 +61,7 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// For a run under this directory of reports.
+    /// Creates a pruner for the directory that contains all runs.
     pub fn new(reports: impl Into<PathBuf>, keep: Keep) -> Self {
         Self {
             reports: reports.into(),
@@ -71,7 +71,7 @@ impl Keeper {
         }
     }
 
-    /// Thins out what a scenario left that passed: aside, while others run.
+    /// Prunes a passed scenario's directory on a background thread.
     fn passed(&mut self, folder: PathBuf) {
         let keep = self.keep;
         let (to, _) = self.worker.get_or_insert_with(|| {
@@ -82,7 +82,7 @@ impl Keeper {
             };
             (to, std::thread::spawn(thin_out))
         });
-        // It ends with this and not before.
+        // The worker only exits after this sender is dropped.
         let _ = to.send(folder);
     }
 
@@ -94,7 +94,7 @@ impl Keeper {
     }
 }
 
-/// Removes of a scenario's folder what nobody needs of what passed.
+/// Removes the files that a passed scenario does not need.
 fn thin(folder: &Path, keep: Keep) -> io::Result<()> {
     let history = folder.join("history.jsonl");
     if keep == Keep::Failed {
@@ -118,7 +118,7 @@ fn compress(history: &Path) -> io::Result<()> {
     fs::rename(&draft, history.with_extension("jsonl.gz"))
 }
 
-/// What is gone already need not be removed.
+/// Treats a missing file as successfully removed.
 fn remove(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -126,21 +126,21 @@ fn remove(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// The folder of a scenario, if it is one of this run's.
+/// Returns a scenario's directory if it is inside this run's directory.
 fn folder_of(run: &Path, outcome: &ScenarioOutcome) -> Option<PathBuf> {
     let folder = outcome.history.as_ref()?.parent()?;
     (folder.parent() == Some(run)).then(|| folder.to_owned())
 }
 
-/// What a summary says of its run that decides about it.
+/// The fields of `summary.json` that retention depends on.
 #[derive(Deserialize)]
 struct Ended {
     state: String,
     exit: Option<Exit>,
 }
 
-/// Removes the runs that are older than the last few. Only what has the name of a run and
-/// a summary is one; what may still be going on is not touched.
+/// Removes the oldest runs. Skips runs that may still be in progress, and directories that are not
+/// runs.
 fn remove_old(reports: &Path) -> io::Result<()> {
     let mut runs: Vec<PathBuf> = fs::read_dir(reports)?
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -190,7 +190,7 @@ fn is_cut_off(summary: &Path) -> bool {
     age.is_ok_and(|age| age > CUT_OFF)
 }
 
-/// Lets `latest` point to a run. What somebody put there that is no link stays.
+/// Points the `latest` symlink at a run, unless `latest` exists and is not a symlink.
 fn point(reports: &Path, run: &str) -> io::Result<()> {
     let (latest, draft) = (
         reports.join("latest"),

@@ -1,4 +1,4 @@
-//! `summary.md`: a run in a page for people who look at a pull request.
+//! `summary.md`: a summary for pull requests and CI job pages.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -9,21 +9,19 @@ use rehearsal_core::escape::{html, markdown_block, markdown_line};
 use super::{Destination, Repeat, Report, ReportError, counts};
 use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
-/// Writes the summary.
+/// The Markdown report.
 pub struct Markdown {
     to: Destination,
     repeat: Repeat,
     run: Option<Arc<RunInfo>>,
 }
 
-/// So many scenarios are told with their reasons; a page that long is read by nobody, and
-/// CI systems cut it off.
+/// The maximum number of failures, and of warnings, to list. CI systems truncate long summaries.
 const TOLD: usize = 50;
-/// So many lines of a reason are told.
+/// The maximum number of lines to show from each failure message.
 const LINES: usize = 12;
 
 impl Markdown {
-    /// Writes there.
     pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
@@ -32,7 +30,7 @@ impl Markdown {
         }
     }
 
-    /// Appends to what a CI system shows of a step: others may write there, too.
+    /// Creates a report that appends to a CI job summary, which other tools may also write to.
     pub fn appended(path: impl Into<PathBuf>, repeat: Repeat) -> Self {
         Self::new(Destination::Appended(path.into()), repeat)
     }
@@ -45,7 +43,7 @@ impl Markdown {
             .collect();
         let _ = writeln!(
             page,
-            "{}. {} scenarios: {}. {:.2} s, run `{}`, seed {}.\n",
+            "{}. {} scenarios: {}. Finished in {:.2} s (run `{}`, seed {}).\n",
             capital(result.exit.meaning()),
             result.scenarios.len(),
             counts.join(", "),
@@ -91,7 +89,7 @@ impl Markdown {
             let lines: Vec<&str> = evidence.message.lines().take(LINES).collect();
             let _ = writeln!(page, "{}\n", markdown_block(&lines.join("\n")));
             if !evidence.rows.is_empty() {
-                page.push_str("| total | expected | seen | |\n|---|--:|--:|---|\n");
+                page.push_str("| total | expected | actual | |\n|---|--:|--:|---|\n");
                 for row in &evidence.rows {
                     let mark = if row.agrees() { "" } else { "✗" };
                     let _ = writeln!(
@@ -110,13 +108,13 @@ impl Markdown {
         }
         let _ = writeln!(
             page,
-            "Repeat: {}\n\n</details>\n",
+            "Rerun with: {}\n\n</details>\n",
             markdown_block(&self.repeat.of(scenario)).replacen("```", "\n\n```", 1)
         );
     }
 }
 
-/// What is worth a word, of whichever scenario.
+/// Appends the warnings of all scenarios.
 fn warnings(page: &mut String, result: &RunResult) {
     let all = result.scenarios.iter().flat_map(|(scenario, outcome)| {
         let warnings = outcome.warnings.iter();

@@ -1,5 +1,7 @@
-//! `messages.ndjson`: Cucumber Messages, which other tools make reports from. An outline's
-//! rows and a background's steps stand as they ran: each row is a scenario of its own.
+//! `messages.ndjson`: Cucumber Messages for third-party report tools.
+//!
+//! Scenarios are written in expanded form: each example row is a scenario that includes its
+//! background steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,23 +13,22 @@ use time::OffsetDateTime;
 use super::{Destination, Report, ReportError};
 use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
-/// The version of the protocol that is spoken.
+/// The version of the Cucumber Messages protocol.
 const PROTOCOL: &str = "32.0.0";
 
-/// What is found beside the steps is told by a hook after them.
-const HOOK: &str = "judged";
+/// The ID of the after-hook that reports results that do not belong to a step.
+const HOOK: &str = "check";
 
-/// Writes the messages.
+/// The Cucumber Messages report.
 pub struct Messages {
     to: Destination,
     run: Option<Arc<RunInfo>>,
     began: OffsetDateTime,
-    /// When each scenario began, by its number.
+    /// The start time of each scenario, by index.
     begun: BTreeMap<usize, OffsetDateTime>,
 }
 
 impl Messages {
-    /// Writes there.
     pub fn new(to: impl Into<Destination>) -> Self {
         Self {
             to: to.into(),
@@ -47,7 +48,7 @@ impl Messages {
         } })];
         messages.push(json!({ "hook": {
             "id": HOOK,
-            "name": "the world is closed and its history judged",
+            "name": "tear down and check the history",
             "type": "AFTER_TEST_CASE",
             "sourceReference": { "uri": "rehearsal" },
         } }));
@@ -204,10 +205,9 @@ fn pickle(index: usize, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) -> V
     } })
 }
 
-/// The step of a case at which the world is closed and its history judged: what speaks
-/// against a scenario and belongs to none of its steps.
+/// Returns the ID of the test step that runs the after-hook.
 fn judging(index: usize) -> String {
-    format!("judged-{index}")
+    format!("check-{index}")
 }
 
 fn case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
@@ -230,7 +230,7 @@ fn case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
     } })
 }
 
-/// What happened in a scenario, in order.
+/// Appends the execution messages of one scenario, in order.
 fn course(
     messages: &mut Vec<Value>,
     index: usize,
@@ -280,7 +280,7 @@ fn course(
     } }));
 }
 
-/// What speaks against a scenario at this step, or at none.
+/// Returns the failure text for a step, or for the after-hook if `step` is `None`.
 fn told(outcome: &ScenarioOutcome, step: Option<usize>) -> Option<String> {
     let evidence = outcome.evidence.iter().filter(|one| one.step == step);
     let warnings = outcome.warnings.iter().filter(|_| step.is_none());
@@ -291,7 +291,7 @@ fn told(outcome: &ScenarioOutcome, step: Option<usize>) -> Option<String> {
     (!told.is_empty()).then(|| told.join("\n"))
 }
 
-/// The nearest of their words. Nothing but what passed is a success.
+/// Maps a verdict to the closest Cucumber status.
 fn status(exit: Exit) -> &'static str {
     match exit {
         Exit::Passed => "PASSED",

@@ -1,14 +1,14 @@
-//! What people and machines get to see of a run. All reports are made from the one
-//! stream of [`RunEvent`]s, so that they cannot disagree.
+//! Reports of a run. All of them are built from the same stream of [`RunEvent`]s, so they always
+//! agree.
 //!
-//! | file in `reports/<run>/` | for |
+//! | file in `reports/<run>/` | contents |
 //! |---|---|
-//! | `report.html` | people: verdicts, reasons, timelines |
-//! | `summary.json` | programs: verdicts, evidence, figures; written as the run goes |
-//! | `summary.md` | people who look at a pull request |
-//! | `junit.xml` | CI |
-//! | `messages.ndjson` | tools that read Cucumber Messages |
-//! | `rerun.txt` | `rehearse @reports/rerun.txt`: the places of what did not pass |
+//! | `report.html` | verdicts, failure details and timelines |
+//! | `summary.json` | machine-readable results, updated during the run |
+//! | `summary.md` | a summary for pull requests |
+//! | `junit.xml` | test results for CI |
+//! | `messages.ndjson` | Cucumber Messages |
+//! | `rerun.txt` | scenarios that did not pass, for `rehearse @reports/rerun.txt` |
 
 mod ci;
 pub mod diagnostic;
@@ -54,15 +54,15 @@ pub use target::{Destination, Stream};
 pub use terminal::{Terminal, TerminalOptions};
 pub use unwritten::unwritten;
 
-/// Makes one report of a run.
+/// A consumer of run events that writes one report.
 pub trait Report: Send {
-    /// Something happened.
+    /// Handles an event.
     ///
     /// # Errors
     /// If the report cannot be written.
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError>;
 
-    /// Time passed.
+    /// Handles a timer tick while no events arrive.
     ///
     /// # Errors
     /// If the report cannot be written.
@@ -71,7 +71,7 @@ pub trait Report: Send {
     }
 }
 
-/// How a scenario ended, in the words of the terminal.
+/// Returns a scenario's verdict as displayed, or `not run`.
 fn state(outcome: &ScenarioOutcome) -> String {
     match outcome.verdict {
         _ if !outcome.ran => "not run".to_owned(),
@@ -79,7 +79,7 @@ fn state(outcome: &ScenarioOutcome) -> String {
     }
 }
 
-/// How many scenarios ended how, in the words of the terminal and in its order.
+/// Counts scenarios by their displayed verdict.
 fn counts(result: &RunResult) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for (_, outcome) in &result.scenarios {
@@ -88,12 +88,12 @@ fn counts(result: &RunResult) -> BTreeMap<String, usize> {
     counts
 }
 
-/// Whether a scenario's end is no success. What never ran is none, either.
+/// Returns whether a scenario ran and passed.
 fn is_passed(outcome: &ScenarioOutcome) -> bool {
     outcome.ran && outcome.verdict == Exit::Passed
 }
 
-/// Makes several reports of a run.
+/// A listener that forwards events to several reports.
 #[derive(Default)]
 pub struct Reports {
     reports: Vec<Option<Box<dyn Report>>>,
@@ -101,24 +101,21 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// None yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a report.
     #[must_use]
     pub fn with(mut self, report: impl Report + 'static) -> Self {
         self.add(report);
         self
     }
 
-    /// Adds a report.
     pub fn add(&mut self, report: impl Report + 'static) {
         self.reports.push(Some(Box::new(report)));
     }
 
-    /// What could not be written. The run went on without it.
+    /// Returns the errors of reports that failed. A failed report does not stop the run.
     pub fn errors(&self) -> &[ReportError] {
         &self.errors
     }
@@ -127,7 +124,7 @@ impl Reports {
         for slot in &mut self.reports {
             let Some(report) = slot else { continue };
             if let Err(error) = tell(report.as_mut()) {
-                // A report with a hole would lie.
+                // Disable the report, because it would be misleading with an event missing.
                 *slot = None;
                 let unread = matches!(&error, ReportError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe);
                 if !unread {

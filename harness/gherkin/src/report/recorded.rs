@@ -1,4 +1,4 @@
-//! A run as its folder holds it: read back, so that reports can be made again.
+//! Loads a run from its `summary.json`, so that its reports can be regenerated.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,45 +14,38 @@ use crate::{
     from_seconds,
 };
 
-/// A folder holds no run that can be read.
+/// An error from loading a run.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum UnreadableRun {
-    /// There is no summary, or it cannot be read.
     #[error("cannot read {path}: {source}", path = .path.display())]
     #[diagnostic(help(
-        "name the folder of a run: `reports/latest`, or one beside it that holds a `summary.json`"
+        "pass a run directory that contains `summary.json`, such as `reports/latest`"
     ))]
     File {
-        /// The summary.
         path: PathBuf,
         source: std::io::Error,
     },
-    /// It is no summary, or one of another version.
-    #[error("{path} is no summary that this version reads: {source}", path = .path.display())]
-    #[diagnostic(help("use the version of rehearse that wrote it"))]
+    #[error("cannot parse {path}: {source}", path = .path.display())]
+    #[diagnostic(help("use the version of rehearse that wrote this file"))]
     Content {
-        /// The summary.
         path: PathBuf,
         source: serde_json::Error,
     },
-    /// It is of another version.
-    #[error("{path} has version {found}, and this rehearse reads {known}", path = .path.display(), known = super::summary::VERSION)]
-    #[diagnostic(help("use the version of rehearse that wrote it"))]
+    #[error("{path} has format version {found}, but this rehearse supports only version {known}", path = .path.display(), known = super::summary::VERSION)]
+    #[diagnostic(help("use the version of rehearse that wrote this file"))]
     Version {
-        /// The summary.
         path: PathBuf,
-        /// Its version.
         found: u32,
     },
 }
 
-/// A run, read back from its folder.
+/// A run loaded from its directory.
 #[derive(Clone, Debug)]
 pub struct Recorded {
     pub run: Arc<RunInfo>,
-    /// How it ended. A run that was cut off has scenarios that never ran.
+    /// The result. If the run did not finish, its remaining scenarios are marked as not run.
     pub result: Arc<RunResult>,
-    /// The commands that repeat its scenarios, in their order.
+    /// The rerun command of each scenario, in order.
     pub repeat: Vec<String>,
 }
 
@@ -87,10 +80,10 @@ struct RecordedScenario {
 }
 
 impl Recorded {
-    /// Reads the `summary.json` of a run's folder.
+    /// Reads `summary.json` from a run directory.
     ///
     /// # Errors
-    /// When there is none, or it is of another version.
+    /// Fails if the file is missing, invalid or has another format version.
     pub fn read(directory: &Path) -> Result<Self, UnreadableRun> {
         let path = directory.join("summary.json");
         let text = fs::read_to_string(&path).map_err(|source| UnreadableRun::File {
@@ -113,7 +106,7 @@ impl Recorded {
     }
 
     fn of(directory: &Path, mut whole: RecordedRun) -> Self {
-        // The file may come from another machine.
+        // The file may come from another machine, so its text is untrusted.
         whole.evidence.iter_mut().for_each(Evidence::sanitize);
         let (mut scenarios, mut repeat) = (Vec::new(), Vec::new());
         for entry in whole.scenarios {
@@ -146,7 +139,7 @@ impl Recorded {
         }
     }
 
-    /// Tells it anew, as if it ended now.
+    /// Sends the run's events to a listener.
     pub fn tell(&self, listener: &mut dyn Listener) {
         let scenarios = &self.result.scenarios;
         listener.event(&RunEvent::RunStarted {
@@ -165,8 +158,8 @@ impl Recorded {
         });
     }
 
-    /// The folder of a scenario that has a history: by its last part, so that a run's
-    /// folder may have been moved.
+    /// Returns the directory of a scenario that has a history. This works even if the run directory
+    /// has been moved.
     pub fn folder_of(&self, outcome: &ScenarioOutcome) -> Option<PathBuf> {
         let name = outcome.history.as_ref()?.parent()?.file_name()?;
         Some(self.run.directory.join(name))

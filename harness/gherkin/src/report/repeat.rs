@@ -1,4 +1,4 @@
-//! The command that repeats a scenario.
+//! Builds the command that reruns a scenario.
 
 use std::path::Path;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::ScenarioInfo;
 
-/// How a test of a scenario is named: `delivery/five::Poison is put aside`.
+/// Returns the libtest name of a scenario, such as `delivery/five::Poison is dead-lettered`.
 pub fn test_name(path: &str, name: &str, features: &Path) -> String {
     let path = Path::new(path)
         .strip_prefix(features)
@@ -14,27 +14,27 @@ pub fn test_name(path: &str, name: &str, features: &Path) -> String {
     format!("{}::{name}", path.with_extension("").display())
 }
 
-/// How to say again what was said.
+/// The form of the command that reruns a scenario.
 #[derive(Clone, Debug)]
 pub enum Repeat {
-    /// `rehearse PLACE …`, with what matters of the other arguments.
+    /// `rehearse FILE:LINE …`
     Rehearse {
-        /// Arguments after the place.
+        /// The arguments of the original command that affect the result.
         arguments: Vec<String>,
     },
-    /// As an earlier run said, by the scenarios' numbers.
+    /// The commands saved by an earlier run, by scenario index.
     Recorded(Arc<Vec<String>>),
-    /// A test of a test target that speaks libtest.
+    /// `cargo test` with a libtest filter.
     Test {
         /// The target's name, as in `cargo test --test TARGET`.
         target: String,
-        /// The directory of its features, which names of tests leave out.
+        /// The features directory, which is stripped from test names.
         features: PathBuf,
     },
 }
 
 impl Repeat {
-    /// The command for one scenario.
+    /// Returns the command for one scenario.
     pub fn of(&self, scenario: &ScenarioInfo) -> String {
         match self {
             Self::Rehearse { arguments } => command_line(&scenario.selector(), arguments),
@@ -50,14 +50,14 @@ impl Repeat {
     }
 }
 
-/// `rehearse` with a place or a command, and its arguments, as a shell reads them back.
+/// Returns a shell-quoted `rehearse` command line. `first` is a selector or a subcommand.
 pub fn command_line(first: &str, arguments: &[String]) -> String {
     let mut words = vec!["rehearse".to_owned(), quote(first)];
     words.extend(arguments.iter().map(|argument| quote(argument)));
     words.join(" ")
 }
 
-/// A word as a shell reads it back.
+/// Quotes an argument for a POSIX shell if necessary.
 fn quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:=@,+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {

@@ -1,27 +1,23 @@
-//! Reports a user asks for by kind and path: `--report junit=target/junit.xml`.
+//! Parses `--report KIND=PATH` arguments, such as `junit=target/junit.xml`.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// What kinds can be asked for.
+/// A report format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportKind {
-    /// The page for people.
     Html,
-    /// The XML that CI systems read.
     Junit,
-    /// The summary in JSON.
     Json,
-    /// The summary in Markdown.
     Markdown,
     /// Cucumber Messages.
     Messages,
-    /// The places of what did not pass.
+    /// A list of the scenarios that did not pass.
     Rerun,
 }
 
 impl ReportKind {
-    /// All, by the word that asks for each.
+    /// All formats with their command-line names.
     pub const ALL: [(&'static str, Self); 6] = [
         ("html", Self::Html),
         ("junit", Self::Junit),
@@ -32,17 +28,18 @@ impl ReportKind {
     ];
 }
 
-/// A report at a place of the user's choice, in addition to those of the run.
+/// A report to write in addition to those in the run directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportRequest {
     pub kind: ReportKind,
-    /// Where to; none: standard output.
+    /// The output file, or `None` for standard output.
     pub path: Option<PathBuf>,
 }
 
-/// A text asks for no report.
+/// An invalid `--report` value.
 #[derive(Debug, thiserror::Error)]
-#[error("`{0}` asks for no report; write KIND=FILE, or KIND=- for standard output, with one of the kinds {kinds}", kinds = kinds())]
+#[error("invalid report `{0}`: expected KIND=FILE, or KIND=- for standard output, where KIND is one of \
+ {kinds}", kinds = kinds())]
 pub struct ReportRequestError(String);
 
 fn kinds() -> String {

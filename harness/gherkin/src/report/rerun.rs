@@ -1,4 +1,4 @@
-//! `rerun.txt`: what did not pass, as places that `rehearse @rerun.txt` runs again.
+//! `rerun.txt`: the scenarios that did not pass, for use with `rehearse @rerun.txt`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -7,15 +7,14 @@ use std::fs;
 use super::{Destination, Report, ReportError, is_passed, state};
 use crate::{RunEvent, RunResult};
 
-/// Writes the places of what did not pass, what never ran among them.
+/// Lists the scenarios that did not pass or did not run.
 pub struct Rerun {
     to: Destination,
-    /// Whether the run is a part of all: what others left on the list stays on it then.
+    /// Whether the run covers only part of the suite.
     part: bool,
 }
 
 impl Rerun {
-    /// Writes there.
     pub fn new(to: impl Into<Destination>) -> Self {
         Self {
             to: to.into(),
@@ -23,14 +22,14 @@ impl Rerun {
         }
     }
 
-    /// Leaves what did not run on the list.
+    /// Sets whether to keep existing entries for scenarios that are not part of this run.
     #[must_use]
     pub fn of_part(mut self, part: bool) -> Self {
         self.part = part;
         self
     }
 
-    /// What stands on the list and is none of this run's.
+    /// Returns the existing entries for scenarios that are not part of this run.
     fn kept(&self, result: &RunResult) -> String {
         let ran: BTreeSet<String> = result
             .scenarios

@@ -1,4 +1,4 @@
-//! The reports of a run: the same files for the command and for test targets.
+//! Assembles the reports of a run, for both `rehearse` and `cargo test`.
 
 use std::path::PathBuf;
 
@@ -8,25 +8,21 @@ use super::{
 };
 use crate::RunInfo;
 
-/// What is wanted of a run's reports.
+/// The report configuration of a run.
 pub struct Wanted {
-    /// The directory of all runs.
+    /// The directory that contains all runs.
     pub reports: PathBuf,
-    /// How a scenario is repeated.
     pub repeat: Repeat,
-    /// What is kept of scenarios.
     pub keep: Keep,
-    /// What a CI system asks for.
     pub ci: Ci,
-    /// Reports at other places.
+    /// Additional reports from `--report`.
     pub requests: Vec<ReportRequest>,
-    /// Where results go.
+    /// Standard output.
     pub out: Stream,
 }
 
 impl Wanted {
-    /// All reports of this run but the terminal's. The annotations are not among them: they
-    /// come last.
+    /// Creates all reports except the terminal output. CI annotations are written last.
     pub fn of(self, run: &RunInfo) -> Reports {
         let mut reports = files(&run.directory, &self.repeat, true);
         for ReportRequest { kind, path } in self.requests {
@@ -39,7 +35,7 @@ impl Wanted {
         if let Some(path) = self.ci.summary {
             reports.add(Markdown::appended(path, self.repeat));
         }
-        // After all that reads a scenario's files.
+        // Pruning must come after every report that reads a scenario's files.
         reports.add(Keeper::new(self.reports, self.keep));
         if self.ci.annotations {
             reports.add(Annotations::new(self.out));
@@ -48,7 +44,7 @@ impl Wanted {
     }
 }
 
-/// The reports that stand in a run's folder.
+/// Creates the standard reports in a run directory.
 pub fn files(directory: &std::path::Path, repeat: &Repeat, with_summary: bool) -> Reports {
     let mut reports = Reports::new();
     if with_summary {
@@ -68,7 +64,6 @@ pub fn files(directory: &std::path::Path, repeat: &Repeat, with_summary: bool) -
     reports
 }
 
-/// Adds a report of this kind.
 pub fn add(reports: &mut Reports, kind: ReportKind, to: Destination, repeat: &Repeat) {
     match kind {
         ReportKind::Junit => reports.add(Junit::new(to, repeat.clone())),

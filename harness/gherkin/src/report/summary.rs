@@ -1,5 +1,6 @@
-//! `summary.json`: a run for programs. It is written anew as scenarios end, so that a
-//! run that was cut off still has one.
+//! `summary.json`: the machine-readable results of a run.
+//!
+//! The file is rewritten as scenarios finish, so it exists even if the run is killed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use serde::Serialize;
 use super::{Destination, Repeat, Report, ReportError, state};
 use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
-/// The version of its format: raised by a change that an older reader would misunderstand.
+/// The format version. Increment it for changes that would break existing readers.
 pub(super) const VERSION: u32 = 1;
 
-/// Writes the summary.
+/// The JSON report.
 pub struct Summary {
     to: Destination,
     repeat: Repeat,
@@ -22,7 +23,7 @@ pub struct Summary {
     run: Option<Arc<RunInfo>>,
     scenarios: Vec<Arc<ScenarioInfo>>,
     outcomes: BTreeMap<usize, Arc<ScenarioOutcome>>,
-    /// Not before this is it written anew while the run goes on.
+    /// The earliest time for the next intermediate write.
     due: Instant,
 }
 
@@ -32,7 +33,7 @@ struct SummaryFile<'a> {
     run: &'a RunId,
     system: &'a str,
     seed: u64,
-    /// `running` until the run is over.
+    /// Either `running` or `ended`.
     state: &'static str,
     exit: Option<Exit>,
     code: Option<u8>,
@@ -47,7 +48,7 @@ struct SummaryFile<'a> {
 #[derive(Serialize)]
 struct SummaryEntry<'a> {
     place: String,
-    /// The command that repeats it.
+    /// The command that reruns this scenario.
     repeat: String,
     #[serde(flatten)]
     info: &'a ScenarioInfo,
@@ -56,7 +57,6 @@ struct SummaryEntry<'a> {
 }
 
 impl Summary {
-    /// Writes there.
     pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
@@ -69,8 +69,8 @@ impl Summary {
         }
     }
 
-    /// Writing a long run's summary after each of its scenarios would take longer than
-    /// the scenarios; a twentieth of the time is enough.
+    /// Writes an intermediate summary, limited to about 5% of the run time. Writing after every
+    /// scenario would dominate a large run.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
         let begun = Instant::now();
         if begun < self.due {

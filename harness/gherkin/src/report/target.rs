@@ -1,4 +1,4 @@
-//! Where a report goes.
+//! Output destinations for reports.
 
 use std::fs;
 use std::io::{self, Write};
@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{ReportError, file};
 
-/// A stream that several reports write to, one after the other.
+/// An output stream shared by several reports.
 #[derive(Clone)]
 pub struct Stream(Arc<Mutex<Box<dyn Write + Send>>>);
 
 impl Stream {
-    /// Writes there.
     pub fn new(to: Box<dyn Write + Send>) -> Self {
         Self(Arc::new(Mutex::new(to)))
     }
@@ -30,14 +29,14 @@ impl Write for Stream {
     }
 }
 
-/// Where a report goes.
+/// The file or stream that a report is written to.
 #[derive(Clone)]
 pub enum Destination {
-    /// A file, whole or not at all.
+    /// A file that is replaced atomically.
     File(PathBuf),
-    /// The end of a file that others write to, too.
+    /// A file that is appended to, because other tools also write to it.
     Appended(PathBuf),
-    /// A stream, once it is whole.
+    /// A stream that receives only the final report.
     Stream(Stream),
 }
 
@@ -48,12 +47,12 @@ impl<P: Into<PathBuf>> From<P> for Destination {
 }
 
 impl Destination {
-    /// Whether a part of a report may be written, to be written anew later.
+    /// Returns whether an intermediate report can be written and replaced later.
     pub(super) fn takes_drafts(&self) -> bool {
         matches!(self, Self::File(_))
     }
 
-    /// For errors.
+    /// Returns the path to show in error messages.
     pub(super) fn name(&self) -> PathBuf {
         match self {
             Self::File(path) | Self::Appended(path) => path.clone(),

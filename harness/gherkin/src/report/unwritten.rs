@@ -1,8 +1,8 @@
-//! What is said of reports that could not be written.
+//! Formats errors from reports that could not be written.
 
 use super::ReportError;
 
-/// Reports that could not be written, those for the same reason together.
+/// Returns one message for each distinct cause.
 pub fn unwritten(errors: &[ReportError]) -> Vec<String> {
     let mut by_reason: Vec<(String, Vec<String>)> = Vec::new();
     for error in errors {
@@ -22,16 +22,16 @@ pub fn unwritten(errors: &[ReportError]) -> Vec<String> {
         .into_iter()
         .map(|(reason, paths)| match paths.as_slice() {
             [] => reason,
-            [path] => format!("cannot write the report `{path}`: {reason}"),
+            [path] => format!("cannot write report `{path}`: {reason}"),
             [path, more @ ..] => format!(
-                "cannot write the report `{path}`, nor {} more: {reason}",
+                "cannot write report `{path}` and {} more: {reason}",
                 more.len()
             ),
         });
     told.collect()
 }
 
-/// What went wrong, without the name of the draft that was to become the report.
+/// Returns the OS error without the name of the temporary file.
 fn cause(error: &std::io::Error) -> String {
     match error.raw_os_error().or_else(|| inner_code(error)) {
         Some(code) => std::io::Error::from_raw_os_error(code).to_string(),
@@ -71,7 +71,7 @@ mod tests {
         });
         let told = unwritten(&failed);
         assert_eq!(told.len(), 1, "{told:?}");
-        assert!(told[0].contains("file/a`, nor 2 more: "), "{told:?}");
+        assert!(told[0].contains("file/a` and 2 more: "), "{told:?}");
         assert!(!told[0].contains(".report-"), "{told:?}");
     }
 }

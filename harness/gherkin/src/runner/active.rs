@@ -1,5 +1,4 @@
-//! The scenarios that run now: what each of them does and since when, so that one whose
-//! thread is blocked can be given up.
+//! Tracks the phase and deadline of each running scenario, so that a blocked one can be abandoned.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,7 +12,7 @@ use super::project::Limits;
 use super::thread;
 use crate::Exit;
 
-/// The scenarios that run now.
+/// The scenarios that are currently running.
 pub(super) struct Active {
     limits: Limits,
     running: BTreeMap<ScenarioId, Running>,
@@ -21,11 +20,11 @@ pub(super) struct Active {
 
 struct Running {
     begun: Instant,
-    /// What it does, and until when it must have done something else.
+    /// The current phase, as named in error messages.
     phase: String,
     until: Instant,
     interrupted: bool,
-    /// What would be reported if its thread never answered again.
+    /// The outcome to report if the thread stops responding.
     so_far: ScenarioOutcome,
     step: Option<usize>,
 }
@@ -42,7 +41,7 @@ impl Active {
         let now = Instant::now();
         let running = Running {
             begun: now,
-            phase: "opening".to_owned(),
+            phase: "setup".to_owned(),
             until: now + self.limits.scenario + self.limits.grace,
             interrupted: false,
             so_far: ScenarioOutcome::begun(thread::steps(scenario)),
@@ -51,7 +50,8 @@ impl Active {
         self.running.insert(scenario.info.id, running);
     }
 
-    /// Notes an event. Whether it should be passed on: an abandoned scenario is silent.
+    /// Records an event and returns whether to forward it. Events of abandoned scenarios are
+    /// dropped.
     pub(super) fn follow(&mut self, event: &RunEvent) -> bool {
         match event {
             RunEvent::StepStarted { scenario, step, .. } => self
@@ -89,7 +89,7 @@ impl Active {
         self.running.remove(&scenario);
     }
 
-    /// Gives up the scenarios that should have ended what they do long ago.
+    /// Abandons the scenarios that are past their deadline and returns their outcomes.
     pub(super) fn abandon_blocked(
         &mut self,
         interrupt: &Interrupt,
@@ -99,7 +99,7 @@ impl Active {
         for running in self.running.values_mut() {
             if interrupt.is_urgent() {
                 running.until = running.until.min(now + grace);
-            } else if interrupt.is_raised() && !running.interrupted && running.phase != "closing" {
+            } else if interrupt.is_raised() && !running.interrupted && running.phase != "teardown" {
                 running.interrupted = true;
                 running.until = running.until.min(now + COURTESY + grace);
             }
@@ -116,7 +116,7 @@ impl Active {
                 let running = self.running.remove(&scenario)?;
                 let mut outcome = running.so_far;
                 let message = format!(
-                    "{} blocks its thread, which was given up; its world could not be closed",
+                    "{} blocked its thread, so the scenario was abandoned without cleanup",
                     running.phase
                 );
                 outcome.add(Evidence::new(Exit::Broken, message).at(running.step));

@@ -1,4 +1,4 @@
-//! The one stream of what happens in a run. All reports are made from it.
+//! The events of a run, from which all reports are built.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,80 +10,72 @@ use super::outcome::{Evidence, ScenarioOutcome};
 use super::world::{RunInfo, ScenarioInfo};
 use crate::Exit;
 
-/// A scenario's number in its run, from 0 in the order of the plan.
+/// A scenario's index in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ScenarioId(pub usize);
 
-/// Something that happened.
+/// An event in a run.
 #[derive(Clone, Debug)]
 pub enum RunEvent {
-    /// The run begins; nothing was started yet.
+    /// The run started. No processes have been launched yet.
     RunStarted {
         run: Arc<RunInfo>,
-        /// What will run, in order.
+        /// The selected scenarios, in start order.
         scenarios: Vec<Arc<ScenarioInfo>>,
-        /// How many run side by side.
+        /// The number of scenarios that run in parallel.
         jobs: usize,
     },
-    /// What is happening now outside of any scenario.
+    /// A progress message that does not belong to a scenario.
     RunNote {
-        /// In words.
         text: String,
     },
-    /// A scenario begins.
     ScenarioStarted { scenario: ScenarioId },
-    /// A step begins.
     StepStarted {
         scenario: ScenarioId,
-        /// Its position.
+        /// The step's index in the scenario.
         step: usize,
-        /// Keyword and text.
+        /// The step's text, including its keyword.
         text: String,
     },
     StepEnded {
         scenario: ScenarioId,
-        /// Its position.
+        /// The step's index in the scenario.
         step: usize,
         exit: Exit,
-        /// After how long.
         took: Duration,
     },
-    /// What is happening now in a scenario.
+    /// A progress message from a scenario.
     ScenarioNote {
-        /// In which.
         scenario: ScenarioId,
-        /// In words.
         text: String,
     },
-    /// A scenario ended and its world is closed; or it will never run.
+    /// A scenario finished and its world was closed. Also sent for scenarios that did not run.
     ScenarioEnded {
         scenario: ScenarioId,
         outcome: Arc<ScenarioOutcome>,
     },
-    /// Ctrl-C or SIGTERM came.
+    /// The run received Ctrl-C or SIGTERM.
     Interrupted,
-    /// The run is over.
     RunEnded { result: Arc<RunResult> },
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct RunResult {
     pub exit: Exit,
-    /// What went wrong outside of any scenario.
+    /// Errors that occurred outside any scenario.
     pub evidence: Vec<Evidence>,
-    /// Each scenario, in the order of the plan.
+    /// All scenarios, in plan order.
     pub scenarios: Vec<(Arc<ScenarioInfo>, Arc<ScenarioOutcome>)>,
-    /// How long it took.
     pub took: Duration,
-    /// What is worth a look although nothing is wrong.
+    /// Run-level warnings, which do not affect the exit code.
     pub remarks: Vec<String>,
-    /// Where the reports are.
+    /// The directory that contains the run's reports.
     pub directory: PathBuf,
 }
 
 impl RunResult {
-    /// How many scenarios ended like that. Those that never ran count for none.
+    /// Counts the scenarios that ran and have this verdict.
     pub fn count(&self, verdict: Exit) -> usize {
         self.scenarios
             .iter()
@@ -91,7 +83,7 @@ impl RunResult {
             .count()
     }
 
-    /// How many scenarios never ran.
+    /// Counts the scenarios that did not run.
     pub fn left_out(&self) -> usize {
         self.scenarios
             .iter()
@@ -100,19 +92,18 @@ impl RunResult {
     }
 }
 
-/// What reaches the thread that puts all events in order.
+/// A message to the dispatcher, which puts all events in order.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// Something happened.
     Event(RunEvent),
-    /// A scenario entered something that must not last longer.
+    /// A scenario entered a phase with a time limit.
     Phase {
         scenario: ScenarioId,
         what: String,
         within: Duration,
     },
-    /// The job with this number only waits from now on, so another may start.
+    /// The job with this ID is only waiting, so another job may use its slot.
     Released(usize),
-    /// The thread of the job with this number is about to end.
+    /// The thread of the job with this ID is about to exit.
     Exited(usize),
 }

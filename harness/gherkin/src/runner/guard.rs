@@ -1,4 +1,4 @@
-//! Panics and their places, and futures that must not last for ever.
+//! Captures panics, and runs futures with a timeout and an interrupt.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -11,15 +11,15 @@ use futures::FutureExt as _;
 use super::interrupt::Interrupt;
 
 thread_local! {
-    /// The panics on this thread since it began to watch for them, with their places.
+    /// The messages and locations of panics on this thread. `None` while capturing is off.
     static PANICS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
 
-/// Makes threads that run scenarios keep their panics for the report instead of
-/// printing them. Other threads' panics go where they went before. Calling it again
-/// does nothing.
+/// Installs a hook that captures panics on scenario threads for the report.
+///
+/// Panics on other threads go to the previous hook. Repeated calls have no effect.
 pub fn keep_places_of_panics() {
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
@@ -44,20 +44,20 @@ pub fn keep_places_of_panics() {
     });
 }
 
-/// Runs something while panics on this thread are kept, and returns them.
+/// Calls `run` and also returns the panics that occurred on this thread during the call.
 pub(super) fn watching<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
     PANICS.set(Some(Vec::new()));
     let result = run();
     (result, PANICS.take().unwrap_or_default())
 }
 
-/// The panics kept since the last call.
+/// Takes the panics captured since the last call.
 pub(super) fn panics() -> Vec<String> {
     PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
-/// Returns the message and location of a panic that a step caught from its author's code. The
-/// runner then no longer reports it as a panic of the harness.
+/// Returns the message and location of a panic that a step caught in user code. The runner then no
+/// longer reports it as a harness panic.
 pub fn claim_panic(panic: &(dyn Any + Send)) -> String {
     let text = payload(panic);
     let kept =
@@ -70,27 +70,24 @@ fn payload(payload: &(dyn Any + Send)) -> String {
         .downcast_ref::<&str>()
         .map(|text| (*text).to_owned());
     text.or_else(|| payload.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "a panic without a message".to_owned())
+        .unwrap_or_else(|| "panic without a message".to_owned())
 }
 
-/// A panic in words: its own place if one was kept, or at least its message.
+/// Describes a panic, including its location if it was captured.
 pub(super) fn describe(panic: &(dyn Any + Send), kept: &[String], what: &str) -> String {
     let text = kept.last().cloned().unwrap_or_else(|| payload(panic));
     format!("the harness panicked in {what}: {text}")
 }
 
-/// How a guarded future ended.
+/// The result of a guarded future.
 pub(super) enum Ended<T> {
-    /// By itself.
     Well(T),
     Panicked(Box<dyn Any + Send>),
-    /// Its time was over.
     TooLate,
-    /// The run is being interrupted.
     Interrupted,
 }
 
-/// Awaits a future, but not beyond a limit, a panic, or an interrupt.
+/// Awaits a future until it completes, panics, times out or is interrupted.
 pub(super) async fn guarded<T>(
     future: impl Future<Output = T>,
     limit: Duration,
@@ -108,11 +105,10 @@ pub(super) async fn guarded<T>(
     }
 }
 
-/// How long something that watches the interrupt itself may take to end.
+/// The time that a future gets to shut down on its own after an interrupt.
 pub(super) const COURTESY: Duration = Duration::from_secs(2);
 
-/// Waits for the end of the time in which something may still end by itself after an
-/// interrupt. An urgent one gives none.
+/// Waits until the grace period after an interrupt has expired. A second interrupt ends it early.
 pub(super) async fn ended(interrupt: &Interrupt) {
     interrupt.raised().await;
     tokio::select! {

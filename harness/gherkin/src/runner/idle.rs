@@ -1,14 +1,15 @@
-//! Whether the machine has a core to spare: many scenarios mostly wait for timers.
+//! Detects idle CPU time. Many scenarios mostly wait for timers, so more can run while it is
+//! available.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
-/// How long the machine is watched for one answer.
+/// The minimum time between two samples.
 const WINDOW: Duration = Duration::from_millis(100);
-/// The unit of `/proc/stat`, on every Linux that is in use.
+/// The unit of the times in `/proc/stat` (`USER_HZ` is 100).
 const TICK_MS: u64 = 10;
 
-/// How long the cores had been idle at the last look.
+/// The most recent sample of the machine's total idle time.
 pub(super) struct Idleness {
     cores: usize,
     at: Instant,
@@ -25,8 +26,10 @@ impl Idleness {
         }
     }
 
-    /// Whether a third of a core was idle since the last look. True once in a window at most,
-    /// so that what was begun shows before the next is.
+    /// Returns whether at least a third of a core was idle since the last sample.
+    ///
+    /// Returns `true` at most once per window, so that the load of a new job is measured before
+    /// another one starts.
     pub(super) fn has_room(&mut self) -> bool {
         let watched = self.at.elapsed();
         if watched < WINDOW {
@@ -43,7 +46,10 @@ fn read(cores: usize) -> Option<Duration> {
     idle(&fs::read_to_string("/proc/stat").ok()?, cores)
 }
 
-/// None where the machine has more cores than this process may use: theirs is not its time.
+/// Parses the total idle time from `/proc/stat`.
+///
+/// Returns `None` if this process cannot use all cores, because the idle time may belong to the
+/// others.
 fn idle(stat: &str, cores: usize) -> Option<Duration> {
     let mut lines = stat.lines().take_while(|line| line.starts_with("cpu"));
     let ticks: u64 = lines.next()?.split_whitespace().nth(4)?.parse().ok()?;

@@ -1,4 +1,4 @@
-//! Ctrl-C, SIGTERM and SIGHUP, as a value that everything which waits can also wait for.
+//! Turns SIGINT, SIGTERM and SIGHUP into a value that tasks can await.
 
 use std::{fs, io};
 
@@ -6,7 +6,7 @@ use nix::sys::signal::Signal::SIGHUP;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-/// Whether a run should end, and how urgently.
+/// A shared request to stop the run.
 #[derive(Clone, Debug)]
 pub struct Interrupt {
     level: watch::Sender<u8>,
@@ -19,36 +19,36 @@ impl Default for Interrupt {
 }
 
 impl Interrupt {
-    /// Nobody has interrupted yet.
+    /// Creates an interrupt that has not been raised.
     pub fn new() -> Self {
         Self {
             level: watch::Sender::new(0),
         }
     }
 
-    /// Interrupts, or does so more urgently: first running steps end and worlds are
-    /// closed in order, then nothing is waited for any more.
+    /// Requests a stop. The first call cancels running steps and closes worlds normally. The second
+    /// call also stops waiting for cleanup.
     pub fn raise(&self) {
         self.level
             .send_modify(|level| *level = level.saturating_add(1));
     }
 
-    /// Whether the run should end.
+    /// Returns whether a stop was requested.
     pub fn is_raised(&self) -> bool {
         *self.level.borrow() >= 1
     }
 
-    /// Whether it should end without waiting for anything.
+    /// Returns whether an immediate stop was requested.
     pub fn is_urgent(&self) -> bool {
         *self.level.borrow() >= 2
     }
 
-    /// Waits until the run should end.
+    /// Waits until a stop is requested.
     pub async fn raised(&self) {
         self.reached(1).await;
     }
 
-    /// Waits until it should end without waiting for anything.
+    /// Waits until an immediate stop is requested.
     pub async fn urgent(&self) {
         self.reached(2).await;
     }
@@ -59,11 +59,13 @@ impl Interrupt {
         let _ = level.wait_for(|level| *level >= wanted).await;
     }
 
-    /// Raises this interrupt at each SIGINT, SIGTERM and SIGHUP (unless that is ignored, as
-    /// under `nohup`) from now on, for as long as the process lives. Must be called once.
+    /// Raises this interrupt on every SIGINT, SIGTERM and SIGHUP until the process exits. Call this
+    /// only once.
+    ///
+    /// SIGHUP stays ignored if the process was started with `nohup`.
     ///
     /// # Errors
-    /// If the signals cannot be listened to.
+    /// If the signal handlers cannot be installed.
     pub fn listen(&self) -> io::Result<()> {
         let interrupt = self.clone();
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -100,7 +102,7 @@ impl Interrupt {
     }
 }
 
-/// Whether this process was started to ignore SIGHUP, as under `nohup`.
+/// Returns whether this process ignores SIGHUP, as it does under `nohup`.
 fn ignores_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

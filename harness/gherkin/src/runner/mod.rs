@@ -1,10 +1,10 @@
-//! Runs a plan: scenarios side by side, each on a thread of its own, all events in one
+//! Runs the scenarios of a plan in parallel, each on its own thread, and puts their events in
 //! order.
 //!
 //! ```text
 //! scenario threads ──┐
 //! prepare, finish ───┼─ messages ─▶ the thread that called `rehearse` ─▶ reports
-//! signals ───────────┘              (starts scenarios, watches the clock)
+//! signals ───────────┘              (starts scenarios, enforces deadlines)
 //! ```
 
 mod active;
@@ -39,12 +39,12 @@ use crate::Exit;
 
 pub use self::guard::{claim_panic, keep_places_of_panics};
 
-/// Takes what happens in a run, in order.
+/// Receives the events of a run, in order.
 pub trait Listener {
-    /// Something happened.
+    /// Handles an event.
     fn event(&mut self, event: &RunEvent);
 
-    /// Time passed. Called some ten times a second.
+    /// Handles a timer tick. Called about ten times per second while no events arrive.
     fn tick(&mut self) {}
 }
 
@@ -54,22 +54,21 @@ impl<F: FnMut(&RunEvent)> Listener for F {
     }
 }
 
-/// How a plan is run.
+/// Options for running a plan.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {
-    /// How many scenarios run side by side.
+    /// The number of scenarios to run in parallel.
     pub jobs: NonZeroUsize,
-    /// How many more may begin while a core is idle.
+    /// The number of additional scenarios that may run while a core is idle.
     pub spare: usize,
-    /// After how many that did not pass no further one is started.
+    /// Stop starting scenarios after this many have not passed.
     pub fail_fast: Option<NonZeroUsize>,
-    /// How long things may take.
     pub limits: Limits,
 }
 
 impl RunOptions {
-    /// Exactly so many at a time; if nobody says, [the default](Self::default_jobs) and up to
-    /// four to spare. All scenarios run.
+    /// Creates options without fail-fast. If `jobs` is `None`, uses [the
+    /// default](Self::default_jobs) and up to four spare jobs.
     pub fn new(jobs: Option<NonZeroUsize>, limits: Limits) -> Self {
         Self {
             jobs: jobs.unwrap_or_else(Self::default_jobs),
@@ -79,8 +78,7 @@ impl RunOptions {
         }
     }
 
-    /// Two scenarios for each core: they wait for round trips and timers more than
-    /// they compute.
+    /// Returns two jobs per core, because scenarios mostly wait for I/O and timers.
     pub fn default_jobs() -> NonZeroUsize {
         std::thread::available_parallelism()
             .unwrap_or(NonZeroUsize::MIN)
@@ -88,7 +86,7 @@ impl RunOptions {
     }
 }
 
-/// Runs a plan and tells a listener all that happens.
+/// Runs a plan and sends its events to `listener`.
 pub fn rehearse<P: Project>(
     project: &Arc<P>,
     plan: &Plan<P::World>,
@@ -97,7 +95,7 @@ pub fn rehearse<P: Project>(
     interrupt: &Interrupt,
     listener: &mut dyn Listener,
 ) -> RunResult {
-    // The first report that cannot be written shows the error with its path.
+    // If this fails, the first report to be written shows the error with its path.
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
@@ -174,7 +172,7 @@ impl<'a> Dispatcher<'a> {
         let runtime = match runtime {
             Ok(runtime) => runtime,
             Err(error) => {
-                let message = format!("cannot start threads: {error}");
+                let message = format!("cannot start the async runtime: {error}");
                 self.evidence.push(Evidence::new(Exit::Broken, message));
                 return None;
             }
@@ -200,7 +198,7 @@ impl<'a> Dispatcher<'a> {
         self.listener.event(&event);
     }
 
-    /// The next message, or nothing if none came for a moment.
+    /// Returns the next message, or `None` after `timeout`.
     fn next(&mut self, timeout: Duration) -> Option<Message> {
         if self.interrupt.is_raised() && !self.told_interrupt {
             self.told_interrupt = true;
@@ -225,7 +223,7 @@ impl<'a> Dispatcher<'a> {
             to: self.scheduler.sender(),
         };
         let interrupt = self.interrupt.clone();
-        let prepared = self.aside(runtime, "prepare", None, async move {
+        let prepared = self.aside(runtime, "run setup", None, async move {
             tokio::select! {
                 result = project.prepare(&run, &notes, &interrupt) => Some(result),
                 () = guard::ended(&interrupt) => None,
@@ -249,7 +247,7 @@ impl<'a> Dispatcher<'a> {
         let project = Arc::clone(project);
         let interrupt = self.interrupt.clone();
         let limit = self.limits.close;
-        let finished = self.aside(runtime, "finish", Some(limit), async move {
+        let finished = self.aside(runtime, "run teardown", Some(limit), async move {
             tokio::select! {
                 result = project.finish(shared) => Some(result),
                 () = interrupt.urgent() => None,
@@ -260,8 +258,10 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    /// Awaits something on a thread aside, while events go on. Nothing comes back if it
-    /// panicked or took too long, which is recorded, or was left on an urgent interrupt.
+    /// Runs a future on another thread while this one keeps dispatching events.
+    ///
+    /// Returns `None` after a panic, a timeout or an urgent interrupt. Panics and timeouts are
+    /// recorded as harness errors.
     fn aside<T: Send + 'static>(
         &mut self,
         runtime: &tokio::runtime::Runtime,
@@ -280,7 +280,7 @@ impl<'a> Dispatcher<'a> {
         let thread = match thread {
             Ok(thread) => thread,
             Err(error) => {
-                let message = format!("cannot start a thread to {what}: {error}");
+                let message = format!("cannot start a thread for {what}: {error}");
                 self.evidence.push(Evidence::new(Exit::Broken, message));
                 return None;
             }
@@ -288,13 +288,13 @@ impl<'a> Dispatcher<'a> {
         let begun = Instant::now();
         let mut urgent_since = None;
         while !thread.is_finished() {
-            // A short timeout, so that the end of the thread is noticed at once.
+            // Use a short timeout to notice quickly when the thread exits.
             if let Some(Message::Event(event)) = self.next(Duration::from_millis(5)) {
                 self.tell(&event);
             }
             if limit.is_some_and(|limit| begun.elapsed() > limit + self.limits.grace) {
                 let limit = limit.unwrap_or_default();
-                let message = format!("the run's {what} did not end within {limit:?}");
+                let message = format!("{what} timed out after {limit:?}");
                 self.evidence.push(Evidence::new(Exit::Broken, message));
                 return None;
             }
@@ -395,7 +395,7 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    /// Whether so many did not pass that no further one is to start.
+    /// Returns whether the `--fail-fast` limit has been reached.
     fn is_enough(&self) -> bool {
         let ended = self.outcomes.iter().flatten();
         let bad = ended

@@ -1,4 +1,4 @@
-//! How a scenario ended, with the evidence.
+//! The outcome of a scenario and the evidence for its verdict.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,38 +8,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Exit, Row, StepError, chain};
 
-/// One thing that speaks against a scenario.
+/// One reason why a scenario did not pass.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
-    /// What it makes of the scenario.
+    /// The verdict that this evidence implies.
     pub verdict: Exit,
-    /// What happened, in a sentence or a few lines.
     pub message: String,
-    /// Expected and seen, side by side.
+    /// Expected and actual values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rows: Vec<Row>,
     /// The ID of the violated rule, such as `message-lost`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
-    /// The ID of the checker's reason for `error` or `unproven`, such as `fault-not-confirmed`.
+    /// The ID of the checker's reason for `error` or `inconclusive`, such as `fault-not-confirmed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finding: Option<String>,
-    /// Whether nothing more is known than that something did not come in time.
+    /// Whether a timeout is the only evidence of the failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
-    /// How to mend it.
+    /// A hint on how to fix the problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
-    /// Sequence numbers of the entries of the history that show it.
+    /// Sequence numbers of the relevant history entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<u64>,
-    /// The step during which it happened, by its position.
+    /// The index of the step during which it occurred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<usize>,
 }
 
 impl Evidence {
-    /// Evidence without figures.
+    /// Creates evidence with only a verdict and a message.
     pub fn new(verdict: Exit, message: impl Into<String>) -> Self {
         Self {
             verdict,
@@ -54,21 +53,21 @@ impl Evidence {
         }
     }
 
-    /// Adds expected and seen.
+    /// Adds expected and actual values.
     #[must_use]
     pub fn with_rows(mut self, rows: Vec<Row>) -> Self {
         self.rows = rows;
         self
     }
 
-    /// Adds which entries of the history show it.
+    /// Adds the relevant history entries.
     #[must_use]
     pub fn shown_by(mut self, entries: Vec<u64>) -> Self {
         self.entries = entries;
         self
     }
 
-    /// Names the rule that was broken.
+    /// Adds the ID of the violated rule.
     #[must_use]
     pub fn with_rule(mut self, rule: impl Into<String>) -> Self {
         self.rule = Some(rule.into());
@@ -120,29 +119,26 @@ impl From<StepError> for Evidence {
     }
 }
 
-/// Something that is worth a word and speaks against nobody.
+/// A finding that does not affect the verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {
     /// The ID of the rule, such as `two-owners`.
     pub rule: String,
-    /// What happened, in a sentence.
     pub message: String,
-    /// Sequence numbers of the entries of the history that show it.
+    /// Sequence numbers of the relevant history entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<u64>,
 }
 
-/// A figure of a scenario: `completed` 4.
+/// A total at the end of a scenario, such as `completed 4`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosingFigure {
-    /// What was counted.
     pub name: String,
-    /// The value as it prints.
+    /// The formatted value.
     pub value: String,
 }
 
 impl ClosingFigure {
-    /// A figure.
     pub fn new(name: impl Into<String>, value: impl std::fmt::Display) -> Self {
         Self {
             name: name.into(),
@@ -151,41 +147,37 @@ impl ClosingFigure {
     }
 }
 
-/// How one step ended.
+/// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRecord {
-    /// Keyword and text.
+    /// The step's text, including its keyword.
     pub text: String,
-    /// The line of the feature.
+    /// The line in the feature file.
     pub line: usize,
-    /// How it ended; nothing if it did not run.
+    /// The step's verdict, or `None` if it did not run.
     pub exit: Option<Exit>,
-    /// How long it took.
     #[serde(serialize_with = "seconds", deserialize_with = "from_seconds")]
     pub took: Duration,
 }
 
-/// How a scenario ended.
+/// The result of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScenarioOutcome {
-    /// The verdict: the gravest of the evidence.
+    /// The most severe verdict in the evidence.
     pub verdict: Exit,
-    /// Whether it ran at all. An interrupted run leaves scenarios out.
+    /// Whether the scenario started. An interrupt or `--fail-fast` can prevent that.
     pub ran: bool,
-    /// What speaks against it, in the order in which it came up.
+    /// The reasons why it did not pass, in the order they were found.
     pub evidence: Vec<Evidence>,
-    /// What is worth a word, whatever the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
     pub steps: Vec<StepRecord>,
-    /// Its key figures.
     pub figures: Vec<ClosingFigure>,
-    /// Its history, if it wrote one.
+    /// The path of the history file, if one was written.
     pub history: Option<PathBuf>,
-    /// The lines of its history that show what speaks against it.
+    /// The history lines that explain the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excerpt: Vec<String>,
-    /// How long it took.
     #[serde(serialize_with = "seconds", deserialize_with = "from_seconds")]
     pub took: Duration,
 }
@@ -205,7 +197,7 @@ impl ScenarioOutcome {
         }
     }
 
-    /// One that never ran.
+    /// Returns the outcome of a scenario that did not run.
     pub fn left_out() -> Self {
         Self {
             verdict: Exit::Interrupted,
@@ -214,20 +206,20 @@ impl ScenarioOutcome {
         }
     }
 
-    /// Adds what speaks against it.
+    /// Adds evidence and raises the verdict if necessary.
     pub(crate) fn add(&mut self, evidence: Evidence) {
         self.verdict = self.verdict.max(evidence.verdict);
         self.evidence.push(evidence);
     }
 
-    /// Takes back what was found against the system so far: it may rest on what was not
-    /// seen.
+    /// Turns the failures so far into harness errors, because they may be caused by traffic that
+    /// the harness could not attribute.
     pub(crate) fn doubt(&mut self) {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {
                 evidence.verdict = Exit::Broken;
                 if !std::mem::take(&mut evidence.rows).is_empty() {
-                    "not judged: its figures lack what could not be told"
+                    "totals were not compared because some observations were ambiguous"
                         .clone_into(&mut evidence.message);
                 }
             }
@@ -236,8 +228,8 @@ impl ScenarioOutcome {
         self.verdict = gravest.unwrap_or(Exit::Passed);
     }
 
-    /// Makes nothing of what was found about the system: what is known is not whole, so it
-    /// convicts nobody.
+    /// Turns all failed and inconclusive results into harness errors, because the observations are
+    /// incomplete.
     pub(crate) fn void(&mut self, reason: String) {
         self.evidence.insert(0, Evidence::new(Exit::Broken, reason));
         self.verdict = Exit::Broken;
@@ -260,7 +252,7 @@ impl ScenarioOutcome {
         texts.chain(&mut self.excerpt).for_each(sanitize);
     }
 
-    /// The gravest evidence.
+    /// Returns the first evidence with the most severe verdict.
     pub fn cause(&self) -> Option<&Evidence> {
         self.evidence
             .iter()
@@ -268,73 +260,66 @@ impl ScenarioOutcome {
     }
 }
 
-/// What a world says when it is closed.
+/// The results that a world returns when it is closed.
 #[derive(Clone, Debug, Default)]
 pub struct Closing {
-    /// What it found at the end: broken invariants, faults that never landed.
+    /// Problems found by the final checks, such as violated invariants and unconfirmed faults.
     pub evidence: Vec<Evidence>,
-    /// What is worth a word, whatever the verdict.
     pub warnings: Vec<Warning>,
-    /// The key figures of the scenario.
     pub figures: Vec<ClosingFigure>,
     pub history: Option<PathBuf>,
-    /// The lines of the history that show what speaks against the scenario.
+    /// The history lines that explain the verdict.
     pub excerpt: Vec<String>,
-    /// Whether what the steps found may rest on what was not seen: it convicts nobody then.
+    /// Whether observations were ambiguous. If so, step failures become harness errors.
     pub doubted: bool,
-    /// Why nothing that was found says anything about the system.
+    /// If set, the reason why no result of this scenario can be trusted.
     pub void: Option<String>,
 }
 
 impl Closing {
-    /// Nothing to add.
+    /// Returns an empty result.
     pub fn quiet() -> Self {
         Self::default()
     }
 
-    /// Adds what speaks against the scenario.
     #[must_use]
     pub fn with_evidence(mut self, evidence: Evidence) -> Self {
         self.evidence.push(evidence);
         self
     }
 
-    /// Adds what is worth a word.
     #[must_use]
     pub fn with_warnings(mut self, warnings: Vec<Warning>) -> Self {
         self.warnings = warnings;
         self
     }
 
-    /// Adds a key figure.
     #[must_use]
     pub fn with_figure(mut self, name: impl Into<String>, value: impl std::fmt::Display) -> Self {
         self.figures.push(ClosingFigure::new(name, value));
         self
     }
 
-    /// Says that what the steps found may rest on what was not seen.
+    /// Sets whether observations were ambiguous.
     #[must_use]
     pub fn doubted(mut self, doubted: bool) -> Self {
         self.doubted = doubted;
         self
     }
 
-    /// Says that what was found says nothing about the system, and why.
+    /// Marks the scenario's results as untrustworthy if `reason` is set.
     #[must_use]
     pub fn voided(mut self, reason: Option<String>) -> Self {
         self.void = reason;
         self
     }
 
-    /// Adds the lines of the history that show what speaks against the scenario.
     #[must_use]
     pub fn with_excerpt(mut self, excerpt: Vec<String>) -> Self {
         self.excerpt = excerpt;
         self
     }
 
-    /// Says where the history is.
     #[must_use]
     pub fn with_history(mut self, path: impl Into<PathBuf>) -> Self {
         self.history = Some(path.into());
@@ -346,7 +331,7 @@ pub(super) fn sanitize(text: &mut String) {
     *text = printable(text);
 }
 
-/// Durations as they stand in reports.
+/// Deserializes a duration from fractional seconds.
 pub(crate) fn from_seconds<'d, D: serde::Deserializer<'d>>(
     deserializer: D,
 ) -> Result<Duration, D::Error> {
@@ -354,7 +339,7 @@ pub(crate) fn from_seconds<'d, D: serde::Deserializer<'d>>(
     Duration::try_from_secs_f64(seconds).map_err(serde::de::Error::custom)
 }
 
-/// Durations stand in reports as seconds.
+/// Serializes a duration as fractional seconds, rounded to microseconds.
 pub(crate) fn seconds<S: serde::Serializer>(
     took: &Duration,
     serializer: S,

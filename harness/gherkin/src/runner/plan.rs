@@ -1,5 +1,6 @@
-//! What will run: the selected scenarios, each step matched with its phrase. A plan
-//! holds nothing that is undefined, ambiguous or unknown.
+//! Matches the steps of the selected scenarios with their definitions.
+//!
+//! A plan contains no undefined or ambiguous steps, and no unknown names.
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
@@ -14,22 +15,22 @@ use crate::{
     Step, StepError, StepText,
 };
 
-/// The scenarios of a run, ready to run.
+/// The validated scenarios of a run.
 pub struct Plan<W> {
-    /// In the order in which they are started.
+    /// The scenarios in start order.
     pub(crate) scenarios: Vec<Arc<Planned<W>>>,
 }
 
-/// One scenario, ready to run.
+/// A scenario whose steps have all been matched.
 pub(crate) struct Planned<W> {
     pub(crate) info: Arc<ScenarioInfo>,
     pub(crate) steps: Vec<PlannedStep<W>>,
 }
 
-/// One step, ready to run.
+/// A step with its handler and parsed arguments.
 pub(crate) struct PlannedStep<W> {
     pub(crate) text: StepText,
-    /// The expression of the phrase that it matched.
+    /// The expression of the matching step definition.
     pub(crate) phrase: String,
     pub(crate) arguments: Arguments,
     pub(crate) run: Handler<W>,
@@ -47,11 +48,11 @@ impl<W> PlannedStep<W> {
 }
 
 impl<W> Plan<W> {
-    /// Matches scenarios with a vocabulary.
+    /// Matches scenarios against a step library.
     ///
     /// # Errors
-    /// All that is wrong in any of them. A problem of a background or an outline is
-    /// told once.
+    /// Returns every problem in the scenarios. A problem in a background or an outline is reported
+    /// once.
     pub fn new(
         scenarios: &[Arc<Scenario>],
         vocabulary: &Compiled<W>,
@@ -121,8 +122,10 @@ impl<W> Plan<W> {
         Err(Problems { problems })
     }
 
-    /// The same so many times over, one round after the other. A repetition has the seed of
-    /// the scenario: what differs then is no choice of the harness.
+    /// Repeats the whole plan `times` times.
+    ///
+    /// Repetitions of a scenario share its seed, so different results are not caused by the
+    /// harness's random choices.
     #[must_use]
     pub fn repeated(self, times: NonZeroUsize) -> Self {
         let times = times.get();
@@ -147,7 +150,7 @@ impl<W> Plan<W> {
         Self { scenarios }
     }
 
-    /// Runs all steps on an open world, up to the first error.
+    /// Runs all steps on an open world and stops at the first error.
     pub async fn run_steps(&self, world: &mut W) -> Result<(), StepError> {
         for step in self.scenarios.iter().flat_map(|scenario| &scenario.steps) {
             (step.run)(world, Inputs::new(&step.arguments, &step.text)).await?;
@@ -155,7 +158,6 @@ impl<W> Plan<W> {
         Ok(())
     }
 
-    /// The scenarios.
     pub fn infos(&self) -> impl Iterator<Item = &Arc<ScenarioInfo>> {
         self.scenarios.iter().map(|scenario| &scenario.info)
     }
@@ -175,8 +177,7 @@ fn info(id: ScenarioId, scenario: &Scenario, seed: u64) -> ScenarioInfo {
     }
 }
 
-/// FNV-1a over the run's seed and what names the scenario: the same on every machine
-/// and in every version of the standard library.
+/// Derives a scenario's seed. Uses FNV-1a because it is stable across machines and Rust versions.
 fn own_seed(seed: u64, feature: &str, name: &str) -> u64 {
     let bytes = seed
         .to_le_bytes()
@@ -189,7 +190,7 @@ fn own_seed(seed: u64, feature: &str, name: &str) -> u64 {
     })
 }
 
-/// What a check found, at the row or the step that it is about.
+/// Converts a check error into a problem located at its table row or step.
 fn complaint(
     scenario: &Scenario,
     step: Option<&StepText>,
@@ -249,7 +250,7 @@ fn problem<W>(
             }
             ProblemKind::wrong_value(kind, text, reason)
         }
-        Found::One { .. } => unreachable!("a step that was found is no problem"),
+        Found::One { .. } => unreachable!("a matched step is not a problem"),
     };
     Problem {
         kind,

@@ -1,4 +1,4 @@
-//! What is rehearsed: the tie between the frame and a kind of world.
+//! The interface between the runner and the system under test.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -8,60 +8,59 @@ use super::interrupt::Interrupt;
 use super::world::{Notes, RunInfo, World};
 use crate::{StepError, Vocabulary};
 
-/// Options of a profile, each with its values.
+/// The command-line options of a profile, each with its values.
 pub type ProfileOptions = Vec<(String, Vec<String>)>;
 
-/// A kind of world with its phrases, and what a whole run needs around its scenarios.
+/// A world type with its step library and its run-level setup and teardown.
 ///
-/// The life of a run: [`Project::prepare`] once, then a [`World`] for each scenario, then
-/// [`Project::finish`] once, whatever happened.
+/// A run calls [`Project::prepare`] once, opens a [`World`] for each scenario, and then calls
+/// [`Project::finish`] once, even if scenarios failed.
 pub trait Project: Send + Sync + 'static {
-    /// What a scenario runs in.
+    /// The state that a scenario's steps act on.
     type World: World;
 
-    /// The phrases that features may use.
+    /// Returns the steps that features can use.
     fn vocabulary(&self) -> Vocabulary<Self::World>;
 
-    /// How long things may take.
+    /// Returns the time limits.
     fn limits(&self) -> Limits;
 
-    /// What is worth a look once all scenarios of a run have ended, although nothing is
-    /// wrong.
+    /// Returns warnings about the whole run, after all scenarios have finished.
     fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
         let _ = (run, shared);
         Vec::new()
     }
 
-    /// What is rehearsed, by name.
+    /// Returns the name of the system under test.
     fn system(&self) -> String {
         String::new()
     }
 
-    /// What whoever wrote the project should know before it runs, though it can run.
+    /// Returns configuration warnings to show before the run.
     fn warnings(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// What can run, and is refused by a check: no run can vouch for it.
+    /// Returns configuration problems that fail `rehearse check` but do not prevent a run.
     fn objections(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Options of a run by the name of a profile: each with its values, flags with `true`.
+    /// Returns the options of each named profile. Flags have the value `true`.
     fn profiles(&self) -> Vec<(String, ProfileOptions)> {
         Vec::new()
     }
 
-    /// Why a scenario with these tags cannot be part of this run, if it cannot. It is
-    /// left out then, and that is said.
+    /// Returns the reason to skip a scenario with these tags, or `None` if it can run.
     fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
         let _ = (run, tags);
         None
     }
 
-    /// Builds and starts what all scenarios share. Runs on a runtime with several
-    /// threads that lives until the run is over; what is spawned on it goes on.
-    /// Dropped on Ctrl-C.
+    /// Builds and starts the resources that all scenarios share.
+    ///
+    /// This runs on a multi-threaded runtime that lives until the run ends, so spawned tasks keep
+    /// running. The future is dropped on Ctrl-C.
     fn prepare(
         &self,
         run: &Arc<RunInfo>,
@@ -69,28 +68,28 @@ pub trait Project: Send + Sync + 'static {
         interrupt: &Interrupt,
     ) -> impl Future<Output = Result<Shared<Self>, StepError>> + Send;
 
-    /// Ends what all scenarios shared, and sweeps what scenarios left behind. When a
-    /// scenario had to be abandoned its world may still hold the shared part.
+    /// Stops the shared resources and cleans up after the scenarios.
+    ///
+    /// The world of an abandoned scenario may still hold a reference to `shared`.
     fn finish(
         &self,
         shared: Arc<Shared<Self>>,
     ) -> impl Future<Output = Result<(), StepError>> + Send;
 }
 
-/// What all worlds of one run of a project share.
+/// The resources that all worlds of a run share.
 pub type Shared<P> = <<P as Project>::World as World>::Shared;
 
-/// How long things may take.
+/// Time limits for the phases of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// One step.
+    /// The limit for one step.
     pub step: Duration,
-    /// The opening of the world and all steps together.
+    /// The limit for opening the world and running all steps.
     pub scenario: Duration,
-    /// The closing of a world, and the end of a run.
+    /// The limit for closing a world, and for the run's teardown.
     pub close: Duration,
-    /// How much later than its limit something may end before its thread counts as
-    /// blocked and is abandoned.
+    /// The extra time after a limit before a thread is considered blocked and is abandoned.
     pub grace: Duration,
 }
 

@@ -1,10 +1,11 @@
-//! The name of a run: when it began, and something by chance.
+//! Generates run IDs.
 
 use rehearsal_core::ids::RunId;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-/// A new name: `20261130-054107-1a2b3c`. Sorted by name, runs are sorted by time.
+/// Returns a UTC timestamp with a random suffix, such as `20261130-054107-1a2b3c`. IDs sort by
+/// start time.
 pub fn new_run_id() -> RunId {
     let now = OffsetDateTime::now_utc();
     let chance = Uuid::new_v4().as_u128() & 0x00ff_ffff;

@@ -13,10 +13,11 @@ use tokio::sync::watch;
 use super::event::Message;
 use super::idle::Idleness;
 
-/// How many jobs may continue without a slot, per slot. Each still has a deployment.
+/// The maximum number of released jobs per slot. They are limited because each one keeps its
+/// processes running.
 const MAX_RELEASED_PER_SLOT: usize = 3;
 
-/// How often interrupts and deadlines are checked while no message arrives.
+/// The interval for checking interrupts and deadlines while no message arrives.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// Limits how many jobs run at once and collects their results.
@@ -52,9 +53,11 @@ impl<T: Send + 'static> Scheduler<T> {
         }
     }
 
-    /// Runs jobs with distinct numbers and yields each result as it arrives, until all have
-    /// ended or `cancel` returns true. A job is taken from `jobs` only when it can start.
-    /// The result is an error if the job's thread could not be started.
+    /// Runs jobs and yields each result as it arrives, until all have finished or `cancel` returns
+    /// `true`.
+    ///
+    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. A result is an
+    /// error if the job's thread could not be started.
     pub fn run<J: FnOnce(&Slot) -> T + Send + 'static>(
         mut self,
         jobs: impl IntoIterator<Item = (usize, J)>,
@@ -89,7 +92,7 @@ impl<T: Send + 'static> Scheduler<T> {
         self.running.is_empty()
     }
 
-    /// Whether another job may start now.
+    /// Returns whether another job may start now.
     pub(super) fn has_room(&mut self) -> bool {
         let max = self.slots.get().saturating_add(self.spare);
         let is_idle = self.idleness.has_room();
@@ -158,7 +161,7 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Lets another job start while this one only waits.
+    /// Lets another job start while this one is only waiting.
     pub fn release(&self) {
         let _ = self.to.send(Message::Released(self.id));
     }
@@ -186,7 +189,7 @@ impl Drop for Slot {
     }
 }
 
-/// Runs a future on a fresh runtime. Its tasks, files and sockets end with that runtime.
+/// Runs a future on a fresh runtime. Tasks that it spawns are dropped with the runtime.
 pub(super) fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

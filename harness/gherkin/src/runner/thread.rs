@@ -1,5 +1,4 @@
-//! One scenario on its own thread: the world is opened, the steps run, the world is
-//! closed.
+//! Runs one scenario on its own thread: opens the world, runs the steps and closes the world.
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -16,7 +15,7 @@ use super::world::{Context, World};
 use crate::Exit;
 use crate::Inputs;
 
-/// The steps of a scenario as records of steps that did not run yet.
+/// Returns a record for each step, marked as not run.
 pub(super) fn steps<W>(scenario: &Planned<W>) -> Vec<StepRecord> {
     let steps = scenario.steps.iter().map(|step| &step.text);
     let record = |step: &crate::scenario::StepText| StepRecord {
@@ -51,7 +50,7 @@ pub(super) fn run<W: World>(
     });
     let problem = match result {
         Ok(Ok(())) => None,
-        Ok(Err(error)) => Some(format!("cannot start a runtime: {error}")),
+        Ok(Err(error)) => Some(format!("cannot start the async runtime: {error}")),
         Err(panic) => Some(panic),
     };
     if let Some(problem) = problem {
@@ -67,7 +66,7 @@ struct Act<'a, W> {
     to: &'a Sender<Message>,
     slot: &'a Slot,
     begun: Instant,
-    /// How long it was watched after its end, which is no time of its own.
+    /// The length of the observation period, which is excluded from the scenario's duration.
     lingered: Duration,
     outcome: ScenarioOutcome,
 }
@@ -86,7 +85,7 @@ impl<W: World> Act<'_, W> {
                 self.close(&mut world, context).await;
             }
         })?;
-        self.stray_panics("a task of the scenario", None);
+        self.stray_panics("a background task", None);
         Ok(())
     }
 
@@ -108,13 +107,13 @@ impl<W: World> Act<'_, W> {
 
     async fn open(&mut self, context: &Context<W::Shared>) -> Option<W> {
         let limit = self.left();
-        self.phase("opening", limit);
+        self.phase("setup", limit);
         let opening = W::open(context, &self.scenario.info);
         let opened = guarded(opening, limit, guard::ended(&context.interrupt)).await;
         let evidence = match opened {
             Ended::Well(Ok(world)) => return Some(world),
             Ended::Well(Err(error)) => error.into(),
-            other => self.cut_short(&other, "opening", limit, Exit::Broken),
+            other => self.cut_short(&other, "setup", limit, Exit::Broken),
         };
         self.outcome.add(evidence);
         None
@@ -134,8 +133,7 @@ impl<W: World> Act<'_, W> {
                 step: position,
                 text: text.clone(),
             });
-            // The handler itself is inside, so that its panic before the first await is
-            // caught as well.
+            // Call the handler inside the future to also catch a panic before its first await.
             let running =
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(running, limit, context.interrupt.raised()).await;
@@ -150,7 +148,7 @@ impl<W: World> Act<'_, W> {
             if let Some(evidence) = evidence {
                 self.outcome.add(evidence.at(Some(position)));
             }
-            self.stray_panics("a task", Some(position));
+            self.stray_panics("a background task", Some(position));
             let exit = self.outcome.evidence[before..]
                 .iter()
                 .map(|one| one.verdict)
@@ -171,10 +169,10 @@ impl<W: World> Act<'_, W> {
         }
     }
 
-    /// What a world still has to find out once its steps are over.
+    /// Runs the world's final checks after the last step.
     async fn settle(&mut self, world: &mut W, context: &Context<W::Shared>) {
         let limit = self.limits.close;
-        self.phase("settling", limit);
+        self.phase("the final check", limit);
         let so_far = self.outcome.clone();
         let settling = async { world.settle(&so_far).await };
         match guarded(settling, limit, guard::ended(&context.interrupt)).await {
@@ -182,19 +180,19 @@ impl<W: World> Act<'_, W> {
                 .into_iter()
                 .for_each(|evidence| self.outcome.add(evidence)),
             other => {
-                let evidence = self.cut_short(&other, "settling", limit, Exit::Broken);
+                let evidence = self.cut_short(&other, "the final check", limit, Exit::Broken);
                 self.outcome.add(evidence);
             }
         }
     }
 
-    /// A world that is settled may be watched for a while; others run meanwhile.
+    /// Waits for the observation period, and lets another scenario start in the meantime.
     async fn linger(&mut self, world: &W, context: &Context<W::Shared>) {
         let lingers = world.lingers(&self.outcome);
         if lingers.is_zero() {
             return;
         }
-        self.phase("lingering", lingers);
+        self.phase("the observation period", lingers);
         self.slot.release();
         let begun = Instant::now();
         let watching = tokio::time::sleep(lingers);
@@ -202,7 +200,7 @@ impl<W: World> Act<'_, W> {
         tokio::select! {
             () = watching => {}
             () = interrupted => {
-                let message = "interrupted while it was watched after its end";
+                let message = "interrupted during the observation period";
                 self.outcome.add(Evidence::new(Exit::Interrupted, message));
             }
         }
@@ -212,7 +210,7 @@ impl<W: World> Act<'_, W> {
     async fn close(&mut self, world: &mut W, context: &Context<W::Shared>) {
         self.outcome.took = self.begun.elapsed().saturating_sub(self.lingered);
         let limit = self.limits.close;
-        self.phase("closing", limit);
+        self.phase("teardown", limit);
         let so_far = self.outcome.clone();
         let closing = async { world.close(&so_far).await };
         match guarded(closing, limit, context.interrupt.urgent()).await {
@@ -225,7 +223,7 @@ impl<W: World> Act<'_, W> {
                 doubted,
                 void,
             }) => {
-                // A doubt explains what seemed to be broken: it stands first.
+                // List an ambiguous observation first, because it explains the apparent failures.
                 let mut earlier = Vec::new();
                 if doubted {
                     self.outcome.doubt();
@@ -243,7 +241,7 @@ impl<W: World> Act<'_, W> {
                 self.outcome.excerpt = excerpt;
             }
             other => {
-                let evidence = self.cut_short(&other, "closing", limit, Exit::Broken);
+                let evidence = self.cut_short(&other, "teardown", limit, Exit::Broken);
                 self.outcome.add(evidence);
             }
         }
@@ -256,24 +254,24 @@ impl<W: World> Act<'_, W> {
                 guard::describe(&**panic, &guard::panics(), what),
             ),
             Ended::Interrupted => {
-                Evidence::new(Exit::Interrupted, format!("interrupted in {what}"))
+                Evidence::new(Exit::Interrupted, format!("interrupted during {what}"))
             }
             Ended::TooLate | Ended::Well(_)
-                if self.left().is_zero() && !matches!(what, "closing" | "settling") =>
+                if self.left().is_zero() && !matches!(what, "teardown" | "the final check") =>
             {
                 let limit = self.limits.scenario;
                 Evidence::new(
                     late,
-                    format!("the scenario's time ({limit:?}) was over in {what}"),
+                    format!("the scenario timed out after {limit:?} during {what}"),
                 )
             }
             Ended::TooLate | Ended::Well(_) => {
-                Evidence::new(late, format!("{what} did not end within {limit:?}"))
+                Evidence::new(late, format!("{what} timed out after {limit:?}"))
             }
         }
     }
 
-    /// Panics that no future of the frame saw: of tasks that were spawned on this thread.
+    /// Records panics of tasks that were spawned on this thread and never awaited.
     fn stray_panics(&mut self, what: &str, step: Option<usize>) {
         for panic in guard::panics() {
             let message = format!("the harness panicked in {what}: {panic}");

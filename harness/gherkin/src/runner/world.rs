@@ -1,4 +1,4 @@
-//! What a scenario runs in. A world is opened for each scenario and always closed.
+//! The `World` trait, and the run and scenario information that a world receives.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -13,109 +13,104 @@ use super::interrupt::Interrupt;
 use super::outcome::{Closing, Evidence, ScenarioOutcome};
 use crate::{Arguments, StepError, Table};
 
-/// What the steps of a scenario act on.
+/// The state that a scenario's steps act on.
 ///
-/// A world lives on one thread with a runtime of its own and need not be `Send`. It is
-/// opened before the first step and closed whatever the steps did: after a failure, a
-/// panic, a time-out, and after Ctrl-C.
+/// A world lives on one thread with its own runtime, so it does not need to be `Send`. It is opened
+/// before the first step and is always closed, even after a failure, a panic, a timeout or Ctrl-C.
 pub trait World: Sized + 'static {
-    /// What all worlds of one run share: warm servers, the manifest.
+    /// The resources that all worlds of a run share, such as servers and the manifest.
     type Shared: Send + Sync + 'static;
 
-    /// Makes a fresh world. When its time is over, or on Ctrl-C, the future is dropped
-    /// (after a short while in which it may end by itself, see
-    /// [`Context::interrupt`]), so what it holds must clean up after itself then.
+    /// Creates a fresh world.
+    ///
+    /// The future is dropped on timeout, or shortly after Ctrl-C (see [`Context::interrupt`]).
+    /// Anything it holds must clean up on drop.
     fn open(
         context: &Context<Self::Shared>,
         scenario: &ScenarioInfo,
     ) -> impl Future<Output = Result<Self, StepError>>;
 
-    /// Is shown each step, by the expression of its phrase, before the first one runs.
+    /// Receives each step's expression and arguments before the first step runs.
     fn foresee(&mut self, phrase: &str, arguments: &Arguments, table: Option<&Table>) {
         let _ = (phrase, arguments, table);
     }
 
-    /// Finds out what its steps left open. What is returned can make the outcome worse,
-    /// never better.
+    /// Runs the final checks after the last step. The result can only make the verdict worse.
     fn settle(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Vec<Evidence>> {
         let _ = outcome;
         std::future::ready(Vec::new())
     }
 
-    /// For how long it is to be watched before it is closed, while others run.
+    /// Returns how long to keep observing the system before the world is closed.
     fn lingers(&self, outcome: &ScenarioOutcome) -> Duration {
         let _ = outcome;
         Duration::ZERO
     }
 
-    /// Ends the world. The outcome is that of the steps; what is returned can make it
-    /// worse, never better.
+    /// Shuts the world down. `outcome` is the result so far, and the return value can only make its
+    /// verdict worse.
     fn close(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Closing>;
 }
 
-/// What holds for a whole run.
+/// Settings that apply to a whole run.
 #[derive(Clone, Debug)]
 pub struct RunInfo {
-    /// Its name.
     pub id: RunId,
-    /// What is rehearsed, by name.
+    /// The name of the system under test.
     pub system: String,
-    /// Every random choice comes from it.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// Where its reports go: `reports/<run>`.
+    /// The report directory, `reports/<run>`.
     pub directory: PathBuf,
-    /// Whether waiting is done in real time where it could be shortened.
+    /// Whether to wait for timeouts in real time instead of fast-forwarding them.
     pub real_time: bool,
-    /// Whether every scenario that there is was selected.
+    /// Whether all scenarios were selected.
     pub whole: bool,
-    /// The name of the driver that runs processes, if not the one that the manifest says.
+    /// The name of a driver that overrides the one in the manifest.
     pub driver: Option<String>,
 }
 
-/// What a world is opened with.
+/// The inputs for opening a world.
 pub struct Context<S> {
     pub run: Arc<RunInfo>,
-    /// What all worlds of the run share.
+    /// The resources that all worlds of the run share.
     pub shared: Arc<S>,
-    /// A directory for this scenario alone. It is not created yet.
+    /// The scenario's own directory, which does not exist yet.
     pub directory: PathBuf,
-    /// Says what is happening now.
     pub notes: Notes,
-    /// Tells when the run is being interrupted.
     pub interrupt: Interrupt,
 }
 
-/// One scenario as its world and the reports know it.
+/// The identity of a scenario in a run.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct ScenarioInfo {
-    /// Its number in the run.
     pub id: ScenarioId,
-    /// The feature's file.
+    /// The path of the feature file.
     pub path: String,
     /// The feature's name.
     pub feature: String,
-    /// The rule it stands under.
+    /// The name of the enclosing Gherkin `Rule`.
     pub rule: Option<String>,
     pub name: String,
-    /// The line that selects it.
+    /// The line of the scenario or example row.
     pub line: usize,
-    /// Its tags, without `@`.
+    /// The tags, without `@`.
     pub tags: Vec<String>,
-    /// A seed of its own, made from the run's seed and its names, so that it
-    /// is the same whichever other scenarios run.
+    /// A seed derived from the run's seed and the scenario's name. It does not depend on which
+    /// other scenarios run.
     pub seed: u64,
-    /// Which repetition it is, from 1, where each scenario runs several times.
+    /// The repetition number under `--repeat`, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repetition: Option<usize>,
 }
 
 impl ScenarioInfo {
-    /// What selects it on the command line: `features/a.feature:12`.
+    /// Returns the command-line selector, such as `features/a.feature:12`.
     pub fn selector(&self) -> String {
         format!("{}:{}", self.path, self.line)
     }
 
-    /// A name for its directory: letters, digits and hyphens.
+    /// Returns a directory name that consists of letters, digits and hyphens.
     pub fn slug(&self) -> String {
         let stem = self
             .path
@@ -140,7 +135,7 @@ impl ScenarioInfo {
     }
 }
 
-/// Says what is happening now, for whoever watches the run.
+/// Sends progress messages to the live display.
 #[derive(Clone, Debug)]
 pub struct Notes {
     pub(crate) scenario: Option<ScenarioId>,
@@ -148,14 +143,14 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// Says it.
+    /// Sends a progress message.
     pub fn say(&self, text: impl Into<String>) {
         let text = text.into();
         let event = match self.scenario {
             Some(scenario) => RunEvent::ScenarioNote { scenario, text },
             None => RunEvent::RunNote { text },
         };
-        // Nobody listens any more once the run is over, which is fine.
+        // Sending fails only after the run has ended.
         let _ = self.to.send(Message::Event(event));
     }
 }

@@ -1,4 +1,4 @@
-//! The values of one step, and the types that its functions can take them as.
+//! The argument values of a step, and their conversions to handler parameter types.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::phrase::Below;
 use super::signature::{ANY_NAME, Argument, Inputs};
 use crate::{DocString, Table};
 
-/// The values that stood in a step, in the order of its phrase's parameters.
+/// The values parsed from a step, in the order of its expression's parameters.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Arguments {
     values: Vec<Value>,
@@ -32,7 +32,8 @@ impl Arguments {
         }
     }
 
-    /// Whether the step is a custom one. Its arguments and its effect are unknown before it runs.
+    /// Returns whether this is a custom step, whose arguments and effects are unknown until it
+    /// runs.
     pub fn is_custom(&self) -> bool {
         self.custom
     }
@@ -41,10 +42,10 @@ impl Arguments {
         &self.values
     }
 
-    /// The value at a position, from 0, for whoever looks at steps from outside.
+    /// Returns the value at a 0-based position, for code that inspects steps without running them.
     ///
     /// # Panics
-    /// When the phrase has no parameter of this type there.
+    /// If the expression has no parameter of this type at that position.
     #[track_caller]
     pub fn get<A: Argument>(&self, position: usize) -> A {
         let mut inputs = Inputs {
@@ -89,7 +90,7 @@ arguments! {
     DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
 }
 
-/// No parameter: for a family of phrases of which only some have a value at some place.
+/// An absent parameter, for related expressions of which only some have a value at this position.
 impl Argument for () {
     const KINDS: &[&str] = &[];
 

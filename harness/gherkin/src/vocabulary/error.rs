@@ -1,36 +1,33 @@
-//! What can be wrong with a vocabulary: a bug of its steps.
+//! Errors in step definitions, as opposed to errors in feature files.
 
 use std::fmt;
 use std::panic::Location;
 
-/// A phrase of a step pack cannot be used.
+/// An invalid step definition.
 #[derive(Debug, thiserror::Error)]
 pub enum VocabularyError {
-    /// It is no cucumber expression, names a parameter that there is not, or does not fit the
-    /// step's functions.
-    #[error("`{expression}` ({location}) is no phrase: {reason}")]
+    /// The expression has a syntax error, uses an unknown parameter type or does not match its
+    /// handler's signature.
+    #[error("invalid step expression `{expression}` ({location}): {reason}")]
     Unreadable {
         expression: String,
         location: &'static Location<'static>,
         reason: String,
     },
-    /// Two steps have it.
-    #[error("`{expression}` stands in the vocabulary twice: {first} and {location}")]
+    #[error("step `{expression}` is defined twice, at {first} and {location}")]
     Twice {
         expression: String,
         location: &'static Location<'static>,
         first: &'static Location<'static>,
     },
-    /// Its example is none.
-    #[error("the example `{example}` does not fit its phrase `{expression}` ({location})")]
+    #[error("example `{example}` does not match its step `{expression}` ({location})")]
     Example {
         expression: String,
         location: &'static Location<'static>,
         example: String,
     },
-    /// Its example also fits another phrase.
     #[error(
-        "the example `{example}` ({location}) also fits the phrase `{other}` ({other_location})"
+        "example `{example}` ({location}) also matches step `{other}` ({other_location})"
     )]
     Overlap {
         example: String,
@@ -40,13 +37,13 @@ pub enum VocabularyError {
     },
 }
 
-/// All that is wrong with a vocabulary.
+/// All errors found in a step library.
 #[derive(Debug)]
 pub struct VocabularyErrors(pub Vec<VocabularyError>);
 
 impl fmt::Display for VocabularyErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the step vocabulary is faulty")?;
+        write!(f, "invalid step definitions:")?;
         self.0.iter().try_for_each(|error| write!(f, "\n- {error}"))
     }
 }

@@ -1,29 +1,29 @@
-//! Which phrase a sentence is, and what is told of one that is none.
+//! The result of looking up a step's text in the step library.
 
 use super::arguments::Arguments;
 use super::parameter::NotAValue;
 use super::plain::Meant;
 
-/// What a step of a feature turned out to be.
+/// The result of a step lookup.
 pub(crate) enum Found {
-    /// One phrase of the vocabulary, with its values.
+    /// Exactly one definition matches.
     One {
         step: usize,
         arguments: Arguments,
     },
-    /// None. The phrases that are near, the nearest first.
+    /// No definition matches. `nearest` lists similar expressions, best match first.
     None {
         nearest: Vec<String>,
         meant: Option<Meant>,
     },
-    /// A phrase, but of another kind.
+    /// A definition matches, but has another kind (`Given`, `When` or `Then`).
     OtherKind {
         step: usize,
     },
     Several {
         steps: Vec<usize>,
     },
-    /// A phrase with a value that is none.
+    /// A definition matches except for an invalid value.
     WrongValue {
         kind: String,
         text: String,
@@ -33,7 +33,7 @@ pub(crate) enum Found {
 }
 
 impl Found {
-    /// Whether what stands for a process, a dependency or messages has too many words for one.
+    /// Returns whether the invalid value has too many words to be a name or a message list.
     pub(super) fn is_half_a_sentence(&self) -> bool {
         let Self::WrongValue { kind, text, .. } = self else {
             return false;

@@ -1,4 +1,4 @@
-//! One expression of a step as regular expressions, and the values that it finds in a sentence.
+//! Compiles a step expression to regular expressions and extracts its values from step text.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -12,11 +12,13 @@ use super::lookup::Found;
 use super::parameter::{Parameter, Parameters, Value};
 use super::signature::Signature;
 
-/// How large all phrases together may become: some hundred with the names of a manifest.
+/// The size limit for compiled patterns, which contain hundreds of expressions and the manifest's
+/// names.
 pub(super) const SIZE_LIMIT: usize = 1 << 30;
 
-/// A regular expression that is compiled when it is first used: a run needs few of them, and
-/// all together take a third of a second and 30 MB.
+/// A regular expression that is compiled on first use.
+///
+/// A run needs only a few of them, and compiling all takes about 300 ms and 30 MB.
 pub(super) struct LazyPattern {
     pub(super) text: String,
     compiled: OnceLock<Regex>,
@@ -30,20 +32,20 @@ impl LazyPattern {
     pub(super) fn regex(&self) -> &Regex {
         let compile = || {
             self.compile()
-                .expect("its parts were compiled with all phrases")
+                .expect("the pattern already compiled as part of the set")
         };
         self.compiled.get_or_init(compile)
     }
 }
 
-/// One expression of one step.
+/// The compiled form of one expression or alias.
 pub(super) struct Matcher {
     pub(super) step: usize,
     pub(super) expression: String,
     pub(super) parameters: Vec<Parameter>,
     pub(super) strict: LazyPattern,
     pub(super) lenient: LazyPattern,
-    /// How much of it is fixed text.
+    /// The length of the expression's literal text.
     pub(super) literal: usize,
     custom: bool,
 }

@@ -1,4 +1,4 @@
-//! All phrases of a deployment, as values: listed, checked at start, and matched.
+//! The step library: collects step definitions, validates them and matches step text against them.
 
 pub(crate) mod arguments;
 pub(crate) mod error;
@@ -26,27 +26,26 @@ use self::plain::{Meant, PlainSentences};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
-/// A phrase that is so much like a sentence is meant rather than one of values alone.
+/// The similarity at which another definition is preferred over a catch-all expression.
 const MEANT: f64 = 0.5;
 
-/// A complaint about a whole scenario: where, what is wrong, and how to mend it.
+/// An error found by checking a whole scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint {
-    /// Which of the scenario's steps, from 0; none: the scenario itself.
+    /// The 0-based index of the step, or `None` if the error concerns the whole scenario.
     pub step: Option<usize>,
-    /// Which row of its table, from 0, if one is meant.
+    /// The 0-based row in the step's table, if any.
     pub row: Option<usize>,
-    /// Which line of the file, from 1, where it is no step's.
+    /// The 1-based line in the file. Used only if `step` is `None`.
     pub line: Option<usize>,
-    /// What is wrong.
     pub message: String,
-    /// How to mend it.
+    /// A hint on how to fix the error.
     pub help: Option<String>,
 }
 
 type Check = Box<dyn Fn(&Scenario, &[(&str, &Arguments)]) -> Vec<Complaint> + Send + Sync>;
 
-/// The phrases that features may use.
+/// The step definitions that features can use.
 pub struct Vocabulary<W> {
     names: Parameters,
     steps: Vec<Step<W>>,
@@ -55,7 +54,7 @@ pub struct Vocabulary<W> {
 }
 
 impl<W> Vocabulary<W> {
-    /// No phrases yet. The names are those that `{stage}` and its like may take.
+    /// Creates an empty library. `names` lists the valid values of parameters such as `{stage}`.
     pub fn new(names: Parameters) -> Self {
         Self {
             names,
@@ -65,15 +64,15 @@ impl<W> Vocabulary<W> {
         }
     }
 
-    /// Adds a pack of phrases.
+    /// Adds step definitions.
     #[must_use]
     pub fn with(mut self, pack: impl IntoIterator<Item = Step<W>>) -> Self {
         self.steps.extend(pack);
         self
     }
 
-    /// Adds a check of whole scenarios that runs before anything is started. It gets
-    /// each step's phrase and values.
+    /// Adds a check that validates each scenario before the run starts. It receives each step's
+    /// expression and arguments.
     #[must_use]
     pub fn checked_by(
         mut self,
@@ -90,10 +89,10 @@ impl<W> Vocabulary<W> {
         self
     }
 
-    /// Makes the vocabulary ready to match.
+    /// Validates the definitions and compiles their patterns.
     ///
     /// # Errors
-    /// All phrases that cannot be read, stand there twice, or lack a fitting example.
+    /// Returns every definition that is invalid, is a duplicate or does not match its own example.
     pub fn compile(self) -> Result<Compiled<W>, VocabularyErrors> {
         let mut errors = Vec::new();
         let mut phrases = Vec::new();
@@ -123,7 +122,7 @@ impl<W> Vocabulary<W> {
                 }));
                 error.is_none()
             });
-            all_at_once(&phrases).expect("each pattern was compiled alone")
+            all_at_once(&phrases).expect("each remaining pattern compiles on its own")
         });
         let compiled = Compiled {
             names: self.names,
@@ -144,7 +143,7 @@ impl<W> Vocabulary<W> {
 }
 
 fn all_at_once(phrases: &[Matcher]) -> Result<RegexSet, regex::Error> {
-    /// How many bytes of it are kept ready while it matches.
+    /// The size limit of the lazy DFA's cache, in bytes.
     const DFA: usize = 1 << 26;
     RegexSetBuilder::new(phrases.iter().map(|phrase| &phrase.strict.text))
         .size_limit(SIZE_LIMIT)
@@ -152,29 +151,29 @@ fn all_at_once(phrases: &[Matcher]) -> Result<RegexSet, regex::Error> {
         .build()
 }
 
-/// A vocabulary that was checked and can match.
+/// A validated step library.
 pub struct Compiled<W> {
     names: Parameters,
     steps: Vec<Step<W>>,
     phrases: Vec<Matcher>,
-    /// All phrases at once: a large feature asks them for each step.
+    /// All patterns as one set, so that a step is matched in a single pass.
     matching: RegexSet,
     checks: Vec<Check>,
     plain: Option<Box<dyn PlainSentences>>,
 }
 
 impl<W> Compiled<W> {
-    /// The phrases, in the order in which they were added.
+    /// Returns the definitions in the order they were added.
     pub fn steps(&self) -> &[Step<W>] {
         &self.steps
     }
 
-    /// The names that phrases may take, by kind.
+    /// Returns the valid names for each parameter kind.
     pub fn names(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.names.all()
     }
 
-    /// Each kind of parameter that the phrases use, with the pattern of its values.
+    /// Returns the pattern of each parameter kind that the definitions use.
     pub fn parameters(&self) -> BTreeMap<String, String> {
         let mut parameters = BTreeMap::new();
         for phrase in &self.phrases {
@@ -185,12 +184,12 @@ impl<W> Compiled<W> {
         parameters
     }
 
-    /// What a name means, if that was said.
+    /// Returns the description of a name, if it has one.
     pub fn doc_of(&self, kind: &str, name: &str) -> Option<&str> {
         self.names.doc(kind, name)
     }
 
-    /// Runs the checks of whole scenarios.
+    /// Runs the scenario-level checks.
     pub(crate) fn complaints(
         &self,
         scenario: &Scenario,
@@ -202,7 +201,7 @@ impl<W> Compiled<W> {
             .collect()
     }
 
-    /// What a step does to the deployment, and to which process or dependency.
+    /// Returns a step's category and the process or dependency that it targets.
     pub fn deed(&self, step: &StepText) -> (Deed, Option<String>) {
         let Found::One {
             step: index,
@@ -220,7 +219,7 @@ impl<W> Compiled<W> {
         (self.steps[index].deed, whom)
     }
 
-    /// The names of the manifest that a step holds, each with its kind.
+    /// Returns the kind and value of each manifest name in a step.
     pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
         let Found::One { step: index, .. } = self.find(step.kind, &step.text) else {
             return Vec::new();
@@ -275,15 +274,14 @@ impl<W> Compiled<W> {
         self.no_phrase(kind, text)
     }
 
-    /// What is to be told of a sentence that is no phrase: a value of it that is wrong, what
-    /// it means, or what is near.
+    /// Diagnoses text that matches no definition, as either an invalid value or an undefined step.
     fn no_phrase(&self, kind: StepKind, text: &str) -> Found {
         let near = || nearness::nearest(&self.steps, &self.names, (kind, text));
         let meant = self.meant(kind, text);
         let Some((phrase, wrong)) = self.nearly(kind, text) else {
             return Self::none(meant, near);
         };
-        // A phrase of values alone takes any sentence that has its form.
+        // An expression that consists only of parameters matches almost any text.
         let takes_all = nearness::is_catch_all(&phrase.expression);
         let own = self.steps[phrase.step].expression.as_str();
         let is_likelier = |(likeness, phrase): &(f64, &str)| *likeness >= MEANT && *phrase != own;
@@ -335,7 +333,8 @@ impl<W> Compiled<W> {
         plain.meant(kind, &normal)
     }
 
-    /// The phrase that fits but for its values, and which of them is wrong.
+    /// Finds the definition that matches except for its values, and returns the first invalid
+    /// value.
     fn nearly(&self, kind: StepKind, text: &str) -> Option<(&Matcher, Found)> {
         self.phrases
             .iter()
@@ -348,7 +347,7 @@ impl<W> Compiled<W> {
             .map(|(_, phrase, wrong)| (phrase, wrong))
     }
 
-    /// The phrase that a sentence is, if it is one.
+    /// Returns the expression that matches the text, if there is exactly one.
     pub fn meaning(&self, kind: StepKind, text: &str) -> Option<&str> {
         match self.find(kind, text) {
             Found::One { step, .. } => Some(&self.steps[step].expression),
@@ -368,8 +367,8 @@ impl<W> Compiled<W> {
         }
     }
 
-    /// Custom steps are exempt here and from the check of examples: an ambiguous one is reported
-    /// where a feature uses it.
+    /// Reports duplicate expressions. Custom steps are skipped, because an ambiguous one is
+    /// reported where a feature uses it.
     fn find_duplicates(&self, errors: &mut Vec<VocabularyError>) {
         for (position, phrase) in self.phrases.iter().enumerate() {
             let step = &self.steps[phrase.step];
@@ -392,10 +391,13 @@ impl<W> Compiled<W> {
         }
     }
 
-    /// An example may name things that this manifest does not have: the lenient pattern of its
-    /// phrase is enough.
+    /// Checks that each example matches its own definition and no other.
+    ///
+    /// A lenient match is enough, because an example may use names that this manifest does not
+    /// define.
     fn check_examples(&self, errors: &mut Vec<VocabularyError>) {
-        // What is compiled and learnt for examples takes 7 MB, and goes with them.
+        // Matching the examples fills about 7 MB of caches. Use a clone so that they are freed
+        // afterward.
         let all = self.matching.clone();
         for (index, step) in self.steps.iter().enumerate() {
             if step.regex.is_some() {

@@ -1,8 +1,8 @@
-//! Which phrases a sentence may have meant.
+//! Suggests step definitions that are similar to an undefined step.
 //!
-//! A sentence and a phrase are alike by the words that tell phrases apart: a word that
-//! stands in every second phrase says little. Names of the manifest count as what they
-//! name, and a phrase may be known by other words, too ([`Step::known_as`]).
+//! Similarity is the weighted overlap of words, where rare words count more. A name from the
+//! manifest matches a parameter of its kind. A definition can also list synonyms (see
+//! [`Step::known_as`]).
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,21 @@ use super::parameter::Parameters;
 use super::phrase::Step;
 use crate::scenario::StepKind;
 
-/// Phrases below this are not like the sentence at all.
+/// Definitions with a lower similarity are not suggested.
 const ALIKE: f64 = 0.3;
 
-/// What a phrase is worth that may not stand where the sentence stands.
+/// The factor applied to definitions of another kind (`Given`, `When` or `Then`).
 const ELSEWHERE: f64 = 0.8;
 
-/// How many are told.
 const TOLD: usize = 3;
 
-/// What a known name says, as a word does that stands in one phrase of many.
+/// The weight of a manifest name, similar to that of an uncommon word.
 const NAME: f64 = 1.5;
 
-/// What a number, a time or a list of messages says.
+/// The weight of a number, a duration or a message list.
 const VALUE: f64 = 0.7;
 
-/// A piece of a sentence or of a phrase.
+/// A word or a value in a step or an expression.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Token {
     Word(String),
@@ -33,8 +32,7 @@ enum Token {
     Value(Vec<String>),
 }
 
-/// The phrases that read most like a sentence, the nearest first, each with how much: 1 is
-/// the same.
+/// Returns the most similar expressions with their scores from 0 to 1, best match first.
 pub(crate) fn nearest<'v, W>(
     steps: &'v [Step<W>],
     names: &Parameters,
@@ -62,7 +60,7 @@ pub(crate) fn nearest<'v, W>(
         .collect()
 }
 
-/// Whether a phrase has no words of its own: it takes any sentence of its form.
+/// Returns whether an expression consists only of parameters and stop words.
 pub(crate) fn is_catch_all(expression: &str) -> bool {
     expected(expression).iter().all(|tokens| {
         tokens.iter().all(|token| match token {
@@ -72,7 +70,7 @@ pub(crate) fn is_catch_all(expression: &str) -> bool {
     })
 }
 
-/// How rare each word is among all phrases.
+/// The number of definitions that each word appears in.
 struct Weights {
     phrases: f64,
     frequency: BTreeMap<String, f64>,
@@ -96,7 +94,7 @@ impl Weights {
                 *frequency.entry(word).or_default() += 1.0;
             }
         }
-        #[expect(clippy::cast_precision_loss, reason = "there are some hundred phrases")]
+        #[expect(clippy::cast_precision_loss, reason = "there are only a few hundred steps")]
         let phrases = steps.len().max(2) as f64;
         Self { phrases, frequency }
     }
@@ -106,7 +104,7 @@ impl Weights {
             Token::Word(word) if is_small(word) => 0.1,
             Token::Word(word) => {
                 let frequency = self.frequency.get(word).copied().unwrap_or(1.0);
-                // From 1 for a word of every phrase to 2 for one of a single phrase.
+                // Ranges from 1 for a word in every definition to 2 for a word in only one.
                 1.0 + (self.phrases / frequency).ln() / self.phrases.ln()
             }
             Token::Value(kinds) if kinds.iter().any(|kind| is_plain(kind)) => VALUE,
@@ -114,7 +112,7 @@ impl Weights {
         }
     }
 
-    /// What a phrase and a sentence share, by what either says.
+    /// Scores the weighted overlap between an expression and a step, from 0 to 1.
     fn likeness(&self, phrase: &[Vec<Token>], synonyms: &[String], said: &[Token]) -> f64 {
         let mut rest: Vec<&Token> = said.iter().collect();
         let (mut same, mut unheard) = (0.0, 0.0);
@@ -141,8 +139,8 @@ impl Weights {
         };
         let meant = weight(other_words);
         same += meant;
-        // What another word says need not be said by the phrase's own, and a sentence may
-        // leave out what a phrase asks for.
+        // A synonym makes up for a missing word. Missing words count half, because users often omit
+        // details.
         let unheard = (unheard - meant).max(0.0) / 2.0;
         let all = 2.0 * same + unheard + weight(unsaid);
         if all > 0.0 { 2.0 * same / all } else { 0.0 }
@@ -161,7 +159,7 @@ fn are_alike(expected: &Token, said: &Token) -> bool {
     }
 }
 
-/// A phrase in pieces: each with the alternatives that it may be.
+/// Tokenizes an expression. Each element lists the alternatives for one position.
 fn expected(expression: &str) -> Vec<Vec<Token>> {
     expression
         .split_whitespace()
@@ -170,7 +168,7 @@ fn expected(expression: &str) -> Vec<Vec<Token>> {
                 let kind = parameter.split('}').next().unwrap_or_default();
                 return vec![value(kind)];
             }
-            // `time(s)` is `time` or `times`, which have one stem.
+            // `time(s)` matches `time` and `times`, which have the same stem.
             let plain = word.replace("(s)", "s");
             plain.split('/').filter_map(self::word).collect()
         })
@@ -178,7 +176,7 @@ fn expected(expression: &str) -> Vec<Vec<Token>> {
         .collect()
 }
 
-/// A sentence in pieces.
+/// Tokenizes the text of a step.
 fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
     let words: Vec<&str> = sentence.split_whitespace().collect();
     let mut tokens = Vec::new();
@@ -195,7 +193,7 @@ fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
     tokens
 }
 
-/// The longest known name at the beginning of these words, and what it may name.
+/// Finds the longest known name at the start of `words`, and returns its word count and kinds.
 fn name_at(names: &Parameters, words: &[&str]) -> Option<(usize, Vec<String>)> {
     let longest = words.len().min(6);
     (1..=longest).rev().find_map(|length| {
@@ -249,7 +247,7 @@ fn word(word: &str) -> Option<Token> {
     (!word.is_empty()).then(|| Token::Word(stem(word)))
 }
 
-/// A word without the ending that its tense or number gives it.
+/// Removes tense and plural suffixes from a word.
 pub fn stem(word: &str) -> String {
     let word = word.to_lowercase();
     let irregular = [
@@ -280,7 +278,7 @@ pub fn stem(word: &str) -> String {
     word.trim_end_matches('e').to_owned()
 }
 
-/// A word that stands anywhere.
+/// Returns whether a stem is too common to carry meaning.
 fn is_small(word: &str) -> bool {
     const SMALL: [&str; 24] = [
         "th", "a", "an", "of", "be", "have", "to", "at", "by", "in", "for", "and", "it", "its",

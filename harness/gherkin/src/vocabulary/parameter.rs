@@ -1,8 +1,8 @@
-//! The values that phrases can take: `{int}`, `{duration}`, `{signal}`, `{messages}`,
-//! and names that the manifest gives, such as `{stage}`.
+//! The parameter types of step expressions, such as `{int}`, `{duration}` and `{messages}`, and
+//! names from the manifest, such as `{stage}`.
 //!
-//! Every parameter has a strict pattern. Those with a form of their own also have a
-//! lenient one, that only serves to tell a wrong value from an unknown phrase.
+//! Each parameter has a strict pattern for matching. Its lenient pattern is only used to
+//! distinguish an invalid value from an undefined step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,24 +10,25 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName};
 
-/// The kinds of parameter that phrases may use: those built in, further [`Form`]s, and kinds
-/// of names, such as `stage` for the manifest's stages. `process` is the one kind of name that
-/// also takes an instance (`worker-2`).
+/// The parameter types that expressions can use: built-in types, additional [`Form`]s, and kinds of
+/// names such as `stage`.
+///
+/// `process` is the only kind of name that also accepts an instance number, as in `worker-2`.
 #[derive(Clone, Debug, Default)]
 pub struct Parameters {
     forms: Vec<Form>,
     kinds: BTreeMap<String, Vec<String>>,
-    /// What some of them mean, by kind and name.
+    /// Optional descriptions, by kind and name.
     docs: BTreeMap<(String, String), String>,
 }
 
 impl Parameters {
-    /// Only what is built in.
+    /// Creates a set with only the built-in types.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a kind with the names it may take. A phrase writes it as `{kind}`.
+    /// Adds a kind of name and its valid values. Expressions refer to it as `{kind}`.
     #[must_use]
     pub fn with<N: ToString>(
         mut self,
@@ -39,14 +40,14 @@ impl Parameters {
         self
     }
 
-    /// Adds kinds that have a form of their own.
+    /// Adds parameter types that are defined by a pattern.
     #[must_use]
     pub fn with_forms(mut self, forms: impl IntoIterator<Item = Form>) -> Self {
         self.forms.extend(forms);
         self
     }
 
-    /// Says what a name means.
+    /// Adds a description of a name.
     #[must_use]
     pub fn meaning(mut self, kind: &str, name: &str, doc: &str) -> Self {
         let key = (kind.to_owned(), name.to_owned());
@@ -54,7 +55,7 @@ impl Parameters {
         self
     }
 
-    /// What a name means, if that was said.
+    /// Returns the description of a name, if it has one.
     pub fn doc(&self, kind: &str, name: &str) -> Option<&str> {
         let key = (kind.to_owned(), name.to_owned());
         self.docs.get(&key).map(String::as_str)
@@ -66,21 +67,21 @@ impl Parameters {
             .map(|(kind, names)| (kind.as_str(), names.as_slice()))
     }
 
-    /// The names of one kind.
+    /// Returns the names of one kind.
     pub fn of(&self, kind: &str) -> Option<&[String]> {
         self.kinds.get(kind).map(Vec::as_slice)
     }
 }
 
-/// A process as a phrase names it.
+/// A reference to a role, or to one of its instances.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessRef {
     pub role: RoleName,
-    /// Which instance, from 1, if one was named.
+    /// The 1-based instance number, if one was given.
     pub instance: Option<u32>,
 }
 
-/// A value that stood in a step.
+/// A value parsed from a step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// `{int}`
@@ -101,15 +102,15 @@ pub enum Value {
     Name(String),
 }
 
-/// Why a text is not a value of its kind.
+/// The reason a parameter value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NotAValue {
-    /// It should be one of these names.
+    /// The text is not one of the known names.
     Unknown {
         nearest: Option<String>,
         known: Vec<String>,
     },
-    /// It should look like this.
+    /// The text does not have the described format.
     Form(&'static str),
 }
 
@@ -120,38 +121,38 @@ const MESSAGE: &str = r"M\d+";
 pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
 const DURATION: &str = r"\d+(?:\.\d+)? ?(?:ms|milliseconds?|s|seconds?|m|minutes?|h|hours?)";
 
-/// A kind of parameter whose values are told by how they are written.
+/// A parameter type that is defined by a pattern and a parser.
 #[derive(Clone, Debug)]
 pub struct Form {
-    /// What a phrase writes between the braces.
+    /// The name between the braces in an expression.
     pub kind: &'static str,
-    /// How it is called in a report.
+    /// The name shown in error messages.
     pub called: &'static str,
-    /// The pattern of its values, without a capturing group.
+    /// The pattern of valid values. It must not have capturing groups.
     pub pattern: String,
-    /// How a value is written, for whoever wrote none.
+    /// A description of the format that completes the hint "expected …".
     pub expected: &'static str,
-    /// Reads any text, also one that the pattern does not take.
+    /// Parses a value. It may also be called with text that does not match the pattern.
     pub read: fn(&str) -> Option<Value>,
 }
 
-/// Kinds whose patterns take all that could be meant as one of their values.
+/// Kinds whose strict pattern is also used as the lenient one.
 const SELF_EVIDENT: [&str; 4] = ["int", "float", "word", "string"];
 
 fn built_in() -> [Form; 7] {
     [
         Form {
             kind: "int",
-            called: "whole number",
+            called: "integer",
             pattern: r"-?\d+".to_owned(),
-            expected: "a whole number from 0 that fits in 64 bits",
+            expected: "a non-negative 64-bit integer",
             read: |text| text.parse().ok().filter(|it| *it >= 0).map(Value::Int),
         },
         Form {
             kind: "float",
             called: "number",
             pattern: r"-?\d+(?:\.\d+)?".to_owned(),
-            expected: "a number: 0.5",
+            expected: "a number, such as 0.5",
             read: |text| text.parse().ok().map(Value::Float),
         },
         Form {
@@ -163,16 +164,16 @@ fn built_in() -> [Form; 7] {
         },
         Form {
             kind: "string",
-            called: "quoted text",
+            called: "quoted string",
             pattern: r#""[^"]*"|'[^']*'"#.to_owned(),
-            expected: "a text in quotes",
+            expected: "a string in quotes",
             read: |text| Some(Value::Text(unquoted(text).to_owned())),
         },
         Form {
             kind: "duration",
             called: "duration",
             pattern: DURATION.to_owned(),
-            expected: "a duration: `2s`, `150 ms` or `2 seconds`",
+            expected: "a duration, such as `2s`, `150 ms` or `2 seconds`",
             read: |text| {
                 rehearsal_core::duration::parse(text)
                     .ok()
@@ -183,7 +184,7 @@ fn built_in() -> [Form; 7] {
             kind: "message",
             called: "message",
             pattern: MESSAGE.to_owned(),
-            expected: "a message: `M3`",
+            expected: "a message, such as `M3`",
             read: |text| {
                 read_messages(text)
                     .filter(|it| it.len() == 1)
@@ -194,13 +195,14 @@ fn built_in() -> [Form; 7] {
             kind: "messages",
             called: "list of messages",
             pattern: MESSAGES.to_owned(),
-            expected: "messages: `M1`, `M1 to M5` or `M1, M2 and M4`, each once and at most 10000 in a row",
+            expected: "a list such as `M1`, `M1 to M5` or `M1, M2 and M4`, without duplicates and with at \
+             most 10000 messages per range",
             read: |text| read_messages(text).map(Value::Messages),
         },
     ]
 }
 
-/// One parameter of a phrase.
+/// One parameter of an expression.
 #[derive(Clone, Debug)]
 pub(super) enum Parameter {
     Form(Form),
@@ -223,7 +225,7 @@ impl Parameter {
         })
     }
 
-    /// What a phrase writes between the braces.
+    /// Returns the name between the braces in an expression.
     pub(super) fn kind(&self) -> &str {
         match self {
             Self::Form(form) => form.kind,
@@ -232,7 +234,7 @@ impl Parameter {
         }
     }
 
-    /// How it is called in a report.
+    /// Returns the name shown in error messages.
     pub(super) fn called(&self) -> &str {
         match self {
             Self::Form(form) => form.called,
@@ -240,12 +242,12 @@ impl Parameter {
         }
     }
 
-    /// Whether its values are [`Value::Name`]s.
+    /// Returns whether its values are [`Value::Name`]s.
     pub(super) fn is_plain_name(&self) -> bool {
         matches!(self, Self::Name { kind, .. } if kind != "process")
     }
 
-    /// The pattern of its values. It has no capturing group.
+    /// Returns the pattern of valid values, which has no capturing groups.
     pub(super) fn strict(&self) -> String {
         match self {
             Self::Form(form) => form.pattern.clone(),
@@ -257,7 +259,7 @@ impl Parameter {
         }
     }
 
-    /// A pattern that also takes values that are wrong.
+    /// Returns a pattern that also matches invalid values.
     pub(super) fn lenient(&self) -> String {
         if SELF_EVIDENT.contains(&self.kind()) {
             return self.strict();
@@ -288,7 +290,7 @@ impl Parameter {
     }
 }
 
-/// A word may stand in quotes, and then be empty or have blanks.
+/// Strips optional quotes, which allow a word to be empty or to contain spaces.
 fn unquoted(text: &str) -> &str {
     let quoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     quoted('"').or_else(|| quoted('\'')).unwrap_or(text)
@@ -311,7 +313,7 @@ fn unknown(text: &str, known: impl Iterator<Item = String>) -> NotAValue {
     }
 }
 
-/// The candidate that reads most like the text, if any is near.
+/// Returns the candidate that is most similar to `text`, if any is similar enough.
 pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Option<&'a str> {
     candidates
         .iter()
@@ -341,10 +343,10 @@ fn read_process(text: &str, known: &[String]) -> Option<ProcessRef> {
     })
 }
 
-/// How many messages one range may name.
+/// The maximum number of messages in one range.
 const MOST_MESSAGES: u32 = 10_000;
 
-/// Reads `M1`, `M1 to M5`, `M1, M2 and M4`. Each message stands in the list once.
+/// Parses a list such as `M1`, `M1 to M5` or `M1, M2 and M4`. Duplicates are invalid.
 pub fn read_messages(text: &str) -> Option<Vec<MessageName>> {
     let (mut messages, mut known) = (Vec::new(), BTreeSet::new());
     for item in text.split(", ").flat_map(|part| part.split(" and ")) {

@@ -1,4 +1,4 @@
-//! The wording of a step: its expression, where it may stand, and what is said of it.
+//! Step definitions: an expression, its help text and its handler.
 
 use std::ops::Deref;
 use std::panic::Location;
@@ -12,19 +12,18 @@ use super::signature::{Action, Inputs, Reader, Signature};
 use crate::scenario::StepKind;
 use crate::{StepError, StepText, Table};
 
-/// What speaks against a step, found before anything is started.
+/// An error in a step, found before the run starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Objection {
-    /// The row of its table that is meant, from 0; none: the step itself.
+    /// The 0-based row in the step's table, or `None` if the error concerns the step itself.
     pub row: Option<usize>,
-    /// What is wrong.
     pub message: String,
-    /// How to mend it.
+    /// A hint on how to fix the error.
     pub help: Option<String>,
 }
 
 impl Objection {
-    /// The same, about a row of the step's table.
+    /// Attributes the error to a row of the step's table.
     #[must_use]
     pub fn at(mut self, row: usize) -> Self {
         self.row = Some(row);
@@ -61,87 +60,86 @@ impl From<Objection> for StepError {
     }
 }
 
-/// What may stand below a step. Whatever else stands there would be ignored, so it is
-/// refused.
+/// The data that a step accepts below its text. Any other data is an error, because it would be
+/// ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Below {
     Nothing,
     Table,
-    /// A text: a doc string.
+    /// A doc string.
     Text,
 }
 
 impl Below {
-    /// What speaks against what stands there.
+    /// Returns an error if the step has a table or a doc string that it does not accept.
     pub(crate) fn objection(self, table: bool, text: bool) -> Option<Objection> {
         let (stray, takes) = match self {
-            Self::Table if text => ("a text", "a table"),
-            Self::Text if table => ("a table", "a text"),
-            Self::Nothing if table => ("a table", "nothing"),
-            Self::Nothing if text => ("a text", "nothing"),
+            Self::Table if text => ("a doc string", "a table"),
+            Self::Text if table => ("a table", "a doc string"),
+            Self::Nothing if table => ("a table", "no table or doc string"),
+            Self::Nothing if text => ("a doc string", "no table or doc string"),
             _ => return None,
         };
         Some(Objection {
             row: None,
-            message: format!("{stray} stands below this step, which takes {takes} there"),
-            help: Some("it would be ignored: remove it, or use another phrase".to_owned()),
+            message: format!("this step takes {takes}, but {stray} follows it"),
+            help: Some("remove it, or use a different step".to_owned()),
         })
     }
 }
 
-/// What a step does to the deployment, for whoever leaves it out to see whether it decides
-/// anything.
+/// The role of a step in a scenario. Mutation testing uses it to remove faults and check that the
+/// scenario notices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Deed {
-    /// It asks, waits, submits or sets something up.
+    /// A setup step, a submission, a wait or an assertion.
     #[default]
     Plain,
-    /// It does something to the system: a fault.
+    /// A step that injects a fault.
     Fault,
-    /// It belongs to a fault of the same process or dependency, and means nothing without.
+    /// A step that only makes sense together with a fault on the same process or dependency.
     OfFault,
 }
 
-/// A step that does not say yet what it does.
+/// A builder for a step. [`run`](Self::run) adds the handler and returns the [`Step`].
 #[derive(Clone, Debug)]
-#[must_use = "a phrase becomes a step with `run`"]
+#[must_use = "call `run` to turn the definition into a step"]
 pub struct Phrase {
-    /// Where the phrase may stand.
+    /// The primary keyword of the step.
     pub kind: StepKind,
-    /// Further places where it may stand.
+    /// Other keywords that the step can be used with.
     pub also: Vec<StepKind>,
-    /// The phrase as a cucumber expression.
+    /// The Cucumber expression.
     pub expression: String,
-    /// Older phrases for the same thing. They stay valid; phrases are an API.
+    /// Alternative expressions for the same step.
     pub aliases: Vec<String>,
-    /// Other words that people use for it: a search and a hint find it by them.
+    /// Extra words for `rehearse steps` searches and for suggestions.
     pub synonyms: Vec<String>,
-    /// One line that says what it means.
+    /// A one-line description.
     pub doc: String,
-    /// A line of a feature that uses it, keyword included.
+    /// An example, including the keyword.
     pub example: String,
-    /// The heading it is listed under.
+    /// The heading under which `rehearse steps` lists it.
     pub group: String,
-    /// Where it is defined.
+    /// The source location of the definition.
     pub location: &'static Location<'static>,
-    /// Whether it is a fault.
     pub deed: Deed,
 }
 
 impl Phrase {
-    /// Begins a phrase for what holds beforehand.
+    /// Starts the definition of a `Given` step.
     #[track_caller]
     pub fn given(expression: impl Into<String>) -> Self {
         Self::new(StepKind::Given, expression.into())
     }
 
-    /// Begins a phrase for what happens.
+    /// Starts the definition of a `When` step.
     #[track_caller]
     pub fn when(expression: impl Into<String>) -> Self {
         Self::new(StepKind::When, expression.into())
     }
 
-    /// Begins a phrase for what must be seen.
+    /// Starts the definition of a `Then` step.
     #[track_caller]
     pub fn then(expression: impl Into<String>) -> Self {
         Self::new(StepKind::Then, expression.into())
@@ -163,61 +161,61 @@ impl Phrase {
         }
     }
 
-    /// Whether the phrase may stand there.
+    /// Returns whether the step can be used with this keyword.
     pub fn may_be(&self, kind: StepKind) -> bool {
         self.kind == kind || self.also.contains(&kind)
     }
 
-    /// Names the heading it is listed under.
+    /// Sets the heading under which the step is listed.
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.group = group.into();
         self
     }
 
-    /// Lets the phrase stand in another place too.
+    /// Allows the step to be used with another keyword.
     pub fn also(mut self, kind: StepKind) -> Self {
         self.also.push(kind);
         self
     }
 
-    /// Keeps an older phrase valid, or accepts another one that can only mean this.
+    /// Adds an alternative expression.
     pub fn alias(mut self, expression: impl Into<String>) -> Self {
         self.aliases.push(expression.into());
         self
     }
 
-    /// Names other words that people use for it, with blanks between them.
+    /// Adds space-separated synonyms for searches and suggestions.
     pub fn known_as(mut self, words: &str) -> Self {
         let words = words.split_whitespace().map(str::to_owned);
         self.synonyms.extend(words);
         self
     }
 
-    /// Says in one line what it means.
+    /// Sets the one-line description.
     pub fn doc(mut self, doc: impl Into<String>) -> Self {
         self.doc = doc.into();
         self
     }
 
-    /// Shows a line of a feature that uses it, keyword included.
+    /// Sets the example, including the keyword.
     pub fn example(mut self, example: impl Into<String>) -> Self {
         self.example = example.into();
         self
     }
 
-    /// Says that it does something to the system.
+    /// Marks the step as injecting a fault.
     pub fn a_fault(mut self) -> Self {
         self.deed = Deed::Fault;
         self
     }
 
-    /// Says that it means nothing without a fault of the same process or dependency.
+    /// Marks the step as depending on a fault on the same process or dependency.
     pub fn of_a_fault(mut self) -> Self {
         self.deed = Deed::OfFault;
         self
     }
 
-    /// Says what it does.
+    /// Completes the definition with a handler.
     pub fn run<W, A, F: Action<W, A>>(self, action: F) -> Step<W> {
         let action = Arc::new(action);
         Step {
@@ -232,8 +230,10 @@ impl Phrase {
         }
     }
 
-    /// Says what it does in two parts: `read` makes a value of the step, and `act` gets that
-    /// value. What `read` refuses is told before anything is started, as by [`Step::checked`].
+    /// Completes the definition with a parser and a handler: `read` builds a value from the
+    /// arguments, and `act` receives it.
+    ///
+    /// Errors from `read` are reported before the run starts, as with [`Step::checked`].
     pub fn read_and_run<W, C, A, T, E>(
         self,
         context: &Arc<C>,
@@ -264,7 +264,7 @@ impl Phrase {
     }
 }
 
-/// What runs when a step matches.
+/// The type-erased function that runs a step.
 pub(crate) type Handler<W> = Arc<
     dyn for<'a> Fn(&'a mut W, Inputs<'a>) -> LocalBoxFuture<'a, Result<(), StepError>>
         + Send
@@ -273,16 +273,16 @@ pub(crate) type Handler<W> = Arc<
 
 type StepCheck = Box<dyn Fn(Inputs<'_>) -> Vec<Objection> + Send + Sync>;
 
-/// A phrase with what it does.
+/// A step definition with its handler.
 ///
-/// Its functions take one [`Argument`](super::signature::Argument) for each parameter of the
-/// phrase, in its order. A vocabulary in which they do not fit is refused when it is compiled.
+/// The handler takes one [`Argument`](super::signature::Argument) for each parameter of the
+/// expression, in order. A mismatch is reported when the library is compiled.
 ///
 /// ```
-/// # use rehearsal::gherkin::{Phrase, Step};
+/// # use rehearsal::gherkin::{Step, StepDefinition};
 /// # struct Deployment { limit: u64 }
-/// let step: Step<Deployment> = Phrase::given("the limit is {int}")
-///     .doc("Sets how many failures a job may have.")
+/// let step: Step<Deployment> = StepDefinition::given("the limit is {int}")
+///     .doc("Sets the maximum number of failures per job.")
 ///     .example("Given the limit is 3")
 ///     .run(async |world: &mut Deployment, limit: u64| {
 ///         world.limit = limit;
@@ -294,7 +294,7 @@ pub struct Step<W> {
     pub phrase: Phrase,
     pub(super) signatures: Vec<Signature>,
     check: Option<StepCheck>,
-    /// For a custom step: the regular expression that it matches in place of its phrase.
+    /// For a custom step, the regular expression to match instead of the Cucumber expression.
     pub(super) regex: Option<String>,
     pub(crate) run: Handler<W>,
 }
@@ -321,7 +321,8 @@ impl<W> Step<W> {
         }
     }
 
-    /// Runs `check` on the world, the phrase, its values and its table before each run of the step.
+    /// Calls `check` with the world, the expression, the arguments and the table each time before
+    /// the step runs.
     #[must_use]
     pub fn preceded_by(
         mut self,
@@ -341,7 +342,7 @@ impl<W> Step<W> {
         self
     }
 
-    /// Names the step in an error message.
+    /// Returns the step's name for error messages.
     pub(crate) fn label(&self) -> String {
         match self.regex {
             Some(_) => format!("{} (custom step at {})", self.expression, self.doc),
@@ -349,7 +350,7 @@ impl<W> Step<W> {
         }
     }
 
-    /// Says what can be said against it before anything is started.
+    /// Adds a check that validates the arguments before the run starts.
     #[must_use]
     pub fn checked<C, A, T, E, F>(mut self, context: &Arc<C>, check: F) -> Self
     where
@@ -366,7 +367,7 @@ impl<W> Step<W> {
         self
     }
 
-    /// Runs its check, and looks at what stands below it.
+    /// Validates the step's arguments and its table or doc string.
     pub(crate) fn objections(&self, inputs: Inputs<'_>) -> Vec<Objection> {
         if self.regex.is_some() {
             return Vec::new();
@@ -388,7 +389,7 @@ impl<W> Deref for Step<W> {
     }
 }
 
-/// Approximates a regular expression as a phrase for hints: each capturing group becomes `{}`.
+/// Approximates a regular expression for use in hints. Each capturing group becomes `{}`.
 fn readable(regex: &str) -> String {
     let regex = regex.strip_prefix('^').unwrap_or(regex);
     let regex = regex.strip_suffix('$').unwrap_or(regex);

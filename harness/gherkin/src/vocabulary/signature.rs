@@ -1,5 +1,7 @@
-//! Functions of steps take typed values. What a function takes is known without calling it,
-//! so a vocabulary can hold it against each of its phrases.
+//! Typed arguments for step handlers.
+//!
+//! A handler's signature is known without calling it, so the library can check it against the
+//! step's expressions.
 
 use std::any::type_name;
 use std::slice;
@@ -11,10 +13,10 @@ use super::parameter::{Parameter, Value};
 use super::phrase::Below;
 use crate::{DocString, StepError, StepText, Table};
 
-/// Stands in [`Argument::KINDS`] for every kind of name but `{process}`.
+/// A wildcard in [`Argument::KINDS`] that matches every kind of name except `{process}`.
 pub(super) const ANY_NAME: &str = "any name";
 
-/// What stood in a step and below it, as far as no argument has taken it.
+/// The values, table and doc string of a step that have not been consumed yet.
 pub struct Inputs<'a> {
     pub(super) values: slice::Iter<'a, Value>,
     pub(super) table: Option<&'a Table>,
@@ -37,7 +39,7 @@ impl<'a> Inputs<'a> {
         self.values.next()
     }
 
-    /// Takes the next value, if it is a text or a name.
+    /// Takes the next value if it is a string or a name.
     pub fn text(&mut self) -> Option<&'a str> {
         match self.value()? {
             Value::Text(text) | Value::Name(text) => Some(text),
@@ -45,30 +47,29 @@ impl<'a> Inputs<'a> {
         }
     }
 
-    fn hand_to<R>(mut self, call: impl FnOnce(&mut Self) -> R) -> R {
+    fn apply<R>(mut self, call: impl FnOnce(&mut Self) -> R) -> R {
         call(&mut self)
     }
 
     #[track_caller]
     pub(super) fn argument<A: Argument>(&mut self) -> A {
-        A::take(self).unwrap_or_else(|| panic!("the phrase has no {} here", type_name::<A>()))
+        A::take(self).unwrap_or_else(|| panic!("the expression has no {} at this position", type_name::<A>()))
     }
 }
 
-/// A type that the function of a step can take.
+/// A type that a step handler can take as an argument.
 pub trait Argument: Sized + 'static {
-    /// The kinds of parameter that it is made from, as phrases write them. Without any it
-    /// stands for no parameter.
+    /// The parameter kinds that convert to this type. If empty, the type consumes no parameter.
     const KINDS: &[&str];
 
-    /// What it takes from below the step.
+    /// Set if the type consumes the step's table or doc string.
     const BELOW: Option<Below> = None;
 
-    /// Takes it from the inputs; none if they hold a value of another kind.
+    /// Takes the argument from the inputs. Returns `None` if the next value has another kind.
     fn take(inputs: &mut Inputs<'_>) -> Option<Self>;
 }
 
-/// What one function takes.
+/// The argument types of a handler.
 pub struct Signature(Vec<Slot>);
 
 struct Slot {
@@ -78,7 +79,7 @@ struct Slot {
 }
 
 impl Slot {
-    fn of<A: Argument>() -> Self {
+    fn new<A: Argument>() -> Self {
         Self {
             type_name: type_name::<A>(),
             kinds: A::KINDS,
@@ -97,41 +98,36 @@ impl Signature {
         self.0.iter().find_map(|slot| slot.below)
     }
 
-    /// Why the function cannot get the values of these parameters, if it cannot.
+    /// Describes why the handler cannot take these parameters, or returns `None` if it can.
     pub(super) fn misfit(&self, parameters: &[Parameter]) -> Option<String> {
         let slots: Vec<&Slot> = self.0.iter().filter(|it| !it.kinds.is_empty()).collect();
         if slots.len() != parameters.len() {
             let (has, takes) = (parameters.len(), slots.len());
             return Some(format!(
-                "it has {has} parameters, and its function takes {takes}"
+                "the expression has {has} parameters, but its handler takes {takes}"
             ));
         }
         let mut pairs = slots.iter().zip(parameters);
         let (slot, parameter) = pairs.find(|(slot, parameter)| !slot.takes(parameter))?;
         let (kind, wanted) = (parameter.kind(), slot.type_name);
-        Some(format!("its function takes a `{wanted}` for `{{{kind}}}`"))
+        Some(format!("its handler takes a `{wanted}` for `{{{kind}}}`"))
     }
 }
 
-/// An asynchronous function of a world and arguments. `A` is the tuple of their types.
+/// An async function of a world and step arguments. `A` is the tuple of argument types.
 pub trait Action<W, A>: Send + Sync + 'static {
-    /// What it takes.
     fn signature() -> Signature;
 
-    /// Calls it.
     fn act(&self, world: &mut W, inputs: Inputs<'_>)
     -> impl Future<Output = Result<(), StepError>>;
 }
 
-/// A function of a context and arguments, which needs no world.
+/// A function of a context and step arguments that does not need a world.
 pub trait Reader<C, A>: Send + Sync + 'static {
-    /// What it gives.
     type Output;
 
-    /// What it takes.
     fn signature() -> Signature;
 
-    /// Calls it.
     fn read(&self, context: &C, inputs: Inputs<'_>) -> Self::Output;
 }
 
@@ -142,11 +138,11 @@ macro_rules! functions {
             F: AsyncFn(&mut W, $($argument),*) -> Result<(), StepError> + Send + Sync + 'static,
         {
             fn signature() -> Signature {
-                Signature(vec![$(Slot::of::<$argument>()),*])
+                Signature(vec![$(Slot::new::<$argument>()),*])
             }
 
             async fn act(&self, world: &mut W, inputs: Inputs<'_>) -> Result<(), StepError> {
-                inputs.hand_to(|_rest| self(world, $(_rest.argument::<$argument>()),*)).await
+                inputs.apply(|_rest| self(world, $(_rest.argument::<$argument>()),*)).await
             }
         }
 
@@ -157,11 +153,11 @@ macro_rules! functions {
             type Output = R;
 
             fn signature() -> Signature {
-                Signature(vec![$(Slot::of::<$argument>()),*])
+                Signature(vec![$(Slot::new::<$argument>()),*])
             }
 
             fn read(&self, context: &C, inputs: Inputs<'_>) -> R {
-                inputs.hand_to(|_rest| self(context, $(_rest.argument::<$argument>()),*))
+                inputs.apply(|_rest| self(context, $(_rest.argument::<$argument>()),*))
             }
         }
     };

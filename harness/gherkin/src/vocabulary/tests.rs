@@ -1,3 +1,5 @@
+//! Tests for compiling a step library and matching steps.
+
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -14,7 +16,7 @@ fn step<A: Argument>(expression: &str, example: &str) -> Step<()> {
 
 fn names() -> Parameters {
     Parameters::new()
-        .with("stage", ["processing", "attempt-recorded", "outside sent"])
+        .with("stage", ["processing", "attempt-recorded", "request sent"])
         .with("process", ["worker", "api"])
 }
 
@@ -34,16 +36,16 @@ fn killing() -> Compiled<()> {
 #[test]
 fn a_step_brings_its_values_along() {
     let vocabulary = killing();
-    let text = "the worker-2 is killed with SIGTERM at outside sent of M1 to M3";
+    let text = "the worker-2 is killed with SIGTERM at request sent of M1 to M3";
     let Found::One { step: 0, arguments } = vocabulary.find(StepKind::When, text) else {
-        panic!("the phrase is known");
+        panic!("expected a match");
     };
     assert_eq!(arguments.get::<ProcessRef>(0).instance, Some(2));
     assert_eq!(arguments.get::<Signal>(1), Signal::SIGTERM);
-    assert_eq!(arguments.get::<StageName>(2).as_str(), "outside sent");
+    assert_eq!(arguments.get::<StageName>(2).as_str(), "request sent");
     assert_eq!(arguments.get::<Vec<MessageName>>(3).len(), 3);
     let Found::One { step: 1, .. } = vocabulary.find(StepKind::When, "150 ms pass") else {
-        panic!("the phrase is known");
+        panic!("expected a match");
     };
 }
 
@@ -52,7 +54,7 @@ fn a_wrong_value_is_told_from_an_unknown_phrase() {
     let vocabulary = killing();
     let text = "the worker is killed with SIGKILL at procesing of M3";
     let Found::WrongValue { kind, text, .. } = vocabulary.find(StepKind::When, text) else {
-        panic!("only the stage is wrong");
+        panic!("expected an invalid value");
     };
     assert_eq!((kind.as_str(), text.as_str()), ("stage", "procesing"));
     let unknown = vocabulary.find(StepKind::When, "the worker is killed softly");
@@ -67,30 +69,30 @@ fn a_phrase_stands_where_its_kind_says() {
 
 #[test]
 fn a_form_that_is_no_pattern_is_told_with_its_phrase() {
-    struct Colour;
-    impl Argument for Colour {
-        const KINDS: &[&str] = &["colour"];
+    struct Color;
+    impl Argument for Color {
+        const KINDS: &[&str] = &["color"];
         fn take(inputs: &mut signature::Inputs<'_>) -> Option<Self> {
             inputs.value().map(|_| Self)
         }
     }
     let form = parameter::Form {
-        kind: "colour",
-        called: "colour",
+        kind: "color",
+        called: "color",
         pattern: "[red".to_owned(),
         expected: "red",
         read: |text| Some(Value::Text(text.to_owned())),
     };
     let pack = [
         step::<i64>("it is {int}", "When it is 3"),
-        step::<Colour>("it looks {colour}", "When it looks red"),
+        step::<Color>("it looks {color}", "When it looks red"),
     ];
     let vocabulary = Vocabulary::new(names().with_forms([form])).with(pack);
     let errors = vocabulary.compile().err().unwrap().0;
     assert!(matches!(
         errors.as_slice(),
         [VocabularyError::Unreadable { expression, reason, .. }]
-            if expression == "it looks {colour}" && reason.contains("unclosed")
+            if expression == "it looks {color}" && reason.contains("unclosed")
     ));
 }
 
@@ -99,7 +101,7 @@ fn a_faulty_vocabulary_is_told_whole() {
     let pack = [
         step::<i64>("it is {int}", "When it is 3"),
         step::<i64>("it is {int}", "When it is 3"),
-        step::<i64>("it is {colour}", "When it is red"),
+        step::<i64>("it is {color}", "When it is red"),
         step::<()>("all is well", "When all is fine"),
     ];
     let errors = Vocabulary::new(names())

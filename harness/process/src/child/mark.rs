@@ -1,9 +1,11 @@
-//! A mark that a process cannot shake off by leaving its session and throwing away its
-//! environment: the hard limit of its resident set, which Linux hands down through every
-//! fork and exec and otherwise ignores (setrlimit(2)).
+//! Tags a process and its descendants so that they can be found later.
 //!
-//! A subreaper would see orphans as well, but not whose they are, and not once it is dead
-//! itself.
+//! The marker is stored in the hard limit of `RLIMIT_RSS`, which Linux inherits across fork and
+//! exec and otherwise ignores (see setrlimit(2)). It survives even if a process leaves its session
+//! and clears its environment.
+//!
+//! A subreaper would also see orphans, but it cannot identify their origin, and it does not help
+//! once the harness itself has been killed.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,29 +13,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use nix::unistd::Pid;
 use rehearsal_core::ids::RunId;
 
-/// What `/proc/PID/limits` calls the limit.
+/// The name of the limit in `/proc/PID/limits`.
 const LIMIT: &str = "Max resident set";
 
-/// How many bits tell the started processes of a run apart; so many begin again from 0.
+/// The number of low bits that hold the process counter, which wraps around.
 const OWN_BITS: u32 = 20;
 const OWN: u64 = (1 << OWN_BITS) - 1;
 
-/// The mark of a started process and all that comes of it: its run's, the same in every
-/// build, and a number of its own.
+/// A hash of the run ID combined with a counter. The hash is the same in every build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark(u64);
 
 impl Mark {
-    /// For the next process that this harness starts.
+    /// Returns the marker for the next process of a run.
     pub(crate) fn next_of(run: &RunId) -> Self {
         static STARTED: AtomicU64 = AtomicU64::new(0);
         let own = STARTED.fetch_add(1, Ordering::Relaxed) & OWN;
         Self(Self::of(run).0 | own)
     }
 
-    /// What all marks of a run have in common.
+    /// Returns the part that all markers of a run share.
     pub(crate) fn of(run: &RunId) -> Self {
-        // FNV-1a. No machine has so much memory that the limit could be a real one.
+        // FNV-1a. Bit 62 makes the value too large to be a real memory limit.
         let hash = run
             .as_str()
             .bytes()
@@ -43,18 +44,19 @@ impl Mark {
         Self((1 << 62) | ((hash >> 2) & !OWN))
     }
 
-    /// Marks this process and all that it will start. System calls only. Where somebody
-    /// set a limit before, only root can raise it: there the mark is left out.
+    /// Marks the current process and its future descendants. Only makes system calls.
+    ///
+    /// If a lower hard limit is already set, only root can raise it, so the marker is skipped.
     pub(crate) fn put(self) {
         let _ = crate::kernel::limit_resident_set(self.0);
     }
 
-    /// Whether a process came of the same start.
+    /// Returns whether a process has exactly this marker.
     pub(crate) fn is_on(self, pid: Pid) -> bool {
         read(pid) == Some(self)
     }
 
-    /// Whether a process came of any start of the same run.
+    /// Returns whether a process has any marker of the same run.
     pub(crate) fn is_of_run(self, pid: Pid) -> bool {
         read(pid).is_some_and(|mark| mark.0 & !OWN == self.0 & !OWN)
     }
@@ -64,7 +66,7 @@ fn read(pid: Pid) -> Option<Mark> {
     if let Ok(hard) = crate::kernel::resident_limit(pid) {
         return Some(Mark(hard));
     }
-    // Slower, and open to every account.
+    // Reading `/proc` is slower, but also works for processes of other users.
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
     written(&limits)
 }

@@ -1,17 +1,16 @@
-//! Starts one process. What happens between its birth and its exec cannot be said without
-//! `unsafe`.
+//! Spawns a process. The setup between `clone` and `exec` requires `unsafe`.
 //!
-//! Every process gets a thread of the harness that starts it, waits for it, and reaps
-//! it. The thread must outlive the process: the kernel sends the parent-death signal
-//! when the *thread* that started it ends.
+//! Each process has a harness thread that starts it, waits for it and reaps it. That thread must
+//! outlive the process, because the kernel sends the parent-death signal when the parent *thread*
+//! exits.
 //!
-//! Until its exec the child lives in the harness's memory, as with `posix_spawn`, which cannot
-//! set limits or that signal. A fork would copy the page tables, and make each page fault once
-//! more, at a cost that grows with every rehearsal under way.
+//! The child shares the harness's memory until `exec`. `posix_spawn` does the same, but cannot set
+//! resource limits or the parent-death signal. A `fork` would copy the page tables and cause extra
+//! page faults, which gets slower with every running rehearsal.
 
 #![expect(
     unsafe_code,
-    reason = "what happens before an exec cannot be said without it"
+    reason = "setting up a child before `exec` requires it"
 )]
 
 use std::convert::Infallible;
@@ -37,52 +36,53 @@ use crate::ExitOutcome;
 use crate::kernel;
 use crate::variables::Variables;
 
-/// Where programs are looked for if there is no `PATH`, as by execvp(3).
+/// The search path if `PATH` is not set, as in execvp(3).
 const USUAL_PATH: &str = "/bin:/usr/bin";
-/// Bytes of stack for the child, beside a copy of the list of its arguments.
+/// The child's stack size in bytes, not counting the copy of its argument list.
 const STACK: usize = 128 * 1024;
 
-/// Whom a process runs as instead of the harness's own user.
+/// The user and group to run a process as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
     pub user: Uid,
     pub group: Gid,
 }
 
-/// What the kernel needs to know to start a process.
+/// The low-level configuration of a process to spawn.
 #[derive(Debug)]
 pub(crate) struct Launch {
     pub(crate) program: PathBuf,
     pub(crate) arguments: Vec<OsString>,
-    /// The whole environment.
+    /// The complete environment.
     pub(crate) variables: Variables,
     pub(crate) directory: PathBuf,
     pub(crate) stdin: OwnedFd,
     pub(crate) stdout: File,
     pub(crate) stderr: File,
     pub(crate) account: Option<Account>,
-    /// The most memory it may allocate, in bytes.
+    /// The memory limit in bytes.
     pub(crate) memory: Option<u64>,
-    /// What it and all that it starts can be found by.
+    /// The marker that identifies the process and its descendants.
     pub(crate) mark: Option<Mark>,
     pub(crate) ties: Ties,
 }
 
-/// How a process hangs together with the harness.
+/// The way a process is isolated from the harness and tied to its lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ties {
-    /// In a group of its own; dies with the thread that started it.
+    /// A new process group. The process is killed when the thread that started it exits.
     Group,
-    /// The same, and the first of a PID namespace: when it dies the kernel kills all
-    /// that it started, wherever they went. Needs `CAP_SYS_ADMIN`, and the calling
-    /// thread can start nothing else afterwards.
+    /// Like `Group`, but the process is also PID 1 of a new namespace, so the kernel kills all its
+    /// descendants when it exits.
+    ///
+    /// Requires `CAP_SYS_ADMIN`. The calling thread cannot start other processes afterward.
     Namespace,
-    /// In a session of its own, outliving the harness.
+    /// A new session that outlives the harness.
     None,
 }
 
 impl Launch {
-    /// Starts it from this thread. The caller has to [`reap`] it.
+    /// Spawns the process from this thread. The caller must [`reap`] it.
     pub(crate) fn spawn(self) -> io::Result<Pid> {
         let exec = Exec::of(&self)?;
         let (mut failure, tell) = io::pipe()?;
@@ -96,19 +96,19 @@ impl Launch {
             let _ = nix::unistd::write(&tell, &(error as i32).to_ne_bytes());
         };
         let mut stack = vec![0; STACK + size_of_val(exec.arguments.pointers.as_slice())];
-        // Another account must never reach the harness's memory.
+        // A process of another user must never have access to the harness's memory.
         let shares_memory = self.account.is_none();
-        // No handler of ours may run in the child.
+        // The harness's signal handlers must not run in the child.
         let unblocked = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
-        // SAFETY: signals are blocked, and `child` makes system calls only: it neither
-        // allocates, nor locks, nor panics.
+        // SAFETY: all signals are blocked, and `child` only makes system calls. It does not
+        // allocate, lock or panic.
         let born = unsafe { kernel::vfork(child, &mut stack, shares_memory) };
         unblocked
             .thread_set_mask()
-            .expect("a mask that was in force");
+            .expect("the previous signal mask is valid");
         let pid = born?;
         drop(tell);
-        // An exec closes the pipe with nothing in it.
+        // A successful `exec` closes the pipe without writing to it.
         let mut number = [0; 4];
         if failure.read_exact(&mut number).is_err() {
             return Ok(pid);
@@ -117,7 +117,7 @@ impl Launch {
         Err(io::Error::from_raw_os_error(i32::from_ne_bytes(number)))
     }
 
-    /// In the child: all but the exec.
+    /// Sets up the child before `exec`. Runs in the child.
     fn prepare(&self, harness: Pid) -> nix::Result<()> {
         dup2_stdin(&self.stdin)?;
         dup2_stdout(&self.stdout)?;
@@ -138,8 +138,8 @@ impl Launch {
             setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
             kernel::die_with_parent()?;
         }
-        // The harness may have died before the line above. In a namespace of its own
-        // a process cannot tell; there the watchdog sees to it.
+        // The harness may have exited before the parent-death signal was set. A process in a new
+        // namespace cannot detect this, so the watchdog covers that case.
         if self.ties == Ties::Group && getppid() != harness {
             return Err(Errno::ESRCH);
         }
@@ -147,27 +147,27 @@ impl Launch {
     }
 }
 
-/// Waits for the end of a child, whose pid may then become another's.
+/// Waits for a child to exit. Its PID can be reused afterward.
 pub(crate) fn reap(pid: Pid) -> ExitOutcome {
-    let pid = rustix::process::Pid::from_raw(pid.as_raw()).expect("a child's pid is positive");
+    let pid = rustix::process::Pid::from_raw(pid.as_raw()).expect("a child's PID is positive");
     match rustix::io::retry_on_intr(|| waitpid(Some(pid), WaitOptions::empty())) {
         Ok(Some((_, status))) => ExitStatus::from_raw(status.as_raw()).into(),
         Ok(None) | Err(_) => ExitOutcome::Unknown,
     }
 }
 
-/// What an exec takes, made where allocating is allowed.
+/// The arguments of `exec`, built in the parent because the child must not allocate.
 struct Exec {
     directory: CString,
-    /// Where the program may be, by the child's own `PATH`; each has a slash.
+    /// The paths to try, from the child's `PATH`. Each one contains a slash.
     places: Vec<CString>,
     arguments: List,
     variables: List,
 }
 
-/// Texts as C lists them.
+/// A null-terminated array of C strings.
 struct List {
-    /// Into the texts, and a null at the end.
+    /// Pointers into the strings, followed by a null pointer.
     pointers: Vec<*const c_char>,
     _texts: Vec<CString>,
 }
@@ -195,12 +195,12 @@ impl Exec {
         })
     }
 
-    /// In the child. Comes back only with why no program could be executed.
+    /// Executes the program, and only returns on failure. Runs in the child.
     fn run(&self) -> nix::Result<Infallible> {
         chdir(self.directory.as_c_str())?;
         let mut why = Errno::ENOENT;
         for place in &self.places {
-            // SAFETY: a `List` ends with a null, and owns what it points to.
+            // SAFETY: a `List` is null-terminated and owns the strings it points to.
             match unsafe { kernel::exec(place, &self.arguments.pointers, &self.variables.pointers) }
             {
                 Errno::ENOENT | Errno::ENOTDIR => {}
@@ -227,28 +227,32 @@ fn c_string(text: impl AsRef<OsStr>) -> io::Result<CString> {
     Ok(CString::new(text.as_ref().as_bytes())?)
 }
 
-/// In the child: signals that the harness ignores (one that was started with
-/// `nohup`, or with `&` by a script) must reach the process, and a crash must not wait
-/// for a core dump.
+/// Resets signal dispositions and disables core dumps. Runs in the child.
+///
+/// Signals that the harness ignores, for example under `nohup`, must still reach the process. A
+/// core dump would delay its exit.
 fn forget_the_harness() -> nix::Result<()> {
     for number in Signal::iterator() {
-        // SAFETY: the default disposition runs no code of ours. KILL and STOP refuse.
+        // SAFETY: the default disposition runs no handler. The call fails harmlessly for SIGKILL
+        // and SIGSTOP.
         let _ = unsafe { signal(number, SigHandler::SigDfl) };
     }
-    // A limit of one byte is also heeded where dumps go to a program (core(5)).
+    // Unlike 0, a limit of 1 also disables dumps that are piped to a program (see core(5)).
     let (_, hard) = getrlimit(Resource::RLIMIT_CORE)?;
     setrlimit(Resource::RLIMIT_CORE, hard.min(1), hard)
 }
 
-/// In the child: allocations beyond `most` bytes fail. Writable memory counts,
-/// not address space, of which many runtimes reserve a lot and use little.
+/// Makes allocations beyond the limit fail. Runs in the child.
+///
+/// This limits writable memory instead of address space, because many runtimes reserve far more
+/// than they use.
 fn bound_memory(most: u64) -> nix::Result<()> {
     let (_, hard) = getrlimit(Resource::RLIMIT_DATA)?;
     setrlimit(Resource::RLIMIT_DATA, hard.min(most), hard.min(most))
 }
 
-/// If the harness was started with SIGCHLD ignored, the kernel keeps no exit statuses
-/// and gives pids away at once.
+/// Restores the default SIGCHLD disposition. While it is ignored, the kernel discards exit statuses
+/// and reuses PIDs immediately.
 fn keep_statuses() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -256,7 +260,7 @@ fn keep_statuses() -> io::Result<()> {
         .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
         .unwrap_or(0);
     if ignored & (1 << (Signal::SIGCHLD as u64 - 1)) != 0 {
-        // SAFETY: the default disposition runs no code of ours; nobody's handler is lost.
+        // SAFETY: the default disposition runs no handler, and the signal had none to replace.
         unsafe { signal(Signal::SIGCHLD, SigHandler::SigDfl) }?;
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Where the feature `containers` is off: whoever asks for an engine is told how to get one.
+//! Placeholders for builds without the `containers` feature. They return errors that explain how to
+//! enable it.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -8,11 +9,12 @@ use super::{Registry, Variables};
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "this `rehearse` was built without containers: build it with its feature `containers` (it is on by default), or run with `--driver processes` and `provide: embedded`"
+    "this `rehearse` was built without container support; rebuild it with the `containers` \
+     feature, or use `--driver processes` and `provide: embedded`"
 )]
 pub struct EngineError;
 
-/// There never is one.
+/// A container engine. This type cannot be constructed.
 #[derive(Clone, Debug)]
 pub struct Engine(Infallible);
 
@@ -28,24 +30,25 @@ impl Engine {
 
 pub(super) fn open<'a>(
     _: Option<&'a Engine>,
-    _: &'a [&'a super::Room],
+    _: &'a [&'a super::ContainerSettings],
     _: &'a (dyn Fn(&str) + Send + Sync),
-) -> super::Opened<'a> {
+) -> super::OpenFuture<'a> {
     Box::pin(async { Err(EngineError.into()) })
 }
 
-/// What was removed of an engine's things.
+/// The result of removing a run's container resources.
 pub(super) struct Removed {
-    pub(super) things: BTreeSet<String>,
+    pub(super) resources: BTreeSet<String>,
     pub(super) problems: Vec<String>,
 }
 
-/// Tells of what a run of a program that had containers left there.
+/// Reports that this build cannot remove the containers of an earlier run.
 pub(super) fn remove_all(host: &str, run: &str, _: &str) -> Removed {
     Removed {
-        things: BTreeSet::new(),
+        resources: BTreeSet::new(),
         problems: vec![format!(
-            "run {run} may have left containers at {host}, and this `rehearse` was built without containers: `rehearse clean` of one that has them removes them"
+            "run {run} may have left containers at {host}; remove them by running `rehearse \
+             clean` from a build with the `containers` feature"
         )],
     }
 }

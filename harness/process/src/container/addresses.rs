@@ -1,23 +1,25 @@
-//! The addresses of a network, given out one by one by the harness itself: the engine
-//! would give the address of a process that is cut off to the next one.
+//! Allocates the IP addresses of a container network.
+//!
+//! The engine's own allocator would give the address of a partitioned process to the next
+//! container.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Those that nobody has.
+/// The unused addresses of a subnet.
 #[derive(Debug)]
 pub(super) struct Addresses {
-    /// The next that nobody ever had.
+    /// The next address that has never been allocated.
     next: u32,
-    /// The first that is not in the network, or means all of it.
+    /// The broadcast address, which is the exclusive upper bound.
     end: u32,
-    /// This machine's own.
+    /// The host's address, which is never allocated.
     gateway: Ipv4Addr,
     returned: VecDeque<Ipv4Addr>,
 }
 
 impl Addresses {
-    /// Those of a range like `172.18.0.0/16`; none if it is no such range.
+    /// Creates a pool for a subnet such as `172.18.0.0/16`. Returns `None` unless it is valid IPv4.
     pub(super) fn of(subnet: &str, gateway: IpAddr) -> Option<Self> {
         let IpAddr::V4(gateway) = gateway else {
             return None;
@@ -34,8 +36,10 @@ impl Addresses {
         })
     }
 
-    /// One that nobody has; none if all are taken. What was given back comes last, so
-    /// that nobody mistakes its next owner for the last.
+    /// Allocates an address, or returns `None` if all are in use.
+    ///
+    /// Released addresses are reused last, so that a new owner is unlikely to be confused with the
+    /// previous one.
     pub(super) fn take(&mut self) -> Option<Ipv4Addr> {
         if Ipv4Addr::from(self.next) == self.gateway {
             self.next += 1;

@@ -1,4 +1,4 @@
-//! A dependency in a container: started before all else, reached by the harness alone.
+//! Runs a dependency in a container that only the harness can reach.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,41 +21,40 @@ use super::output::{Copied, pump_into};
 use super::pause::{PauseContainer, PauseContainers};
 use crate::output::Logs;
 
-/// Between two tries of a port. One that opens tells nobody.
+/// The interval between retries.
 const TICK: Duration = Duration::from_millis(10);
 
-/// How long the engine is asked again to freeze a container.
+/// The time to keep retrying a failed pause request.
 const FREEZING: Duration = Duration::from_secs(10);
 
-/// What to run and how.
+/// The configuration of a dependency container.
 #[derive(Clone, Debug)]
 pub struct ContainerOptions {
-    /// What it is called in errors and names.
+    /// The dependency's name, used in errors and container names.
     pub name: String,
     pub image: Image,
-    /// The port it listens on.
+    /// The port that the server listens on.
     pub port: u16,
     pub environment: BTreeMap<String, String>,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
     /// Files to copy into the container before it starts, as path and content.
     pub files: Vec<(String, String)>,
-    /// Where its output goes.
     pub logs: Logs,
 }
 
-/// A running container with a dependency in it.
+/// A running dependency container.
 #[derive(Debug)]
 pub struct DependencyContainer {
     engine: Engine,
     options: ContainerOptions,
     container: String,
     pauses: PauseContainers,
-    /// There until it is removed.
+    /// `None` after the container has been removed.
     pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
     volumes: Vec<String>,
-    /// Copies its output, of all its starts one after the other.
+    /// The task that copies the output, and its position across restarts.
     output: tokio::sync::Mutex<Output>,
 }
 
@@ -66,10 +65,10 @@ struct Output {
 }
 
 impl DependencyContainer {
-    /// Starts it in a network of its own and waits until its port accepts connections.
+    /// Starts the container in its own network and waits until its port accepts connections.
     ///
     /// # Errors
-    /// When it cannot be started, or ends or is silent for longer than `within`.
+    /// Fails if the container cannot start, exits, or does not listen within the timeout.
     pub async fn start(
         engine: &Engine,
         options: ContainerOptions,
@@ -127,20 +126,20 @@ impl DependencyContainer {
         Ok(started)
     }
 
-    /// Where the harness reaches it: the same address through all its starts.
+    /// Returns the server's address, which stays the same across restarts.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What it wrote, from its first start on.
+    /// Returns the logs, which cover all restarts.
     pub fn logs(&self) -> &Logs {
         &self.options.logs
     }
 
-    /// Waits until its port accepts connections.
+    /// Waits until the port accepts connections.
     ///
     /// # Errors
-    /// When it ends, or is silent for longer than `within`.
+    /// Fails if the container exits or does not listen within the timeout.
     pub async fn answering(&self, within: Duration) -> Result<(), EngineError> {
         let useless = |reason: String| EngineError::Dependency {
             name: self.options.name.clone(),
@@ -155,9 +154,9 @@ impl DependencyContainer {
         };
         tokio::select! {
             () = trying => Ok(()),
-            () = self.ended() => Err(useless("it ended before it listened".to_owned())),
+            () = self.ended() => Err(useless("it exited before accepting connections".to_owned())),
             () = tokio::time::sleep(within) => {
-                Err(useless(format!("nothing listened on port {} within {within:?}", self.options.port)))
+                Err(useless(format!("port {} did not accept connections within {within:?}", self.options.port)))
             }
         }
     }
@@ -175,39 +174,38 @@ impl DependencyContainer {
         waiting.next().await;
     }
 
-    /// Freezes it: it keeps its connections and answers nothing.
+    /// Suspends the container. Its connections stay open but get no replies.
     ///
     /// # Errors
-    /// When the engine refuses.
+    /// Fails if the engine rejects the request.
     pub async fn pause(&self) -> Result<(), EngineError> {
         let begun = tokio::time::Instant::now();
         loop {
             let paused = self.engine.docker().pause_container(&self.container).await;
             match paused {
-                // The old freezer of Linux gives up on a busy machine; it is all running then.
+                // The cgroup v1 freezer can give up under load, which leaves the container running.
                 Err(refusal)
                     if refusal.to_string().contains("unable to freeze")
                         && begun.elapsed() < FREEZING =>
                 {
                     tokio::time::sleep(TICK).await;
                 }
-                paused => return paused.map_err(self.engine.refused("freeze a dependency")),
+                paused => return paused.map_err(self.engine.refused("pause a dependency")),
             }
         }
     }
 
-    /// Ends [`DependencyContainer::pause`]; blocks for the length of a request. Harmless if it
-    /// is not frozen.
+    /// Resumes the container, blocking for one request. Does nothing if it is not suspended.
     pub fn unpause(&self) {
         let _ = blocking(self.engine.host(), async |docker| {
             docker.unpause_container(&self.container).await
         });
     }
 
-    /// Kills it, with what it had not written.
+    /// Kills the container without letting it flush its data.
     ///
     /// # Errors
-    /// When the engine refuses.
+    /// Fails if the engine rejects the request.
     pub async fn kill(&self) -> Result<(), EngineError> {
         let killed = self
             .engine
@@ -219,17 +217,17 @@ impl DependencyContainer {
         Ok(())
     }
 
-    /// Starts it again after [`DependencyContainer::kill`], with the data it had.
+    /// Restarts the container after [`DependencyContainer::kill`], keeping its data.
     ///
     /// # Errors
-    /// When the engine refuses, or it does not listen within the time.
+    /// Fails if the engine rejects the request or the server does not listen within the timeout.
     pub async fn restart(&self, within: Duration) -> Result<(), EngineError> {
         let started = self
             .engine
             .docker()
             .start_container(&self.container, None::<StartContainerOptions>)
             .await;
-        started.map_err(self.engine.refused("start a dependency again"))?;
+        started.map_err(self.engine.refused("restart a dependency"))?;
         {
             let mut output = self.output.lock().await;
             if let Some(copying) = output.copying.take() {
@@ -241,7 +239,7 @@ impl DependencyContainer {
         self.answering(within).await
     }
 
-    /// Removes it with its data and its network.
+    /// Removes the container, its volumes and its network.
     pub async fn remove(&self) {
         self.engine.remove_container(&self.container).await;
         let pause = self
@@ -253,19 +251,19 @@ impl DependencyContainer {
         self.pauses.close().await;
         for volume in &self.volumes {
             let none = None::<testcontainers::bollard::query_parameters::RemoveVolumeOptions>;
-            // What cannot be removed here is found by its label at the end of the run.
+            // If this fails, the cleanup at the end of the run finds the volume by its label.
             let _ = self.engine.docker().remove_volume(volume, none).await;
         }
     }
 }
 
-/// A labelled volume for each place where the image would have one without a name.
+/// Creates a labeled volume for each path where the image declares an anonymous one.
 async fn make_volumes(
     engine: &Engine,
     options: &ContainerOptions,
 ) -> Result<Vec<(String, String)>, EngineError> {
     let image = engine.docker().inspect_image(options.image.name()).await;
-    let image = image.map_err(engine.refused("describe an image"))?;
+    let image = image.map_err(engine.refused("inspect an image"))?;
     let places = image
         .config
         .and_then(|config| config.volumes)
@@ -279,7 +277,7 @@ async fn make_volumes(
             ..Default::default()
         };
         let made = engine.docker().create_volume(request).await;
-        made.map_err(engine.refused("make a volume"))?;
+        made.map_err(engine.refused("create a volume"))?;
         volumes.push((name, place));
     }
     Ok(volumes)

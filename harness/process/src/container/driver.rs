@@ -1,5 +1,4 @@
-//! The driver `containers`: a network of the run's own, and a pause container in it for
-//! each placement.
+//! The `containers` driver. It creates one network per run and one pause container per placement.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,7 +18,7 @@ use super::network::Network;
 use super::pause::{PauseContainer, PauseContainers};
 use crate::{Child, Driver, Opened, Placement, PlacementError, Port, Start, StartError};
 
-/// Each process in a container of its own.
+/// The driver that runs each process in its own container.
 #[derive(Clone, Debug)]
 pub struct Containers {
     engine: Engine,
@@ -40,17 +39,17 @@ pub(crate) fn open<'a>(
     tell: &'a (dyn Fn(&str) + Send + Sync),
 ) -> Opened<'a> {
     Box::pin(async move {
-        let engine = engine.expect("this driver says that it needs an engine");
+        let engine = engine.expect("this driver sets `needs_engine`");
         let opened = Containers::open(engine, rooms, tell).await?;
         Ok(Arc::new(opened) as _)
     })
 }
 
 impl Containers {
-    /// Makes the run's network, and every image that is missing: those of `rooms` too.
+    /// Creates the run's network, and builds or pulls any missing images.
     ///
     /// # Errors
-    /// When an image or the network cannot be had.
+    /// Fails if an image is unavailable or the network cannot be created.
     pub async fn open(
         engine: &Engine,
         rooms: &[&Room],
@@ -83,7 +82,7 @@ impl Driver for Containers {
                 .take()
                 .await
                 .map_err(|source| StartError::Engine {
-                    name: "a placement".to_owned(),
+                    name: "pause container".to_owned(),
                     source: Box::new(source),
                 })?;
             let driver = self.clone();

@@ -1,10 +1,10 @@
-//! The container engine: found, asked what it is, and used by its address from then on.
+//! Finds the container engine, negotiates its API version and starts containers.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use testcontainers::bollard::errors::Error as Refusal;
+use testcontainers::bollard::errors::Error as ApiError;
 use testcontainers::bollard::{ClientVersion, Docker};
 use testcontainers::core::client::docker_client_instance;
 use testcontainers::runners::AsyncRunner as _;
@@ -18,37 +18,34 @@ use super::label::Labels;
 use crate::registry::{Leftover, Registry};
 use crate::variables::Variables;
 
-/// The oldest API that was tried.
+/// The oldest API version that has been tested.
 const NEEDED: ClientVersion = ClientVersion {
     major_version: 1,
     minor_version: 41,
 };
 
-/// How long a request may take, in seconds.
 const PATIENCE: u64 = 60;
 
-/// How long it may take to say what it is.
 const GREETING: Duration = Duration::from_secs(10);
 
 const SCHEME: &str = "unix://";
 
-/// A container engine of this machine that answers, in the service of one run.
+/// A connection to the local container engine, for one run.
 #[derive(Clone, Debug)]
 pub struct Engine {
     host: String,
     docker: Docker,
     pub(super) labels: Labels,
     registry: Registry,
-    /// What goes on beside the callers, and longer than them.
+    /// The runtime for background tasks that outlive their callers.
     pub(super) runtime: Handle,
 }
 
 impl Engine {
-    /// Finds the engine and makes sure that it can be used; from here on the run's
-    /// record says that there may be containers to remove.
+    /// Connects to the engine and records that the run may have containers to clean up.
     ///
     /// # Errors
-    /// When there is none, or it cannot be used.
+    /// Fails if the engine is unreachable, remote or too old.
     pub async fn connect(registry: &Registry) -> Result<Self, EngineError> {
         let host = host(registry.ambient());
         let docker = open(&host).await?;
@@ -71,7 +68,7 @@ impl Engine {
         registry
             .register(&Leftover::Engine { host })
             .map_err(|error| EngineError::Refused {
-                what: "be used".to_owned(),
+                what: "register the run for cleanup".to_owned(),
                 reason: error.to_string(),
             })?;
         Ok(engine)
@@ -81,13 +78,13 @@ impl Engine {
         &self.host
     }
 
-    /// What it calls itself, with its version.
+    /// Returns the engine's version.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Fails if the engine does not respond.
     pub async fn version(&self) -> Result<String, EngineError> {
         let answer = self.docker.version().await;
-        let answer = answer.map_err(self.refused("say what it is"))?;
+        let answer = answer.map_err(self.refused("report its version"))?;
         Ok(answer.version.unwrap_or_default())
     }
 
@@ -99,13 +96,13 @@ impl Engine {
         &self.registry
     }
 
-    /// What a refusal to do `what` means.
-    pub(super) fn refused(&self, what: &str) -> impl Fn(Refusal) -> EngineError {
+    /// Returns a function that converts an API error from the given action into an [`EngineError`].
+    pub(super) fn refused(&self, what: &str) -> impl Fn(ApiError) -> EngineError {
         let (host, what) = (self.host.clone(), what.to_owned());
         move |refusal| EngineError::of(&host, &what, &refusal)
     }
 
-    /// Starts a container and gives back its id. Nothing of it is left if that fails.
+    /// Starts a container and returns its ID. The container is removed if it fails to start.
     pub(super) async fn launch(
         &self,
         what: &str,
@@ -115,8 +112,8 @@ impl Engine {
         ANCHOR.get_or_try_init(|| self.anchor()).await?;
         let container = self.run(what, name, request).await?;
         let id = container.id().to_owned();
-        // Dropped, it would remove the container, and panic outside of a runtime. What
-        // removes it here is its owner, and in the end its label.
+        // Dropping the handle would remove the container, and would panic outside a runtime. The
+        // caller removes it instead, or else the cleanup at the end of the run.
         std::mem::forget(container);
         Ok(id)
     }
@@ -137,10 +134,11 @@ impl Engine {
         }
     }
 
-    /// Makes `testcontainers` speak the engine's version. It begins with its own newest,
-    /// which an older engine refuses, and keeps its client only while it has a container;
-    /// so the client is spoken to while it waits to start its first, and the handle of
-    /// that one is kept when the container itself is gone.
+    /// Makes `testcontainers` use the engine's API version.
+    ///
+    /// Its client defaults to the newest version, which older engines reject, and only lives as
+    /// long as a container handle does. So this negotiates the version while starting a throwaway
+    /// container, and returns that container's handle to keep the client alive.
     async fn anchor(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());
@@ -156,8 +154,8 @@ impl Engine {
         Ok(container)
     }
 
-    /// Removes a container with its unnamed volumes. What cannot be removed here is found
-    /// by its label at the end of the run.
+    /// Removes a container and its anonymous volumes. If this fails, the cleanup at the end of the
+    /// run finds the container by its label.
     pub(super) async fn remove_container(&self, name: &str) {
         let options =
             testcontainers::bollard::query_parameters::RemoveContainerOptionsBuilder::new()
@@ -168,17 +166,17 @@ impl Engine {
     }
 }
 
-/// Holds the client of `testcontainers`.
+/// Keeps the `testcontainers` client alive.
 static ANCHOR: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
 
-/// Blocks: the caller is in the middle of a poll.
+/// Negotiates the API version on another thread, because the caller is inside an async poll.
 fn agree_on_version() {
     let asking = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         let Ok(runtime) = runtime else { return };
-        // If it fails, so does the request that follows, and says why.
+        // If this fails, the next request fails too and reports the cause.
         runtime.block_on(async {
             if let Ok(shared) = docker_client_instance().await {
                 let _ = shared.negotiate_version().await;
@@ -190,12 +188,12 @@ fn agree_on_version() {
     });
 }
 
-/// Asks the engine at an address, and blocks until it has answered. From a thread and a
-/// runtime of its own: the caller may be in the middle of a poll, in the very runtime
-/// that would have to go on.
+/// Sends a request to the engine and blocks until it completes.
+///
+/// This uses its own thread and runtime, because blocking on the caller's runtime could deadlock.
 ///
 /// # Errors
-/// When the engine cannot be asked.
+/// Fails if the engine is unreachable.
 pub(super) fn blocking<T: Send>(
     host: &str,
     asking: impl AsyncFnOnce(&Docker) -> T + Send,
@@ -211,10 +209,10 @@ pub(super) fn blocking<T: Send>(
         })
     };
     std::thread::scope(|scope| scope.spawn(work).join())
-        .unwrap_or_else(|_| Err("the thread that does it panicked".to_owned()))
+        .unwrap_or_else(|_| Err("the request thread panicked".to_owned()))
 }
 
-/// Opens the engine at an address, speaking its own version.
+/// Connects to the engine at `host` and negotiates the API version.
 pub(super) async fn open(host: &str) -> Result<Docker, EngineError> {
     let Some(path) = host.strip_prefix(SCHEME) else {
         return Err(EngineError::Remote {
@@ -225,25 +223,25 @@ pub(super) async fn open(host: &str) -> Result<Docker, EngineError> {
         host: host.to_owned(),
         reason,
     };
-    let refused = |refusal: Refusal| match EngineError::of(host, "say what it is", &refusal) {
+    let refused = |refusal: ApiError| match EngineError::of(host, "report its version", &refusal) {
         EngineError::Refused { reason, .. } => {
-            absent(format!("what answers is no container engine: {reason}"))
+            absent(format!("the socket is not a container engine: {reason}"))
         }
         other => other,
     };
     if !Path::new(path).exists() {
-        return Err(absent("there is no such socket".to_owned()));
+        return Err(absent("the socket does not exist".to_owned()));
     }
     let newest = testcontainers::bollard::API_DEFAULT_VERSION;
     let docker = Docker::connect_with_unix(path, PATIENCE, newest).map_err(refused)?;
     match tokio::time::timeout(GREETING, docker.negotiate_version()).await {
         Ok(agreed) => agreed.map_err(refused),
-        Err(_) => Err(absent(format!("it was silent for {GREETING:?}"))),
+        Err(_) => Err(absent(format!("no response within {GREETING:?}"))),
     }
 }
 
-/// Where the engine is: what `DOCKER_HOST` says, else the first usual place that exists.
-/// The same rules as those of `testcontainers`.
+/// Returns `DOCKER_HOST`, or else the first default socket that exists. `testcontainers` uses the
+/// same rules.
 pub(crate) fn host(ambient: &Variables) -> String {
     let variable = |name: &str| {
         ambient
@@ -287,8 +285,9 @@ mod tests {
         let error = open("tcp://10.0.0.1:2375").await.unwrap_err();
         assert!(matches!(error, EngineError::Remote { .. }));
         let error = open("unix:///nonexistent/docker.sock").await.unwrap_err();
-        let expected = "no container engine answers at unix:///nonexistent/docker.sock (there is no such socket): \
-            start Docker, or run with `--driver processes` and `provide: embedded`, which need no containers";
+        let expected = "cannot connect to a container engine at unix:///nonexistent/docker.sock (the socket \
+         does not exist); start Docker, or run without containers using `--driver processes` \
+         and `provide: embedded`";
         assert_eq!(error.to_string(), expected);
         let directory = tempfile::tempdir().unwrap();
         let deaf = directory.path().join("docker.sock");

@@ -1,87 +1,81 @@
-//! What can be wrong with a container engine, in words that help.
+//! Errors from the container engine.
 
 use std::io;
 
 use testcontainers::TestcontainersError;
-use testcontainers::bollard::errors::Error as Refusal;
+use testcontainers::bollard::errors::Error as ApiError;
 
-/// What to do if containers cannot be had.
+/// The hint appended to errors that prevent the use of containers.
 const INSTEAD: &str =
-    "or run with `--driver processes` and `provide: embedded`, which need no containers";
+    "or run without containers using `--driver processes` and `provide: embedded`";
 
-/// A container engine cannot do what is needed.
+/// An error from the container engine.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    /// Nobody answers.
-    #[error("no container engine answers at {host} ({reason}): start Docker, {INSTEAD}")]
+    #[error("cannot connect to a container engine at {host} ({reason}); start Docker, {INSTEAD}")]
     Absent {
-        /// Where it should.
         host: String,
         reason: String,
     },
-    /// This user may not.
     #[error(
-        "this user may not use the container engine at {host}: add it to the group `docker`, {INSTEAD}"
+        "permission denied for the container engine at {host}; add your user to the `docker` \
+         group, {INSTEAD}"
     )]
     Denied { host: String },
-    /// It is too old.
     #[error(
-        "the container engine at {host} speaks API {version}, and {needed} is needed (Docker 20.10): update it, {INSTEAD}"
+        "the container engine at {host} has API version {version}, but {needed} (Docker 20.10) \
+         is required; upgrade it, {INSTEAD}"
     )]
     TooOld {
         host: String,
-        /// What it speaks.
         version: String,
         needed: String,
     },
-    /// Its containers could not reach the harness.
     #[error(
-        "the container engine at {host} runs its containers on another machine, where they cannot reach the taps of this one: unset DOCKER_HOST to use an engine of this machine, {INSTEAD}"
+        "the container engine at {host} is remote, so its containers cannot reach the proxies \
+         on this machine; unset DOCKER_HOST to use a local engine, {INSTEAD}"
     )]
     Remote { host: String },
-    /// An image is not there and is not ours to build.
+    /// A user-specified image is missing and cannot be pulled.
     #[error(
-        "there is no image `{image}` at the container engine, and it could not be pulled ({reason}): check its name, `docker pull` or build it, {INSTEAD}"
+        "cannot pull image `{image}` ({reason}); check its name, pull or build it manually, {INSTEAD}"
     )]
     NoImage { image: String, reason: String },
-    /// An image of ours could not be built.
-    #[error("cannot build the image `{image}` (docker/build): {output}\nmend that, {INSTEAD}")]
+    /// A built-in image could not be built.
+    #[error("cannot build image `{image}` with docker/build: {output}\nfix the error above, {INSTEAD}")]
     Build {
         image: String,
-        /// What the builder said last.
+        /// The last lines of the build output.
         output: String,
     },
-    /// The disk is full.
     #[error(
-        "the container engine has no space left ({reason}): free some with `docker system df` and `docker image prune`, {INSTEAD}"
+        "the container engine is out of disk space ({reason}); free some with `docker image \
+         prune`, {INSTEAD}"
     )]
     NoSpace {
-        /// What it said.
         reason: String,
     },
-    /// A dependency's container ended or never answered.
-    #[error("the container of `{name}` ({image}) is of no use: {reason}\n{output}")]
+    /// A dependency's container exited or never accepted connections.
+    #[error("the container for `{name}` ({image}) did not become ready: {reason}\n{output}")]
     Dependency {
         name: String,
         image: String,
-        /// What is wrong.
         reason: String,
-        /// Its last lines of output.
+        /// The last lines of the container's output.
         output: String,
     },
-    /// Something else was refused.
-    #[error("the container engine refused to {what}: {reason}")]
+    /// Any other failed request.
+    #[error("the container engine failed to {what}: {reason}")]
     Refused {
-        /// What was asked.
+        /// The action, as a verb phrase such as `create a network`.
         what: String,
-        /// What it said.
         reason: String,
     },
 }
 
 impl EngineError {
-    /// What a refusal means.
-    pub(super) fn of(host: &str, what: &str, refusal: &Refusal) -> Self {
+    /// Classifies an error from the Docker API.
+    pub(super) fn of(host: &str, what: &str, refusal: &ApiError) -> Self {
         let reason = innermost(refusal);
         if let Some(kind) = io_kind(refusal) {
             return match kind {
@@ -97,12 +91,12 @@ impl EngineError {
         Self::of_reason(host, what, reason)
     }
 
-    /// What a refusal to `testcontainers` means.
+    /// Classifies an error from starting a container with `testcontainers`.
     pub(super) fn of_start(host: &str, what: &str, error: &TestcontainersError) -> Self {
         if let TestcontainersError::Client(client) = error {
             let mut source: Option<&(dyn std::error::Error + 'static)> = Some(client);
             while let Some(error) = source {
-                if let Some(refusal) = error.downcast_ref::<Refusal>() {
+                if let Some(refusal) = error.downcast_ref::<ApiError>() {
                     return Self::of(host, what, refusal);
                 }
                 source = error.source();
@@ -122,14 +116,13 @@ impl EngineError {
     }
 }
 
-/// Whether the engine says that there is no such thing.
-pub(super) fn is_missing(refusal: &Refusal) -> bool {
+/// Returns whether the resource does not exist.
+pub(super) fn is_missing(refusal: &ApiError) -> bool {
     has_status(refusal, 404)
 }
 
-/// Whether the engine answered with this status.
-pub(super) fn has_status(refusal: &Refusal, status: u16) -> bool {
-    matches!(refusal, Refusal::DockerResponseServerError { status_code, .. } if *status_code == status)
+pub(super) fn has_status(refusal: &ApiError, status: u16) -> bool {
+    matches!(refusal, ApiError::DockerResponseServerError { status_code, .. } if *status_code == status)
 }
 
 fn io_kind(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
@@ -157,20 +150,21 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_told_from_other_refusals() {
-        let full = Refusal::DockerResponseServerError {
+        let full = ApiError::DockerResponseServerError {
             status_code: 500,
             message: "mkdir /var/lib/docker: no space left on device".to_owned(),
         };
         let error = EngineError::of("unix:///x", "start a container", &full);
         assert!(matches!(error, EngineError::NoSpace { .. }), "{error}");
-        let other = Refusal::DockerResponseServerError {
+        let other = ApiError::DockerResponseServerError {
             status_code: 500,
             message: "no".to_owned(),
         };
         let error = EngineError::of("unix:///x", "start a container", &other);
         assert_eq!(
             error.to_string(),
-            "the container engine refused to start a container: Docker responded with status code 500: no"
+            "the container engine failed to start a container: Docker responded with status \
+             code 500: no"
         );
     }
 

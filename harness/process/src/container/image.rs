@@ -1,4 +1,4 @@
-//! Images: those that are built from what is on this machine, and those with a name.
+//! Builds the built-in images from files on the host, and pulls user-specified images.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -16,30 +16,29 @@ use super::label::RUN;
 use crate::variables;
 use crate::variables::RUN_ID_VARIABLE;
 
-/// What builds our images, here and by hand.
+/// The script that builds the built-in images. It can also be run manually.
 const BUILD: &str = include_str!("../../reference/docker-build");
 const PROCESS: &str = "rehearsal/process:1";
 const POSTGRES: &str = "rehearsal/postgres:1";
 const QUEUE: &str = "rehearsal/queue";
-/// How many of the builder's last lines an error shows.
+/// The number of lines of build output to include in an error.
 const LINES: usize = 8;
 
-/// What a container is made of.
+/// A container image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Image {
-    /// The libraries of this machine, for programs that were built on it.
+    /// The host's shared libraries, for running programs that were built on the host.
     Process,
     /// A PostgreSQL server.
     Postgres,
-    /// The embedded queue, served by this program.
+    /// The embedded SQS server: the path of the `rehearse` binary and the image name.
     Queue(PathBuf, String),
-    /// Somebody's, by name.
+    /// A user-specified image.
     Named(String),
 }
 
 impl Image {
-    /// The image of the embedded queue that this program serves. Another build of it
-    /// makes another image.
+    /// Returns the image for the embedded SQS server. Its tag changes whenever the binary does.
     pub fn queue(program: &Path) -> Self {
         let written = std::fs::metadata(program).map(|file| (file.len(), file.modified().ok()));
         let digest = Sha256::digest(format!("{}{written:?}", program.display()));
@@ -50,7 +49,6 @@ impl Image {
         Self::Queue(program.to_owned(), format!("{QUEUE}:{tag}"))
     }
 
-    /// What the engine calls it.
     pub fn name(&self) -> &str {
         match self {
             Self::Process => PROCESS,
@@ -59,10 +57,10 @@ impl Image {
         }
     }
 
-    /// Makes sure that the engine has it: builds or pulls it if it does not.
+    /// Builds or pulls the image if the engine does not have it.
     ///
     /// # Errors
-    /// When it cannot be had.
+    /// Fails if the image cannot be built or pulled.
     pub async fn ensure(
         &self,
         engine: &Engine,
@@ -72,11 +70,11 @@ impl Image {
             Ok(image) if !self.hands_down_labels(&image) => return Ok(()),
             Ok(_) => {}
             Err(refusal) if is_missing(&refusal) => {}
-            Err(refusal) => return Err(engine.refused("describe an image")(refusal)),
+            Err(refusal) => return Err(engine.refused("inspect an image")(refusal)),
         }
         match self {
             Self::Named(name) => {
-                tell(&format!("pulling the image {name}"));
+                tell(&format!("pulling image {name}"));
                 pull(engine, name).await
             }
             Self::Process => self.build(engine, &["process"], tell).await,
@@ -88,8 +86,8 @@ impl Image {
         }
     }
 
-    /// Whether it is one of ours, and was made when images still inherited the labels of
-    /// a run: it is made anew.
+    /// Returns whether this is an outdated built-in image that has a run's label. Containers would
+    /// inherit that label, so the image must be rebuilt.
     fn hands_down_labels(&self, image: &ImageInspect) -> bool {
         let labels = image.config.as_ref().and_then(|had| had.labels.as_ref());
         !matches!(self, Self::Named(_)) && labels.is_some_and(|labels| labels.contains_key(RUN))
@@ -101,7 +99,7 @@ impl Image {
         words: &[&str],
         tell: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<(), EngineError> {
-        tell(&format!("building the image {}", self.name()));
+        tell(&format!("building image {}", self.name()));
         let failed = |output: String| EngineError::Build {
             image: self.name().to_owned(),
             output,
@@ -136,7 +134,7 @@ impl Image {
             .spawn()
             .map_err(|error| failed(error.to_string()))?;
         if let Some(mut input) = building.stdin.take() {
-            // A builder that stopped reading says why itself.
+            // If the script exits early, its standard error explains why.
             let _ = input.write_all(BUILD.as_bytes()).await;
         }
         let built = building
@@ -178,8 +176,8 @@ async fn pull(engine: &Engine, name: &str) -> Result<(), EngineError> {
     })
 }
 
-/// An image's name without its tag, and the tag: `latest` if it has none. The colon of
-/// a registry's port belongs to the name, that of a digest divides.
+/// Splits an image reference into name and tag, which defaults to `latest`. A registry port stays
+/// in the name, and a digest is split at its colon.
 pub(super) fn split(image: &str) -> (String, String) {
     match image.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => (name.to_owned(), tag.to_owned()),

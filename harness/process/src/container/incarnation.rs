@@ -1,5 +1,4 @@
-//! One incarnation of a process in a container: started, watched to its end, its output
-//! kept.
+//! Runs one incarnation of a process in a container, watches it and captures its output.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -11,7 +10,7 @@ use futures::StreamExt as _;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use testcontainers::bollard::errors::Error as Refusal;
+use testcontainers::bollard::errors::Error as ApiError;
 use testcontainers::bollard::models::{HostConfigLogConfig, ResourcesUlimits};
 use testcontainers::bollard::query_parameters::{
     InspectContainerOptions, KillContainerOptionsBuilder, WaitContainerOptionsBuilder,
@@ -36,23 +35,23 @@ use crate::procfs;
 use crate::procfs::{StartTime, Stat};
 use crate::variables::RUN_ID_VARIABLE;
 
-/// Where a program of this machine is put.
+/// The directory where a host program is mounted in the container.
 const PROGRAMS: &str = "/program";
-/// Between two looks at whether a process was stopped or goes on. It is not our child,
-/// so the kernel tells nobody here.
+/// The interval for polling whether the process is suspended. It is not a child of the harness, so
+/// `wait` does not report this.
 const TICK: Duration = Duration::from_millis(4);
-/// How long it may take to stop: a system call that cannot be interrupted comes first.
+/// The time to wait for SIGSTOP to take effect. An uninterruptible system call can delay it.
 const STOP: Duration = Duration::from_millis(500);
-/// Between two looks at it; mostly the first sees it.
+/// The interval for polling after SIGSTOP. The first poll usually succeeds.
 const STOP_TICK: Duration = Duration::from_micros(200);
-/// How long the output of a dead process may keep coming.
+/// The time to wait for remaining output after the process exits.
 const LAST_WORDS: Duration = Duration::from_secs(5);
-/// How long what came of a dead process may take to die.
+/// The time to wait for descendants to exit after SIGKILL.
 const OFFSPRING_DEATH: Duration = Duration::from_secs(5);
-/// Exit codes above this are the engine's way to tell a signal.
+/// The engine reports an exit by signal N as this value plus N.
 const SIGNALLED: i64 = 128;
 
-/// Starts an incarnation that joins a pause container.
+/// Starts an incarnation in the namespaces of a pause container.
 pub(super) async fn start(
     engine: &Engine,
     tasks: &TaskTracker,
@@ -111,8 +110,7 @@ pub(super) async fn start(
     Ok(child)
 }
 
-/// The program as its container names it, and the mount that puts it there if it is one of
-/// this machine.
+/// Returns the program's path in the container, and a bind mount if it comes from the host.
 fn program(start: &Start, room: &Room) -> Result<(String, Option<Mount>), StartError> {
     let written = start.program.to_string_lossy().into_owned();
     if room.image.is_some() || !written.contains('/') {
@@ -124,7 +122,7 @@ fn program(start: &Start, room: &Room) -> Result<(String, Option<Mount>), StartE
         .map_err(|source| StartError::Launch {
             name: start.name.clone(),
             reason: format!(
-                "there is no program `{written}` (looked for from {}); is it built?",
+                "`{written}` was not found in {}; check that it has been built",
                 start.directory.display()
             ),
             source,
@@ -160,20 +158,20 @@ fn request(
         .with_host_config_modifier(move |host| {
             host.network_mode = Some(joined.clone());
             if ours {
-                // As process 1 it would get no signal that it does not handle.
+                // Share the PID namespace, because PID 1 ignores signals that it does not handle.
                 host.pid_mode = Some(joined.clone());
-                // A mount less to make, and no filter of system calls to compile: a third of
-                // a start. On the host the program has none either.
+                // Skipping the IPC mount and the seccomp filter cuts startup time by a third. The
+                // program has neither when it runs on the host.
                 host.ipc_mode = Some(joined.clone());
                 host.security_opt = Some(vec!["seccomp=unconfined".to_owned()]);
             }
             host.publish_all_ports = Some(false);
             host.memory = memory.and_then(|bytes| i64::try_from(bytes).ok());
-            // No more than that by way of swapping.
+            // Setting both limits to the same value disables swap.
             host.memory_swap = host.memory;
             #[expect(
                 clippy::cast_possible_truncation,
-                reason = "a number of processors is small"
+                reason = "the number of CPUs is small"
             )]
             {
                 host.nano_cpus = cpus.map(|cpus| (cpus * 1e9) as i64);
@@ -203,7 +201,7 @@ fn request(
     Ok(request)
 }
 
-/// The process as this machine sees it.
+/// A container's main process as seen from the host.
 #[derive(Clone, Debug)]
 struct Body {
     pid: Pid,
@@ -211,30 +209,29 @@ struct Body {
 }
 
 impl Body {
-    /// The process with this pid, if it is visible here and belongs to the container:
-    /// the engine may live among other pids.
+    /// Returns the process if it is visible and belongs to the container. The engine may run in
+    /// another PID namespace.
     fn find(pid: i32, container: &str) -> Option<Self> {
         let pid = Pid::from_raw(pid);
-        // First the handle, then the look: the pid cannot change hands in between.
+        // Open the handle before checking, so that the PID cannot be reused in between.
         let handle = Arc::new(kernel::open_process(pid).ok()?);
         is_in(pid, container).then_some(Self { pid, handle })
     }
 }
 
-/// Whether a process that this machine sees belongs to a container.
+/// Returns whether a host-visible process belongs to a container.
 fn is_in(pid: Pid, container: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
         .is_ok_and(|groups| groups.contains(container))
 }
 
-/// How signals get into a container: straight to the process where this machine sees
-/// it and may, else by way of the engine.
+/// Signals a container's process directly if possible, and otherwise through the engine.
 #[derive(Debug)]
 struct Inside {
     engine: Engine,
     id: String,
     body: Option<Body>,
-    /// Whether SIGKILL reached it.
+    /// Whether SIGKILL was delivered directly.
     killed: Arc<AtomicBool>,
 }
 
@@ -246,7 +243,7 @@ impl Control for Inside {
         if procfs::ignores(body.pid, signal) {
             return Err(Errno::ENOTSUP);
         }
-        // The engine's own stop and continue reach every process, too.
+        // Like the engine's pause and unpause, these signals apply to every process.
         if signal == Signal::SIGSTOP {
             return self.stop(body);
         }
@@ -262,8 +259,8 @@ impl Control for Inside {
 }
 
 impl Inside {
-    /// Stops the process and all below it, each after its parent: one that is stopped
-    /// between vfork and exec keeps its parent from stopping, for good.
+    /// Suspends the process and its descendants, parents first. Suspending a child between `vfork`
+    /// and `exec` would keep its parent from ever stopping.
     fn stop(&self, body: &Body) -> Result<(), Errno> {
         self.to_body(body, Signal::SIGSTOP)?;
         let mut told = vec![body.pid];
@@ -286,7 +283,7 @@ impl Inside {
                 }
                 Ok(())
             }
-            // Dead, and its end is about to be told.
+            // The process has exited, which the watcher is about to report.
             Err(Errno::ESRCH) => Ok(()),
             Err(_) => self.by_engine(signal),
         }
@@ -301,7 +298,7 @@ impl Inside {
         });
         match asked {
             Ok(Ok(())) => Ok(()),
-            // Dead or gone, and its end is about to be told.
+            // The container has exited or been removed, which the watcher is about to report.
             Ok(Err(refusal)) if has_status(&refusal, 409) || is_missing(&refusal) => Ok(()),
             Ok(Err(_)) => Err(Errno::EPERM),
             Err(_) => Err(Errno::EIO),
@@ -309,7 +306,7 @@ impl Inside {
     }
 }
 
-/// Blocks until a process has stopped, is dead, or has had its time.
+/// Blocks until a process stops or exits, or the timeout expires.
 fn await_stop(pid: Pid) {
     let begun = Instant::now();
     let goes_on = |stat: Stat| !stat.is_dead() && !stat.is_stopped();
@@ -318,7 +315,7 @@ fn await_stop(pid: Pid) {
     }
 }
 
-/// Everything about one incarnation until it is removed.
+/// Watches an incarnation until it exits, and then removes its container.
 struct Watching {
     engine: Engine,
     container: String,
@@ -334,7 +331,7 @@ impl Watching {
             self.death(body).await;
             self.end_offspring().await;
         }
-        // The engine takes its time to notice, and could tell nothing else.
+        // The exit status is already known, so do not wait for the engine to notice.
         if self.killed.load(Ordering::SeqCst) {
             self.shared.end(ExitOutcome::Signal(Signal::SIGKILL as i32));
         }
@@ -344,7 +341,7 @@ impl Watching {
         self.engine.remove_container(&self.container).await;
     }
 
-    /// Kills what is left in the container: the engine does so too, and later.
+    /// Kills the container's remaining processes sooner than the engine would.
     async fn end_offspring(&self) {
         let (container, started) = (self.container.clone(), self.shared.started);
         let ending = move || {
@@ -354,11 +351,11 @@ impl Watching {
         let _ = tokio::task::spawn_blocking(ending).await;
     }
 
-    /// Publishes stops until the process is dead.
+    /// Publishes state changes until the process exits.
     async fn death(&self, body: &Body) {
         #[expect(
             deprecated,
-            reason = "its successor is unsafe; this descriptor outlives the registration"
+            reason = "the replacement is unsafe, and this descriptor outlives the registration"
         )]
         let Ok(handle) = AsyncFd::new(Arc::clone(&body.handle)) else {
             return;
@@ -377,7 +374,7 @@ impl Watching {
         }
     }
 
-    /// How the engine says that it ended.
+    /// Waits for the engine to report the exit status.
     async fn outcome(&self) -> ExitOutcome {
         let options = WaitContainerOptionsBuilder::new()
             .condition("not-running")
@@ -386,7 +383,7 @@ impl Watching {
         let mut waiting = Box::pin(docker.wait_container(&self.container, Some(options)));
         let code = match waiting.next().await {
             Some(Ok(ended)) => ended.status_code,
-            Some(Err(Refusal::DockerContainerWaitError { code, .. })) => code,
+            Some(Err(ApiError::DockerContainerWaitError { code, .. })) => code,
             Some(Err(_)) | None => return ExitOutcome::Unknown,
         };
         let Ok(code) = i32::try_from(code) else {

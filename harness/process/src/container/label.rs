@@ -1,16 +1,16 @@
-//! The labels and names by which what a run made is found again, by whomever.
+//! The labels and names that identify a run's containers, networks and volumes.
 
 use std::collections::HashMap;
 use std::path::Path;
 
 use rehearsal_core::ids::RunId;
 
-/// Which run made it.
+/// The ID of the run that created the resource.
 pub(super) const RUN: &str = "rehearsal.run";
-/// Where that run's record is: other users' runs, and those of other machines that
-/// share an engine, are told apart by it.
+/// The run's state directory. It distinguishes runs of other users or machines that share the
+/// engine.
 pub(super) const RECORDS: &str = "rehearsal.records";
-/// What it is for, for people.
+/// A human-readable purpose.
 pub(super) const PART: &str = "rehearsal.part";
 
 /// The labels of one run.
@@ -21,7 +21,7 @@ pub(super) struct Labels {
 }
 
 impl Labels {
-    /// For a run whose record is in `directory`.
+    /// Creates the labels for a run whose record is in `directory`.
     pub(super) fn new(run: &RunId, directory: &Path) -> Self {
         let records = directory.parent().unwrap_or(directory);
         Self {
@@ -34,12 +34,12 @@ impl Labels {
         &self.run
     }
 
-    /// What a thing of the run is called at the engine.
+    /// Returns the full name of one of the run's resources.
     pub(super) fn name(&self, thing: &str) -> String {
         format!("{}{thing}", beginning(&self.run))
     }
 
-    /// For a thing with this part.
+    /// Returns the labels for a resource with the given purpose.
     pub(super) fn of(&self, part: &str) -> HashMap<String, String> {
         [
             (RUN, self.run.as_str()),
@@ -55,15 +55,15 @@ fn beginning(run: &str) -> String {
     format!("rehearsal-{run}-")
 }
 
-/// Whether a run calls a thing of its own so.
+/// Returns whether a resource name has the run's prefix.
 pub(super) fn is_name_of(name: &str, run: &str) -> bool {
     !run.is_empty() && name.starts_with(&beginning(run))
 }
 
-/// What to list at the engine.
+/// A filter for the engine's list endpoints.
 pub(super) type Filter = HashMap<String, Vec<String>>;
 
-/// The filter for everything with this label, and this value if any.
+/// Returns a filter for a label, optionally with a specific value.
 pub(super) fn filter(label: &str, value: Option<&str>) -> Filter {
     let wanted = match value {
         Some(value) => format!("{label}={value}"),

@@ -1,22 +1,22 @@
-//! Processes and dependencies in containers, through `testcontainers`.
+//! Runs processes and dependencies in containers, using `testcontainers`.
 //!
 //! ```text
-//!    harness: taps on the gateway's address
+//!    harness: proxies on the gateway address
 //!       │                                             ┌─ dependency (its own network)
-//!   ────┴── the run's network, internal ──────        │  reached by the harness alone
+//!   ────┴── the run's internal network ───────        │  reachable only by the harness
 //!       │               │
-//!     pause           pause        a container that holds a network's end: address and name
+//!     pause           pause        holds a network endpoint: an address and a host name
 //!       │               │
-//!    worker-1#2      api-1#1       joined to it, one incarnation after the other
+//!    worker-1#2      api-1#1       shares that endpoint, one incarnation at a time
 //! ```
 //!
-//! Making a network's end takes three times as long as starting a process, so pause
-//! containers stay for the whole run and are used again by the next rehearsal. They also
-//! keep the address of a process over its deaths, and let the kernel say goodbye for it:
-//! the connections of a container that dies with its network end in silence.
+//! Creating a network endpoint takes three times as long as starting a process, so pause containers
+//! are reused for the whole run. They also keep a process's address stable across restarts, and let
+//! the kernel close its connections when it is killed. If the network went away with the process,
+//! its peers would never see the connections close.
 //!
-//! Everything made here bears the run's id as a label and in its name, and only what
-//! bears both is ever touched, by a run that has a record of its own.
+//! Every resource has the run ID in both a label and its name. Cleanup only touches resources that
+//! have both, and only for runs that have a record on disk.
 
 mod addresses;
 mod dependency;

@@ -1,4 +1,4 @@
-//! The network that a run's processes share with the harness, and with nobody else.
+//! The private network between a run's containers and the harness.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
@@ -8,23 +8,21 @@ use testcontainers::bollard::query_parameters::InspectNetworkOptions;
 use super::engine::Engine;
 use super::error::{EngineError, has_status};
 
-/// How often a range of addresses that another network took meanwhile is given up for
-/// the next.
+/// The number of subnets to try if concurrent runs keep taking them first.
 const TRIES: u32 = 20;
 
-/// A network of the run: no way leads from it to the world, only to this machine.
+/// An internal network, from which only the host is reachable.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     pub(super) name: String,
-    /// Its addresses, as `172.18.0.0/16`.
+    /// The subnet, such as `172.18.0.0/16`.
     pub(super) subnet: String,
-    /// This machine's own address in it.
+    /// The host's address in the network.
     pub(super) gateway: IpAddr,
 }
 
 impl Network {
-    /// Makes a network for a part of the run. Its range of addresses is written down in
-    /// its configuration, because only then may a container ask for an address.
+    /// Creates a network with an explicit subnet, which containers need to request a fixed address.
     pub(super) async fn make(engine: &Engine, part: &str) -> Result<Self, EngineError> {
         let name = engine.labels.name(part);
         for _ in 0..TRIES {
@@ -47,19 +45,19 @@ impl Network {
                     network.check_near_side(engine)?;
                     return Ok(network);
                 }
-                // Another run was given the same range in the meantime.
+                // Another run took the same subnet in the meantime.
                 Err(refusal) if has_status(&refusal, 403) => {}
-                Err(refusal) => return Err(engine.refused("make a network")(refusal)),
+                Err(refusal) => return Err(engine.refused("create a network")(refusal)),
             }
         }
         Err(EngineError::Refused {
-            what: "make a network".to_owned(),
-            reason: format!("no range of addresses stayed free in {TRIES} tries"),
+            what: "create a network".to_owned(),
+            reason: format!("no free subnet found after {TRIES} attempts"),
         })
     }
 
-    /// Whether the harness can listen on this side of the network: not if the engine
-    /// runs in a virtual machine.
+    /// Checks that the harness can bind the gateway address. This fails if the engine runs in a
+    /// virtual machine.
     fn check_near_side(&self, engine: &Engine) -> Result<(), EngineError> {
         TcpListener::bind(SocketAddr::from((self.gateway, 0)))
             .map(drop)
@@ -68,7 +66,7 @@ impl Network {
             })
     }
 
-    /// Removes it. Whoever was in it must be gone.
+    /// Removes the network, which must have no containers left.
     pub(super) async fn remove(&self, engine: &Engine) -> Result<(), EngineError> {
         let removed = engine.docker().remove_network(&self.name).await;
         removed.map_err(engine.refused("remove a network"))
@@ -94,8 +92,8 @@ fn request(
     }
 }
 
-/// A range that the engine itself would take: it knows its networks and the machine's
-/// routes.
+/// Finds a free subnet by creating a temporary network, because the engine knows which subnets and
+/// host routes are in use.
 async fn free_range(
     engine: &Engine,
     name: &str,
@@ -106,7 +104,7 @@ async fn free_range(
     docker
         .create_network(request(engine, &probe, part, None))
         .await
-        .map_err(engine.refused("make a network"))?;
+        .map_err(engine.refused("create a network"))?;
     let found = docker
         .inspect_network(&probe, None::<InspectNetworkOptions>)
         .await;
@@ -114,14 +112,14 @@ async fn free_range(
         .remove_network(&probe)
         .await
         .map_err(engine.refused("remove a network"))?;
-    let found = found.map_err(engine.refused("describe a network"))?;
+    let found = found.map_err(engine.refused("inspect a network"))?;
     let ranges = found.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
     let range = ranges.into_iter().find_map(|range| {
         let gateway: IpAddr = range.gateway?.parse().ok()?;
         Some((range.subnet?, gateway))
     });
     range.ok_or_else(|| EngineError::Refused {
-        what: "make a network".to_owned(),
-        reason: "its network has no range of addresses".to_owned(),
+        what: "create a network".to_owned(),
+        reason: "the network was not assigned a subnet".to_owned(),
     })
 }

@@ -11,22 +11,22 @@ use super::engine::Engine;
 use crate::Logs;
 use crate::capture::LogWriter;
 
-/// How many bytes of a container's output were copied.
+/// The number of bytes of each stream that have been copied.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Copied {
     stdout: u64,
     stderr: u64,
 }
 
-/// What of a piece was not copied yet; `seen` counts it.
+/// Returns the part of a chunk that has not been copied yet, and advances `seen`.
 fn fresh<'p>(piece: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
     let before = copied.saturating_sub(*seen).min(piece.len() as u64);
     *seen += piece.len() as u64;
     &piece[usize::try_from(before).unwrap_or(piece.len())..]
 }
 
-/// Copies a container's output into logs until it ends, but for what was copied: the
-/// engine begins with what the container's earlier starts wrote.
+/// Copies a container's output to its logs until it exits. Skips the `copied` bytes, because the
+/// engine replays the output from before a restart.
 pub(super) fn pump(
     engine: &Engine,
     id: &str,
@@ -44,7 +44,7 @@ pub(super) fn pump(
         let mut output = Box::pin(docker.logs(&id, Some(options)));
         let mut seen = Copied::default();
         while let Some(Ok(piece)) = output.next().await {
-            // A log that cannot be written any more loses the rest, not the run.
+            // A write error loses output but must not fail the run.
             let _ = match piece {
                 LogOutput::StdErr { message } => {
                     stderr.write_all(fresh(&message, copied.stderr, &mut seen.stderr))
@@ -59,7 +59,7 @@ pub(super) fn pump(
     })
 }
 
-/// Logs for a container that is no incarnation.
+/// Opens the logs of a dependency container and starts copying its output.
 pub(super) fn pump_into(
     engine: &Engine,
     id: &str,

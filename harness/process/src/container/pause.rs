@@ -1,4 +1,4 @@
-//! Containers that do nothing but hold one end of a network, for others to join.
+//! Pause containers: idle containers that hold a network endpoint for other containers to share.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -19,10 +19,10 @@ use super::error::EngineError;
 use super::image::Image;
 use super::network::Network;
 
-/// The first port that a process in a container is told to listen on.
+/// The first port assigned to a process in a container.
 const FIRST_PORT: u16 = 8000;
 
-/// All pause containers of one network; those that nobody uses wait for the next.
+/// The pool of pause containers in one network.
 #[derive(Clone, Debug)]
 pub(super) struct PauseContainers(Arc<PauseInner>);
 
@@ -35,20 +35,19 @@ struct PauseInner {
     addresses: Mutex<Addresses>,
     idle: Mutex<Vec<Held>>,
     retiring: tokio_util::task::TaskTracker,
-    /// Held while somebody enters the network or leaves it. An engine that lets one in and
-    /// another out at the same time may count one too many for ever, and then never
-    /// removes the network (seen with 20.10).
+    /// Held while a container joins or leaves the network. If both happen at once, Docker 20.10 can
+    /// miscount the endpoints and then never removes the network.
     door: tokio::sync::Mutex<()>,
 }
 
-/// One pause container. When it is dropped the next process may have it.
+/// A pause container that returns to the pool when dropped.
 #[derive(Debug)]
 pub(super) struct PauseContainer {
     pauses: PauseContainers,
-    /// There until it is dropped.
+    /// `None` only during `drop`.
     held: Option<Held>,
     cut: tokio::sync::Mutex<bool>,
-    /// Whether it ever was cut off: it is not used again then.
+    /// Whether it has ever been partitioned. If so, it is not reused.
     was_cut: std::sync::atomic::AtomicBool,
 }
 
@@ -65,7 +64,7 @@ impl PauseContainers {
         let addresses = addresses.ok_or_else(|| {
             let (subnet, gateway) = (&network.subnet, network.gateway);
             no_place(&format!(
-                "its network got the range {subnet} with the gateway {gateway}, which is not IPv4"
+                "the subnet {subnet} with gateway {gateway} is not IPv4"
             ))
         })?;
         Ok(Self(Arc::new(PauseInner {
@@ -84,7 +83,7 @@ impl PauseContainers {
         &self.0.network
     }
 
-    /// A pause container that nobody uses.
+    /// Takes an idle pause container, or creates one.
     pub(super) async fn take(&self) -> Result<PauseContainer, EngineError> {
         let idle = self
             .0
@@ -109,7 +108,7 @@ impl PauseContainers {
         let number = self.0.made.fetch_add(1, Ordering::Relaxed) + 1;
         let address = self.addresses().take().ok_or_else(|| {
             no_place(&format!(
-                "all addresses of its network, {}, are taken",
+                "all addresses in {} are in use",
                 network.subnet
             ))
         })?;
@@ -127,7 +126,8 @@ impl PauseContainers {
         }
     }
 
-    /// Not by way of `testcontainers`, which cannot ask for an address.
+    /// Starts a pause container through the Docker API, because `testcontainers` cannot request a
+    /// fixed address.
     async fn start(&self, held: &Held, host_name: &str) -> Result<(), EngineError> {
         let PauseInner {
             engine, network, ..
@@ -177,7 +177,7 @@ impl PauseContainers {
         self.addresses().give_back(held.address);
     }
 
-    /// Removes all that nobody uses, and the network.
+    /// Removes the idle pause containers and the network.
     pub(super) async fn close(&self) {
         self.0.retiring.close();
         self.0.retiring.wait().await;
@@ -185,13 +185,13 @@ impl PauseContainers {
         for held in idle {
             self.remove(&held).await;
         }
-        // What cannot be removed here is found by its label at the end of the run.
+        // If this fails, the cleanup at the end of the run finds the network by its label.
         let _ = self.0.network.remove(&self.0.engine).await;
     }
 }
 
-/// What a pause container is started for, in the words of an error.
-const HOLD: &str = "hold a network";
+/// The action named in error messages.
+const HOLD: &str = "start a pause container";
 
 fn no_place(reason: &str) -> EngineError {
     EngineError::Refused {
@@ -200,7 +200,7 @@ fn no_place(reason: &str) -> EngineError {
     }
 }
 
-/// An end of a network at this address.
+/// Returns the settings for an endpoint with a fixed address.
 fn at(address: Ipv4Addr) -> EndpointSettings {
     EndpointSettings {
         ipam_config: Some(EndpointIpamConfig {
@@ -213,15 +213,15 @@ fn at(address: Ipv4Addr) -> EndpointSettings {
 
 impl PauseContainer {
     fn held(&self) -> &Held {
-        self.held.as_ref().expect("there until it is dropped")
+        self.held.as_ref().expect("only `drop` takes the endpoint")
     }
 
-    /// Its address, which whoever joins it has too.
+    /// Returns the address, which is shared by the containers that join it.
     pub(super) fn address(&self) -> IpAddr {
         self.held().address.into()
     }
 
-    /// Its container, for others to join.
+    /// Returns the name by which other containers join it.
     pub(super) fn id(&self) -> &str {
         &self.held().container
     }
@@ -248,12 +248,12 @@ impl PauseContainer {
             .docker()
             .disconnect_network(&network.name, request)
             .await
-            .map_err(engine.refused("cut a container off"))?;
+            .map_err(engine.refused("disconnect a container"))?;
         *cut = true;
         Ok(())
     }
 
-    /// Whether the engine tells of no network of it any more.
+    /// Returns whether the engine reports the container as having no networks.
     pub(super) async fn is_cut_off(&self) -> Result<bool, EngineError> {
         let PauseInner { engine, .. } = &*self.pauses.0;
         let told = engine
@@ -282,7 +282,7 @@ impl PauseContainer {
             .docker()
             .connect_network(&network.name, request)
             .await
-            .map_err(engine.refused("join a container again"))?;
+            .map_err(engine.refused("reconnect a container"))?;
         *cut = false;
         Ok(())
     }

@@ -1,9 +1,7 @@
-//! Removes what a run left at a container engine. For the end of a run, its watchdog, and
-//! whoever comes later; all of them block.
+//! Removes a run's containers, networks and volumes. The entry points block.
 //!
-//! A label alone proves nothing: containers inherit those of their image. What is removed
-//! belongs to a run that has a record, bears its labels, and has a name that this run
-//! gives.
+//! A label alone does not prove ownership, because containers inherit the labels of their image. A
+//! resource is only removed if it has the labels and the name prefix of a run that has a record.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -14,18 +12,17 @@ use testcontainers::bollard::query_parameters::{
     ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
     RemoveContainerOptionsBuilder, RemoveVolumeOptions,
 };
-use testcontainers::bollard::{Docker, errors::Error as Refusal};
+use testcontainers::bollard::{Docker, errors::Error as ApiError};
 
 use super::engine::blocking;
 use super::error::{has_status, is_missing};
 use super::label::{Filter, RECORDS, RUN, filter, is_name_of};
 
-/// How long the engine may take until the next thing is gone.
+/// The time to wait for the next resource to be removed.
 const REMOVAL: Duration = Duration::from_secs(20);
-/// Between two looks at what is still there.
 const TICK: Duration = Duration::from_millis(50);
 
-/// What was removed, and what could not be.
+/// The resources that were removed, and the errors for those that were not.
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
     pub(crate) things: BTreeSet<String>,
@@ -41,7 +38,7 @@ impl Removed {
     }
 }
 
-/// Removes all that a run left.
+/// Removes all resources of a run.
 pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
     let removing = blocking(host, async |docker| {
         let mine = |thing: &Thing| thing.run() == Some(run) && thing.is_of(records);
@@ -50,9 +47,9 @@ pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
     removing.unwrap_or_else(|reason| Removed::failed(&reason))
 }
 
-/// What bears the label and a name of a run that has no record among these, and how a
-/// person removes it. Nobody here can tell whose it is: a run makes its record before all
-/// else.
+/// Lists resources of runs that have no record, each with the command that removes it.
+///
+/// They are not removed automatically. A run creates its record first, so their owner is unknown.
 pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
     let looking = blocking(host, async |docker| {
         find(docker, &filter(RECORDS, Some(&records.to_string_lossy()))).await
@@ -67,8 +64,10 @@ pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
     unknown.map(|thing| thing.left_alone()).collect()
 }
 
-/// Containers first: networks and volumes are in use until they are gone. Asks again
-/// until nothing is left, because what was being made when the run died may yet appear.
+/// Removes containers first, because they keep networks and volumes in use.
+///
+/// Repeats until nothing is left, because a resource that was being created when the run was killed
+/// can still appear.
 async fn remove(docker: &Docker, run: &str, wanted: &dyn Fn(&Thing) -> bool) -> Removed {
     let mut things = BTreeSet::new();
     let mut problems = Vec::new();
@@ -79,7 +78,7 @@ async fn remove(docker: &Docker, run: &str, wanted: &dyn Fn(&Thing) -> bool) -> 
             Ok(Ok(Round::Progress)) => continue,
             Ok(Err(refusal)) => problems.push(format!("cannot remove containers: {refusal}")),
             Err(_) if problems.is_empty() => problems.push(format!(
-                "the engine did not answer for {REMOVAL:?} when asked to remove containers"
+                "timed out after {REMOVAL:?} waiting for the engine to remove containers"
             )),
             Err(_) => {}
         }
@@ -90,19 +89,18 @@ async fn remove(docker: &Docker, run: &str, wanted: &dyn Fn(&Thing) -> bool) -> 
 enum Round {
     /// Nothing is left.
     Clean,
-    /// Something more is gone; there may be more.
+    /// At least one resource was removed, and more may remain.
     Progress,
 }
 
-/// Returns when something is gone or nothing was there; `problems` says what is still
-/// there, and why.
+/// Retries until a resource is removed or none is left. `problems` holds the latest errors.
 async fn take_all_away(
     docker: &Docker,
     run: &str,
     wanted: &dyn Fn(&Thing) -> bool,
     things: &mut BTreeSet<String>,
     problems: &mut Vec<String>,
-) -> Result<Round, Refusal> {
+) -> Result<Round, ApiError> {
     loop {
         let mut found = find(docker, &filter(RUN, Some(run))).await?;
         found.retain(wanted);
@@ -126,15 +124,15 @@ async fn take_all_away(
     }
 }
 
-fn still_there(thing: &Thing, refusal: &Refusal) -> String {
+fn still_there(thing: &Thing, refusal: &ApiError) -> String {
     let hint = match thing.kind {
         ResourceKind::Network if has_status(refusal, 403) => {
-            "; if nothing is in it, the engine has miscounted, and counts anew when it is \
-             started again: `rehearse clean` removes it then"
+            "; if the network is empty, restart Docker to fix its endpoint count, then run \
+             `rehearse clean`"
         }
         _ => "",
     };
-    format!("{thing} is still there: {refusal}{hint}")
+    format!("cannot remove {thing}: {refusal}{hint}")
 }
 
 #[derive(Clone, Copy)]
@@ -144,7 +142,7 @@ enum ResourceKind {
     Volume,
 }
 
-/// Something at the engine that bears a label of ours.
+/// A container, network or volume that has a rehearsal label.
 struct Thing {
     kind: ResourceKind,
     id: String,
@@ -153,7 +151,7 @@ struct Thing {
 }
 
 impl Thing {
-    /// The run that made it, if its name says so as well as its label.
+    /// Returns the ID of the run that created it, if its label and name agree.
     fn run(&self) -> Option<&str> {
         let run = self.labels.get(RUN)?;
         is_name_of(&self.name, run).then_some(run)
@@ -171,7 +169,8 @@ impl Thing {
         };
         let name = &self.name;
         format!(
-            "{self} is left alone, because its run has no record here: `{command} {name}` removes it"
+            "skipped {self} because its run has no record on this machine; remove it with \
+             `{command} {name}`"
         )
     }
 }
@@ -187,7 +186,7 @@ impl fmt::Display for Thing {
     }
 }
 
-async fn take_away(docker: &Docker, thing: &Thing) -> Result<(), Refusal> {
+async fn take_away(docker: &Docker, thing: &Thing) -> Result<(), ApiError> {
     match thing.kind {
         ResourceKind::Container => {
             let options = RemoveContainerOptionsBuilder::new()
@@ -204,14 +203,14 @@ async fn take_away(docker: &Docker, thing: &Thing) -> Result<(), Refusal> {
     }
 }
 
-async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, Refusal> {
+async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, ApiError> {
     let mut found = Vec::new();
     let options = ListContainersOptionsBuilder::new()
         .all(true)
         .filters(filters)
         .build();
     for container in docker.list_containers(Some(options)).await? {
-        // Of a container with links there are several; the own one has no further slash.
+        // A linked container has several names. Its own name is the one without an inner slash.
         let mut names = container.names.unwrap_or_default().into_iter();
         let own = names.find(|name| !name.trim_start_matches('/').contains('/'));
         found.push(Thing {

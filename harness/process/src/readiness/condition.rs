@@ -1,4 +1,4 @@
-//! A condition that makes a process ready, whoever watches it.
+//! The common type of all readiness conditions.
 
 use std::fmt;
 use std::future::{Future, ready};
@@ -6,17 +6,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 
-/// What was seen last while waiting; shown when the wait was in vain.
+/// The latest observation while waiting, which is shown if the wait fails.
 #[derive(Clone, Debug, Default)]
 pub struct Seen(Arc<Mutex<Option<String>>>);
 
 impl Seen {
-    /// Notes what was seen.
     pub fn note(&self, seen: impl Into<String>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(seen.into());
     }
 
-    /// What was noted last.
     pub fn last(&self) -> Option<String> {
         self.0
             .lock()
@@ -33,8 +31,10 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// Holds when `watch` resolves. `expected` completes the sentence "expected …";
-    /// `watch` gets a place to note what it saw instead.
+    /// Creates a condition that is met when `watch` resolves.
+    ///
+    /// `expected` completes the message "expected …". `watch` receives a handle for recording what
+    /// it observes in the meantime.
     pub fn new<F>(expected: impl Into<String>, watch: impl FnOnce(Seen) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -47,9 +47,9 @@ impl Condition {
         }
     }
 
-    /// Holds at once.
+    /// Returns a condition that is met immediately.
     pub fn started() -> Self {
-        Self::new("nothing but its start", |_| ready(()))
+        Self::new("it to start", |_| ready(()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Ready when a GET on its port answers 2xx.
+//! Readiness by an HTTP health check.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -8,18 +8,16 @@ use reqwest::redirect::Policy;
 
 use super::condition::Condition;
 
-/// Between two tries. A port that opens tells nobody.
 const TICK: Duration = Duration::from_millis(5);
-/// How long one try may take before the next.
 const TRY: Duration = Duration::from_secs(2);
 
-/// How what was seen begins when something answered.
+/// The prefix of the observation when the server responded with a non-2xx status.
 pub const ANSWERED: &str = "status";
 
-/// Holds when `GET http://address/path` answers 2xx.
+/// Returns a condition that is met when `GET http://address/path` returns 2xx.
 pub fn http(address: SocketAddr, path: &str) -> Condition {
     let url = format!("http://{address}{path}");
-    Condition::new(format!("GET {url} to answer 2xx"), |seen| async move {
+    Condition::new(format!("GET {url} to return 2xx"), |seen| async move {
         let client = match reqwest::Client::builder()
             .no_proxy()
             .redirect(Policy::none())
@@ -28,7 +26,7 @@ pub fn http(address: SocketAddr, path: &str) -> Condition {
         {
             Ok(client) => client,
             Err(error) => {
-                seen.note(format!("no HTTP client: {error}"));
+                seen.note(format!("an error creating the HTTP client: {error}"));
                 return std::future::pending().await;
             }
         };
@@ -43,7 +41,7 @@ pub fn http(address: SocketAddr, path: &str) -> Condition {
     })
 }
 
-/// The outer errors repeat the URL; the innermost says what happened.
+/// Returns the root cause, because the outer errors only repeat the URL.
 fn innermost(error: &dyn Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {

@@ -1,5 +1,5 @@
-//! When a process counts as ready: one strategy a file, one deadline and one error for
-//! all.
+//! Waits for a process to become ready. Each strategy has its own file, and all share the timeout
+//! and the error type.
 
 mod condition;
 mod http;
@@ -20,14 +20,14 @@ pub use patience::at_most;
 use super::child::Child;
 use super::exit::ExitOutcome;
 
-/// How many of the last lines of output an error shows.
+/// The number of lines of output to include in an error.
 const LINES: usize = 10;
 
-/// Waits until `condition` holds: for `within`, and as long as the process is busy after that,
-/// up to `at_most`.
+/// Waits until `condition` is met. The timeout is extended up to `max_timeout` while the process is
+/// busy.
 ///
 /// # Errors
-/// When it does not in that time, or the process dies first.
+/// Fails if the timeout expires or the process exits first.
 pub async fn ready(
     child: &Child,
     within: Duration,
@@ -41,7 +41,7 @@ pub async fn ready(
     } = condition;
     let cause = tokio::select! {
         biased;
-        // First, so that a stranger's answer on its port is not taken for its own.
+        // Check for an exit first, in case another process is responding on the same port.
         outcome = child.exited() => Cause::Died(outcome),
         () = holds => return Ok(()),
         waited = patience::too_late(child, within, at_most) => Cause::TooLate { within, waited },
@@ -56,31 +56,29 @@ pub async fn ready(
     })
 }
 
-/// Why a process did not become ready.
+/// The reason a process did not become ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It ended.
     Died(ExitOutcome),
-    /// It took longer than this.
     TooLate {
         within: Duration,
-        /// How long it was waited for, as it got on for a while.
+        /// The actual wait, which is longer than the timeout if the process was busy.
         waited: Duration,
     },
 }
 
-/// A process did not become ready.
+/// The error for a process that did not become ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotReady {
     pub name: String,
     pub cause: Cause,
-    /// What would have made it ready.
+    /// A description of the readiness condition.
     pub expected: String,
-    /// What was seen last instead.
+    /// The last observation.
     pub seen: Option<String>,
-    /// Its last lines of output.
+    /// The last lines of output.
     pub output: Vec<String>,
-    /// Where all of its output is.
+    /// The paths of the full logs.
     pub logs: Vec<PathBuf>,
 }
 
@@ -97,7 +95,7 @@ impl std::fmt::Display for NotReady {
         }
         write!(
             f,
-            ": expected {}, saw {}",
+            ": expected {}, got {}",
             self.expected,
             self.seen.as_deref().unwrap_or("nothing")
         )?;
@@ -106,7 +104,7 @@ impl std::fmt::Display for NotReady {
         {
             write!(
                 f,
-                "; it was waited for {:.0} s in all, as long as it computed or wrote something",
+                "; the timeout was extended to {:.0} s because the process was still busy",
                 waited.as_secs_f64()
             )?;
         }
@@ -120,9 +118,9 @@ impl std::fmt::Display for NotReady {
             )?;
         }
         if self.output.is_empty() {
-            return write!(f, "\nit wrote nothing to {logs}");
+            return write!(f, "\nno output in {logs}");
         }
-        write!(f, "\nthe end of its output ({logs}):")?;
+        write!(f, "\nlast lines of output ({logs}):")?;
         for line in &self.output {
             write!(f, "\n  {line}")?;
         }

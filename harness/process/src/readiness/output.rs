@@ -1,16 +1,16 @@
-//! Ready when a line of its output contains a text.
+//! Readiness by a line of output.
 
 use super::condition::Condition;
 use crate::child::Child;
 
-/// Holds when a whole line of the process's output contains `text`.
+/// Returns a condition that is met when a complete line of output contains `text`.
 pub fn output(child: &Child, text: &str) -> Condition {
     let (logs, text) = (child.logs().clone(), text.to_owned());
     Condition::new(
-        format!("a line with `{text}` in its output"),
+        format!("a line of output containing `{text}`"),
         |seen| async move {
             if let Err(error) = logs.line_containing(&text).await {
-                seen.note(format!("a log that cannot be read: {error}"));
+                seen.note(format!("an error reading the log: {error}"));
                 std::future::pending::<()>().await;
             }
         },

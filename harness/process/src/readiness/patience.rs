@@ -1,6 +1,5 @@
-//! How long a process is waited for that is not ready yet: its own limit, and longer while it
-//! gets on: it computes, waits for a processor, or writes output. On a machine with too much to
-//! do that takes long, and says nothing against the process.
+//! Extends the readiness timeout while a process is using the CPU, waiting for it or writing
+//! output. A slow start on an overloaded machine is not a bug in the process.
 
 use std::fs;
 use std::path::Path;
@@ -11,24 +10,23 @@ use nix::unistd::Pid;
 use super::super::child::Child;
 use super::super::procfs;
 
-/// However busy it is, nobody is waited for longer than so many times its limit.
+/// The maximum factor by which the timeout is extended.
 const AT_MOST: u32 = 4;
 
-/// How long a process may take to become ready, if it is busy all the time.
+/// Returns the timeout for a process that stays busy the whole time.
 pub fn at_most(within: Duration) -> Duration {
     within.saturating_mul(AT_MOST)
 }
 
-/// Who runs, or waits for a processor, for less than this share of the time does not compute:
-/// it looks again and again whether something else is there.
+/// A process that is runnable for less than this fraction of the time is only polling, not busy.
 const SHARE: f64 = 0.1;
 
-/// Resolves when `within` is over and the process did nothing in the last quarter of it, or in
-/// a later one; at the latest after `at_most`. Gives how long that was.
+/// Waits until the timeout has expired and the process has been idle for a quarter of the timeout,
+/// or until `max_timeout`. Returns the time waited.
 pub(super) async fn too_late(child: &Child, within: Duration, at_most: Duration) -> Duration {
     let quarter = within / 4;
     let start = Instant::now();
-    // A look reads all of `/proc`, and most processes are ready long before one is needed.
+    // Sampling scans all of `/proc`, and most processes are ready long before it is needed.
     tokio::time::sleep(3 * quarter).await;
     let mut before = Done::by(child);
     loop {
@@ -39,7 +37,7 @@ pub(super) async fn too_late(child: &Child, within: Duration, at_most: Duration)
         before = now;
         let waited = start.elapsed();
         if waited >= within && (!busy || waited + quarter > at_most) {
-            // What a timer adds is no time that anything was waited for.
+            // Do not report timer jitter as an extension.
             return if busy || waited > within + quarter / 2 {
                 waited
             } else {
@@ -49,10 +47,10 @@ pub(super) async fn too_late(child: &Child, within: Duration, at_most: Duration)
     }
 }
 
-/// What a process and all below it did up to now.
+/// The cumulative activity of a process and its descendants.
 #[derive(Clone, Copy, Debug, Default)]
 struct Done {
-    /// Time on a processor, and time waiting for one.
+    /// The time spent running or waiting for a CPU.
     computing: Duration,
     written: u64,
 }
@@ -73,7 +71,7 @@ impl Done {
     }
 }
 
-/// Of all its threads; nothing where the kernel does not say.
+/// Returns the runnable time of all threads, or zero if the kernel does not report it.
 fn computing(pid: Pid) -> Duration {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Duration::ZERO;
@@ -104,7 +102,7 @@ mod tests {
         assert!(done(300, 0).is_busier_than(&done(100, 0), second));
         assert!(done(0, 10).is_busier_than(&done(0, 9), second));
         assert!(!done(150, 9).is_busier_than(&done(100, 9), second));
-        // Fewer threads than before.
+        // The total decreases when a thread exits.
         assert!(!done(50, 9).is_busier_than(&done(100, 9), second));
     }
 
@@ -114,7 +112,7 @@ mod tests {
         let before = computing(own);
         let start = Instant::now();
         while computing(own) < before + Duration::from_millis(20) {
-            assert!(start.elapsed() < Duration::from_mins(1), "no time is told");
+            assert!(start.elapsed() < Duration::from_mins(1), "the CPU time did not increase");
         }
     }
 }

@@ -1,3 +1,5 @@
+//! Tests for scenario selection.
+
 use super::*;
 
 const FEATURE: &str = "Feature: F\n\n  @fast\n  Scenario: one\n    Given it\n\n  Scenario Outline: two\n    Given it\n    Examples:\n      | n |\n      | 1 |\n      | 2 |\n\n  @slow\n  Rule: R\n    Scenario: three\n      Given it\n";

@@ -1,5 +1,4 @@
-//! `report.html`: a run in one file that needs nothing else, for people. Each scenario that
-//! kept a record of its course opens into a timeline.
+//! `report.html`: a self-contained page with the verdict and timeline of each scenario.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,11 +18,11 @@ const STYLE: &str = include_str!("page.css");
 const TIMELINE: &str = include_str!("timeline.js");
 const SCRIPT: &str = include_str!("page.js");
 
-/// Timelines take at most so many bytes of the file: beyond, those of scenarios that
-/// passed are left out, the largest first.
+/// The size budget for all timelines. Timelines of passed scenarios are dropped first, starting
+/// with the largest.
 const ROOM: usize = 4_000_000;
 
-/// Writes the page.
+/// The HTML report.
 pub struct Html {
     to: Destination,
     repeat: Repeat,
@@ -50,9 +49,9 @@ struct PageData<'a> {
 struct PageScenario<'a> {
     place: String,
     repeat: String,
-    /// The command that shows its course.
+    /// The `rehearse show` command for this scenario.
     show: Option<String>,
-    /// Why there is no timeline.
+    /// The reason the timeline is missing.
     left_out: Option<&'static str>,
     #[serde(flatten)]
     info: &'a ScenarioInfo,
@@ -61,7 +60,6 @@ struct PageScenario<'a> {
 }
 
 impl Html {
-    /// Writes there.
     pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
         Self {
             to: to.into(),
@@ -101,7 +99,7 @@ impl Html {
             remarks: &result.remarks,
             scenarios: scenarios.collect(),
         };
-        // What is not text could otherwise end the element that holds it.
+        // Escape `<` so that the data cannot close its `<script>` element.
         let data = serde_json::to_string(&whole)?.replace('<', "\\u003c");
         let mut packed = String::new();
         for (index, timeline) in &timelines {
@@ -121,14 +119,14 @@ impl Html {
     }
 }
 
-/// The page with its places filled, each once and in this order: nothing that is put in is
-/// read as a place.
+/// Fills the template's placeholders, which must be listed in template order. Inserted text is not
+/// searched for placeholders.
 fn filled(values: &[(&str, &str)]) -> String {
     let size = values.iter().map(|(_, value)| value.len()).sum::<usize>();
     let mut page = String::with_capacity(PAGE.len() + size);
     let mut rest = PAGE;
     for (place, value) in values {
-        let (before, after) = rest.split_once(place).expect("the page has this place");
+        let (before, after) = rest.split_once(place).expect("the template contains this placeholder");
         page.push_str(before);
         page.push_str(value);
         rest = after;
@@ -137,7 +135,7 @@ fn filled(values: &[(&str, &str)]) -> String {
     page
 }
 
-/// Where a scenario's files are: in the run's own folder, wherever that is now.
+/// Returns a scenario's directory. This works even if the run directory has been moved.
 fn folder(run: &RunInfo, outcome: &ScenarioOutcome) -> Option<PathBuf> {
     let name = outcome.history.as_ref()?.parent()?.file_name()?;
     Some(run.directory.join(name))
@@ -149,14 +147,15 @@ fn left_out(outcome: &ScenarioOutcome, has_timeline: bool) -> Option<&'static st
     }
     Some(match outcome.history {
         Some(_) if outcome.verdict == Exit::Passed => {
-            "Its timeline is left out, so that this file stays small; the command above shows its course, where its history was kept."
+            "The timeline was omitted to keep this file small. If the history was kept, use the \
+             command above to view it."
         }
-        Some(_) => "Its timeline could not be read; the command above shows its course.",
-        None => "The system did not run in it, so there is nothing to draw.",
+        Some(_) => "The timeline could not be read. Use the command above to view the history.",
+        None => "There is no timeline because the system was not started.",
     })
 }
 
-/// The packed timelines of as many scenarios as there is room for, by their number.
+/// Returns the Base64-encoded timelines that fit in the size budget, by scenario index.
 fn timelines(result: &RunResult, folders: &[Option<PathBuf>]) -> BTreeMap<usize, String> {
     let mut found: Vec<(bool, Vec<u8>, usize)> = Vec::new();
     for (index, ((_, outcome), folder)) in result.scenarios.iter().zip(folders).enumerate() {

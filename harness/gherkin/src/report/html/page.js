@@ -1,10 +1,10 @@
 "use strict";
-// The list of scenarios, its filter, and what a scenario says when it is opened.
+// Renders the scenario list, the filter and the details of each scenario.
 const run = JSON.parse(document.getElementById("run").textContent);
-const SIGNS = { passed: "✓", failed: "✗", unproven: "?", error: "!", invalid: "!", interrupted: "-", "not run": "-" };
+const SYMBOLS = { passed: "✓", failed: "✗", inconclusive: "?", error: "!", invalid: "!", interrupted: "-", "not run": "-" };
 const opened = new Map();
 
-// An element with attributes and children. Text is only ever set as text.
+// Creates an element. Strings become text nodes and are never parsed as HTML.
 function make(name, attributes = {}, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) {
@@ -16,25 +16,25 @@ function make(name, attributes = {}, ...children) {
   for (const child of children.flat(Infinity)) if (child !== null && child !== undefined) element.append(child);
   return element;
 }
-const plural = (count, what) => `${count} ${what}${count === 1 ? "" : "s"}`;
-const seconds = (took) => `${took.toFixed(2)} s`;
+const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+const seconds = (duration) => `${duration.toFixed(2)} s`;
 const state = (scenario) => (scenario.ran ? scenario.verdict : "not run");
-const word = (verdict) => make("span", { class: `verdict ${verdict.replace(" ", "-")}` }, `${SIGNS[verdict] || ""} ${verdict}`);
+const verdictLabel = (verdict) => make("span", { class: `verdict ${verdict.replace(" ", "-")}` }, `${SYMBOLS[verdict] || ""} ${verdict}`);
 const hueOf = (index) => Math.round((index * 137.5) % 360);
 
-function header() {
+function renderHeader() {
   const counts = Object.entries(run.counts).map(([name, count]) => `${count} ${name}`).join(", ");
-  const theme = make("button", { type: "button", onclick: switchTheme }, "Light or dark");
+  const theme = make("button", { type: "button", onclick: switchTheme }, "Toggle theme");
   document.getElementById("head").append(
     make("h1", {}, `Rehearsal of ${run.system || "a system"}`),
-    make("div", { class: "head" }, word(run.exit || "interrupted"), make("span", {}, run.meaning),
-      make("span", {}, `${plural(run.scenarios.length, "scenario")}: ${counts}`), make("span", {}, seconds(run.took)), theme),
-    ...run.remarks.map((remark) => make("p", { class: "soft" }, remark)),
-    make("p", { class: "soft" }, `run ${run.run}, seed ${run.seed}, in `, make("code", {}, run.directory)));
+    make("div", { class: "head" }, verdictLabel(run.exit || "interrupted"), make("span", {}, run.description),
+      make("span", {}, `${plural(run.scenarios.length, "scenario")}: ${counts}`), make("span", {}, seconds(run.duration)), theme),
+    ...run.warnings.map((warning) => make("p", { class: "muted" }, warning)),
+    make("p", { class: "muted" }, `run ${run.run}, seed ${run.seed}, reports in `, make("code", {}, run.directory)));
   if (run.evidence.length) {
-    const why = document.getElementById("why");
-    why.hidden = false;
-    why.lastElementChild.append(...run.evidence.map((one) => evidence(one, null)));
+    const section = document.getElementById("run-errors");
+    section.hidden = false;
+    section.lastElementChild.append(...run.evidence.map((item) => evidence(item, null)));
   }
 }
 
@@ -44,45 +44,45 @@ function switchTheme() {
   root.dataset.theme = dark ? "light" : "dark";
 }
 
-function list() {
-  const place = document.getElementById("list");
+function renderList() {
+  const container = document.getElementById("list");
   let feature = null;
   for (const [index, scenario] of run.scenarios.entries()) {
-    if (scenario.feature !== feature) place.append(make("h3", { class: "feature" }, (feature = scenario.feature)));
+    if (scenario.feature !== feature) container.append(make("h3", { class: "feature" }, (feature = scenario.feature)));
     const reason = scenario.evidence.length ? scenario.evidence[0].message.split("\n")[0] : "";
     const details = make("details", { class: "scenario", id: `s${index}`, ontoggle: () => details.open && open(index) },
-      make("summary", {}, word(state(scenario)), make("span", { class: "name" }, scenario.name),
-        make("span", { class: "soft" }, seconds(scenario.took)),
+      make("summary", {}, verdictLabel(state(scenario)), make("span", { class: "name" }, scenario.name),
+        make("span", { class: "muted" }, seconds(scenario.duration)),
         scenario.verdict === "passed" ? null : make("span", { class: "reason" }, reason)),
       make("div", { class: "body" }));
-    place.append(details);
+    container.append(details);
   }
 }
 
-function filters() {
-  const place = document.getElementById("verdicts");
+function renderFilters() {
+  const container = document.getElementById("verdicts");
   for (const name of new Set(run.scenarios.map(state))) {
     const button = make("button", { type: "button", "aria-pressed": "true", "data-verdict": name, onclick: () => {
       button.setAttribute("aria-pressed", button.getAttribute("aria-pressed") !== "true");
-      narrow();
-    } }, `${name} ${run.scenarios.filter((one) => state(one) === name).length}`);
-    place.append(button);
+      applyFilter();
+    } }, `${name} ${run.scenarios.filter((item) => state(item) === name).length}`);
+    container.append(button);
   }
-  document.getElementById("query").addEventListener("input", narrow);
+  document.getElementById("query").addEventListener("input", applyFilter);
   document.getElementById("filter").addEventListener("submit", (event) => event.preventDefault());
 }
 
-function narrow() {
+function applyFilter() {
   const words = document.getElementById("query").value.toLowerCase().split(/\s+/).filter(Boolean);
-  const wanted = new Set([...document.querySelectorAll("#verdicts [aria-pressed=true]")].map((one) => one.dataset.verdict));
+  const wanted = new Set([...document.querySelectorAll("#verdicts [aria-pressed=true]")].map((item) => item.dataset.verdict));
   let count = 0;
   for (const [index, scenario] of run.scenarios.entries()) {
-    const text = [scenario.name, scenario.feature, scenario.place, ...scenario.tags.map((tag) => `@${tag}`), ...scenario.evidence.map((one) => one.message)].join("\n").toLowerCase();
-    const shown = wanted.has(state(scenario)) && words.every((one) => text.includes(one));
+    const text = [scenario.name, scenario.feature, scenario.location, ...scenario.tags.map((tag) => `@${tag}`), ...scenario.evidence.map((item) => item.message)].join("\n").toLowerCase();
+    const shown = wanted.has(state(scenario)) && words.every((word) => text.includes(word));
     document.getElementById(`s${index}`).hidden = !shown;
     count += shown;
   }
-  // A feature without a scenario to show is not named.
+  // Hide the heading of a feature that has no visible scenarios.
   for (const title of document.querySelectorAll("h3.feature")) {
     let next = title.nextElementSibling, any = false;
     for (; next && next.tagName === "DETAILS"; next = next.nextElementSibling) any ||= !next.hidden;
@@ -91,70 +91,70 @@ function narrow() {
   document.getElementById("shown").textContent = `${count} of ${plural(run.scenarios.length, "scenario")}`;
 }
 
-function evidence(one, index) {
+function evidence(item, index) {
   const scenario = index === null ? null : run.scenarios[index];
-  const step = scenario && one.step !== undefined && scenario.steps[one.step];
-  const rows = (one.rows || []).map((row) => make("tr", { class: row.expected === row.seen ? null : "differs" },
-    make("td", {}, row.name), make("td", { class: "number" }, row.expected), make("td", { class: "number" }, row.seen)));
-  const links = (one.entries || []).map((seq) => [" ", make("a", { href: `#s${index}/e${seq}` }, String(seq))]);
-  return make("div", { class: `evidence ${one.verdict}` }, word(one.verdict),
-    step ? make("div", { class: "soft" }, `in ${step.text} (${scenario.path}:${step.line})`) : null,
-    make("pre", {}, one.message),
-    rows.length ? make("table", {}, make("thead", {}, make("tr", {}, make("th", {}, "total"), make("th", {}, "expected"), make("th", {}, "seen"))), make("tbody", {}, rows)) : null,
-    one.help ? make("div", {}, `help: ${one.help}`) : null,
-    links.length && index !== null ? make("div", {}, "entries:", links) : null);
+  const step = scenario && item.step !== undefined && scenario.steps[item.step];
+  const rows = (item.rows || []).map((row) => make("tr", { class: row.expected === row.actual ? null : "mismatch" },
+    make("td", {}, row.name), make("td", { class: "number" }, row.expected), make("td", { class: "number" }, row.actual)));
+  const links = (item.entries || []).map((seq) => [" ", make("a", { href: `#s${index}/e${seq}` }, String(seq))]);
+  return make("div", { class: `evidence ${item.verdict}` }, verdictLabel(item.verdict),
+    step ? make("div", { class: "muted" }, `in ${step.text} (${scenario.path}:${step.line})`) : null,
+    make("pre", {}, item.message),
+    rows.length ? make("table", {}, make("thead", {}, make("tr", {}, make("th", {}, "total"), make("th", {}, "expected"), make("th", {}, "actual"))), make("tbody", {}, rows)) : null,
+    item.help ? make("div", {}, `help: ${item.help}`) : null,
+    links.length && index !== null ? make("div", {}, "history entries:", links) : null);
 }
 
 function command(label, text) {
   const copy = make("button", { type: "button", onclick: async () => {
-    try { await navigator.clipboard.writeText(text); copy.textContent = "copied"; } catch { copy.textContent = "select it and copy"; }
+    try { await navigator.clipboard.writeText(text); copy.textContent = "copied"; } catch { copy.textContent = "copy failed; select the text instead"; }
   } }, "copy");
   return make("div", { class: "command" }, make("span", {}, label), make("code", {}, text), copy);
 }
 
 function steps(scenario) {
   const items = scenario.steps.map((step) => make("li", {}, `${step.text} `,
-    step.exit && step.exit !== "passed" ? word(step.exit) : make("span", { class: "soft" }, step.exit ? seconds(step.took) : "did not run")));
+    step.exit && step.exit !== "passed" ? verdictLabel(step.exit) : make("span", { class: "muted" }, step.exit ? seconds(step.duration) : "did not run")));
   return [make("h3", {}, "Steps"), make("ol", { class: "steps" }, items)];
 }
 
 async function open(index) {
   if (opened.has(index)) return opened.get(index);
-  const ready = fill(index);
+  const ready = renderDetails(index);
   opened.set(index, ready);
   return ready;
 }
 
-async function fill(index) {
+async function renderDetails(index) {
   const scenario = run.scenarios[index];
   const body = document.querySelector(`#s${index} > .body`);
-  body.append(make("p", { class: "soft" }, `${scenario.place} `, scenario.tags.map((tag) => `@${tag} `)),
-    ...scenario.evidence.map((one) => evidence(one, index)),
-    ...(scenario.warnings || []).map((one) => evidence({ ...one, verdict: "warning" }, index)));
-  if (scenario.repeat) body.append(command("repeat", scenario.repeat));
-  if (scenario.show) body.append(command("its course", scenario.show));
+  body.append(make("p", { class: "muted" }, `${scenario.location} `, scenario.tags.map((tag) => `@${tag} `)),
+    ...scenario.evidence.map((item) => evidence(item, index)),
+    ...(scenario.warnings || []).map((item) => evidence({ ...item, verdict: "warning" }, index)));
+  if (scenario.rerun) body.append(command("Rerun:", scenario.rerun));
+  if (scenario.show) body.append(command("View history:", scenario.show));
   body.append(...steps(scenario));
-  const drawn = make("div");
-  body.append(drawn);
+  const timelineArea = make("div");
+  body.append(timelineArea);
   let record = null;
-  try { record = await unpack(index); } catch (error) { drawn.append(make("p", { class: "hint" }, `The timeline cannot be drawn: ${error.message}`)); }
-  if (record) return timeline(index, scenario, record, drawn);
-  if (!drawn.firstChild) drawn.append(make("p", { class: "hint" }, scenario.left_out || "It has no timeline."));
+  try { record = await unpack(index); } catch (error) { timelineArea.append(make("p", { class: "hint" }, `Cannot load the timeline: ${error.message}`)); }
+  if (record) return timeline(index, scenario, record, timelineArea);
+  if (!timelineArea.firstChild) timelineArea.append(make("p", { class: "hint" }, scenario.omitted_reason || "No timeline is available."));
   return null;
 }
 
-// Timelines are compressed; most of them are never opened.
+// Decompresses a timeline on demand, because most are never opened.
 async function unpack(index) {
   const packed = document.getElementById(`t${index}`);
   if (!packed) return null;
-  if (typeof DecompressionStream === "undefined") throw new Error("this browser is too old to unpack it");
-  const bytes = Uint8Array.from(atob(packed.textContent), (one) => one.charCodeAt(0));
+  if (typeof DecompressionStream === "undefined") throw new Error("this browser does not support DecompressionStream");
+  const bytes = Uint8Array.from(atob(packed.textContent), (char) => char.charCodeAt(0));
   const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
   return JSON.parse(await new Response(stream).text());
 }
 
-// #s3, #s3/M2, #s3/e117: a scenario, a message of it, an entry of it.
-async function go() {
+// Navigates to the URL fragment: a scenario (#s3), a message (#s3/M2) or an entry (#s3/e117).
+async function navigate() {
   const [, index, rest] = /^#s(\d+)(?:\/(.*))?$/.exec(decodeURIComponent(location.hash)) || [];
   const details = index !== undefined && document.getElementById(`s${index}`);
   if (!details) return;
@@ -162,26 +162,26 @@ async function go() {
   details.open = true;
   const view = await open(Number(index));
   details.scrollIntoView();
-  for (const part of (rest || "").split("/").filter(Boolean)) if (view) view.choose(part);
+  for (const part of (rest || "").split("/").filter(Boolean)) if (view) view.selectByFragment(part);
   document.documentElement.dataset.ready = location.hash;
 }
 
-function keys(event) {
+function handleShortcut(event) {
   if (event.target.closest("input, select, .scroll") || event.ctrlKey || event.metaKey || event.altKey) return;
   const all = [...document.querySelectorAll("details.scenario:not([hidden]) > summary")];
-  const at = all.indexOf(document.activeElement);
+  const position = all.indexOf(document.activeElement);
   if (event.key === "/") document.getElementById("query").focus();
-  else if (event.key === "j") (all[at + 1] || all[0])?.focus();
-  else if (event.key === "k") (all[at - 1] || all.at(-1))?.focus();
+  else if (event.key === "j") (all[position + 1] || all[0])?.focus();
+  else if (event.key === "k") (all[position - 1] || all.at(-1))?.focus();
   else return;
   event.preventDefault();
 }
 
-header();
-list();
-filters();
-narrow();
-addEventListener("hashchange", go);
-addEventListener("keydown", keys);
-go();
+renderHeader();
+renderList();
+renderFilters();
+applyFilter();
+addEventListener("hashchange", navigate);
+addEventListener("keydown", handleShortcut);
+navigate();
 document.documentElement.dataset.drawn = "yes";

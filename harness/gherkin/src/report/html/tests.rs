@@ -1,4 +1,4 @@
-//! The page stays small, whatever the scenarios hold, and what failed is in it.
+//! Tests for the size limit and the template of the HTML report.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use rand::{Rng as _, SeedableRng as _};
 use super::*;
 use crate::{ScenarioId, StepRecord};
 
-/// As many scenarios as a large suite has; what they hold cannot be compressed any more.
+/// Builds a run of 500 scenarios with incompressible timelines.
 fn large(directory: &Path) -> (RunInfo, RunResult) {
     let run = RunInfo {
         id: rehearsal_core::ids::RunId::new("20261201-000000-abcdef"),
@@ -40,7 +40,7 @@ fn large(directory: &Path) -> (RunInfo, RunResult) {
             repetition: None,
         };
         let step = StepRecord {
-            text: "Given the messages M1 to M5, each with a content of its own".to_owned(),
+            text: "Given the messages M1 to M5, each with different content".to_owned(),
             line: 4,
             exit: Some(Exit::Passed),
             took: Duration::from_millis(3),
@@ -79,7 +79,7 @@ fn five_hundred_scenarios_stay_below_five_megabytes_and_what_failed_is_among_the
         .unwrap();
     assert!(page.len() < 5_000_000, "{}", page.len());
     assert!(page.contains("id=\"t499\""));
-    assert!(page.contains("left out, so that this file stays small"));
+    assert!(page.contains("omitted to keep this file small"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! How scenarios and runs ended, in words.
+//! Formats the results of scenarios and runs for the terminal.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use super::paint::{Paint, sign};
 use super::table;
 use crate::{Exit, RunResult, ScenarioInfo, ScenarioOutcome};
 
-/// How a scenario ended; if not well, all a person needs to go on.
+/// Formats a scenario's status line, followed by the failure details if it did not pass.
 pub fn of_scenario(
     scenario: &ScenarioInfo,
     outcome: &ScenarioOutcome,
     paint: Paint,
     repeat: &Repeat,
 ) -> String {
-    let verdict = format!("{} {:<8}", sign(outcome.verdict), outcome.verdict);
+    let verdict = format!("{} {:<12}", sign(outcome.verdict), outcome.verdict);
     let mut lines = vec![format!(
         "{} {}  {}",
         paint.verdict(outcome.verdict, &verdict),
@@ -68,11 +68,11 @@ pub fn of_scenario(
             .iter()
             .map(|path| format!("history: {}", path.display())),
     );
-    lines.push(format!("repeat:  {}", repeat.of(scenario)));
+    lines.push(format!("rerun:   {}", repeat.of(scenario)));
     lines.join("\n    ")
 }
 
-/// An outcome whose errors of the environment were all told before says where.
+/// Shortens harness errors that an earlier scenario already reported, and refers to that scenario.
 pub(super) fn told_once(
     scenario: &ScenarioInfo,
     outcome: &ScenarioOutcome,
@@ -83,13 +83,13 @@ pub(super) fn told_once(
         if evidence.verdict != Exit::Broken || evidence.message.len() < LONG {
             continue;
         }
-        // Logs of the same process stand in each scenario's own folder.
+        // Log paths contain the scenario's directory, so ignore it when comparing.
         let key = evidence.message.replace(&scenario.slug(), "");
         match told.get(&key) {
             Some(first) => {
                 let begin = evidence.message.lines().next().unwrap_or_default();
                 let begin: String = begin.chars().take(LONG).collect();
-                evidence.message = format!("{begin}… (the same as in {first})");
+                evidence.message = format!("{begin}… (same error as in {first})");
                 evidence.help = None;
             }
             None => {
@@ -100,10 +100,10 @@ pub(super) fn told_once(
     outcome
 }
 
-/// What is not longer than this is told again.
+/// Messages shorter than this are always printed in full.
 const LONG: usize = 60;
 
-/// The key figures in one line, if there are any.
+/// Formats the scenario's totals on one line, or returns `None` if it has none.
 pub(super) fn totals(outcome: &ScenarioOutcome) -> Option<String> {
     let figures = outcome
         .figures
@@ -113,7 +113,7 @@ pub(super) fn totals(outcome: &ScenarioOutcome) -> Option<String> {
     (!figures.is_empty()).then(|| format!("totals:  {figures}"))
 }
 
-/// How a run ended.
+/// Formats the summary at the end of a run.
 pub(super) fn of_run(result: &RunResult, paint: Paint) -> String {
     let mut lines = vec![String::new()];
     for evidence in &result.evidence {
@@ -122,7 +122,7 @@ pub(super) fn of_run(result: &RunResult, paint: Paint) -> String {
         lines.extend(evidence.help.iter().map(|help| format!("    help: {help}")));
     }
     lines.extend(result.remarks.iter().map(|remark| paint.dim(remark)));
-    // One that is alone stands right above.
+    // A single scenario's result is directly above, so it needs no list.
     if result.scenarios.len() > 1 {
         let ends = table::not_passed(result);
         if !ends.is_empty() {
@@ -156,14 +156,14 @@ pub(super) fn of_run(result: &RunResult, paint: Paint) -> String {
     ));
     let meaning = match result.exit {
         Exit::Passed => String::new(),
-        exit => format!("  exit {}: {}", exit.code(), exit.meaning()),
+        exit => format!("  exit code {}: {}", exit.code(), exit.meaning()),
     };
     let directory = result.directory.display();
     lines.push(format!(
         "{}{meaning}",
         paint.dim(&format!("{}  {directory}", seconds(result.took)))
     ));
-    // Alone on its line and without colour: CI counts the tests by it.
+    // CI parses this line to count tests, so it must be separate and uncolored.
     let passed = result.count(Exit::Passed);
     let failed = result.scenarios.len() - result.left_out() - passed;
     let skipped = match result.left_out() {
@@ -178,7 +178,7 @@ pub(super) fn scenarios(count: usize) -> String {
     plural(count, "scenario")
 }
 
-/// `1 scenario`, `2 scenarios`.
+/// Formats a count with a noun, such as `1 scenario` or `2 scenarios`.
 pub fn plural(count: usize, what: &str) -> String {
     if count == 1 {
         format!("1 {what}")
@@ -212,7 +212,7 @@ mod tests {
         let mut outcome = ScenarioOutcome::left_out();
         let mut met_by = |line| {
             let log = format!("reports/run/{}/worker.log", info(line).slug());
-            let why = format!("cannot start it: {}\nall of it: {log}", "x".repeat(100));
+            let why = format!("cannot start worker: {}\nfull log: {log}", "x".repeat(100));
             outcome.evidence = vec![
                 Evidence::new(Exit::Broken, &*why),
                 Evidence::new(Exit::Failed, &*why),
@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(told_once(&info(1), &first, &mut told), first);
         let again = told_once(&info(9), &second, &mut told);
         insta::assert_snapshot!(again.evidence[0].message);
-        // What the system did is told of each scenario.
+        // Failures of the system are never shortened.
         assert_eq!(again.evidence[1], second.evidence[1]);
     }
 }

@@ -1,4 +1,4 @@
-//! How long scenarios took in the runs before.
+//! Scenario durations from earlier runs, used to estimate the remaining time.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,10 +9,10 @@ use serde::Deserialize;
 
 use crate::ScenarioInfo;
 
-/// In how many runs to look, the latest first.
+/// The number of recent runs to read.
 const RUNS: usize = 3;
 
-/// How long each scenario took when it ran last, by feature and name.
+/// The most recent duration of each scenario, by feature and name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Experience {
     took: BTreeMap<(String, String), Duration>,
@@ -34,8 +34,7 @@ struct PastScenario {
 }
 
 impl Experience {
-    /// That of the latest runs whose reports stand in this directory. What cannot be read
-    /// is no experience.
+    /// Loads durations from the latest runs in `reports`. Unreadable summaries are skipped.
     pub(super) fn of_runs(reports: &Path) -> Self {
         let entries = fs::read_dir(reports).into_iter().flatten().flatten();
         let mut summaries: Vec<PathBuf> = entries
@@ -44,7 +43,7 @@ impl Experience {
             .map(|path| path.join("summary.json"))
             .filter(|path| path.is_file())
             .collect();
-        // Runs are named by the time at which they began.
+        // Run IDs start with a timestamp, so this sorts by time.
         summaries.sort();
         let mut experience = Self::default();
         for summary in summaries.iter().rev().take(RUNS) {
@@ -69,7 +68,7 @@ impl Experience {
         self.took.insert(key(scenario), took);
     }
 
-    /// What a scenario takes of which nothing is known.
+    /// Returns the mean duration, which is the estimate for scenarios that have not run before.
     pub(super) fn usual(&self) -> Option<Duration> {
         let count = u32::try_from(self.took.len())
             .ok()
@@ -94,12 +93,12 @@ mod tests {
             fs::write(reports.path().join(run).join("summary.json"), text).unwrap();
         };
         let one = |name: &str, took: u32| {
-            format!(r#"{{"feature":"F","name":"{name}","ran":true,"took":{took}.0}}"#)
+            format!(r#"{{"feature":"F","name":"{name}","ran":true,"duration":{took}.0}}"#)
         };
         let whole = |scenarios: &[String]| format!(r#"{{"scenarios":[{}]}}"#, scenarios.join(","));
         write("20260101-000000-a", &whole(&[one("a", 9), one("b", 3)]));
         write("20260102-000000-a", &whole(&[one("a", 5)]));
-        write("20260103-000000-a", "cut off");
+        write("20260103-000000-a", "truncated");
         let experience = Experience::of_runs(reports.path());
         let took = |name: &str| experience.took[&("F".to_owned(), name.to_owned())];
         assert_eq!((took("a").as_secs(), took("b").as_secs()), (5, 3));

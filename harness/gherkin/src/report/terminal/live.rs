@@ -1,5 +1,4 @@
-//! The live view: what runs now, how much is done, and how long the rest may take by
-//! experience.
+//! The live progress display: running scenarios, a progress bar and the estimated time left.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,17 +13,17 @@ use super::paint::Paint;
 use super::screen::Screen;
 use crate::{Exit, ScenarioId, ScenarioInfo};
 
-/// How many running scenarios are shown.
+/// The maximum number of running scenarios to display.
 const SHOWN: usize = 10;
-/// How many of those that did not pass are named.
+/// The maximum number of failures to name next to the progress bar.
 const NAMED: usize = 3;
-/// How much of a scenario's name is shown, so that its step is seen too.
+/// Scenario names are truncated to this width to leave room for the current step.
 const NAME: usize = 36;
 
 pub(super) struct Live {
     bars: MultiProgress,
     whole: ProgressBar,
-    /// How many more run than are shown: no line where it is none.
+    /// The `and N more` line, present only while some running scenarios are hidden.
     more: Option<ProgressBar>,
     running: BTreeMap<ScenarioId, Now>,
     paint: Paint,
@@ -35,7 +34,7 @@ pub(super) struct Live {
     not_passed: Vec<String>,
 }
 
-/// What a scenario does now.
+/// The status line of a running scenario.
 struct Now {
     since: Instant,
     name: String,
@@ -61,7 +60,7 @@ impl Now {
 }
 
 fn line() -> ProgressStyle {
-    ProgressStyle::with_template("{wide_msg}").expect("the template is right")
+    ProgressStyle::with_template("{wide_msg}").expect("the template is valid")
 }
 
 impl Live {
@@ -93,8 +92,8 @@ impl Live {
         self.ended = vec![false; scenarios.len()];
         self.experience = experience;
         self.jobs = jobs.max(1);
-        let style = ProgressStyle::with_template("{pos} of {len} {bar:24} {wide_msg}");
-        let style = style.expect("the template is right").progress_chars("━╸ ");
+        let style = ProgressStyle::with_template("{pos}/{len} {bar:24} {wide_msg}");
+        let style = style.expect("the template is valid").progress_chars("━╸ ");
         self.whole.set_style(style);
         self.whole.set_length(scenarios.len() as u64);
         self.tick();
@@ -113,7 +112,7 @@ impl Live {
         let now = Now {
             since: Instant::now(),
             name: info.name.clone(),
-            step: "opening".to_owned(),
+            step: "setup".to_owned(),
             note: String::new(),
             bar: (shown < SHOWN).then(|| self.bar()),
         };
@@ -128,7 +127,7 @@ impl Live {
         self.bars.insert_before(below, bar)
     }
 
-    /// A step began: nothing is remarked of it yet.
+    /// Shows a new step and clears the previous step's note.
     pub(super) fn step(&mut self, scenario: ScenarioId, text: &str) {
         if let Some(now) = self.running.get_mut(&scenario) {
             text.clone_into(&mut now.step);
@@ -158,7 +157,7 @@ impl Live {
             self.not_passed.push(info.selector());
         }
         self.whole.inc(1);
-        // One that had no line gets the one that is free now.
+        // Give the freed line to a hidden scenario.
         let free = self
             .running
             .values()
@@ -178,7 +177,7 @@ impl Live {
         self.tick();
     }
 
-    /// Shows the time that passes.
+    /// Refreshes the elapsed times and the estimate.
     pub(super) fn tick(&mut self) {
         for now in self.running.values() {
             now.show();
@@ -218,11 +217,11 @@ impl Live {
             .take(NAMED)
             .map(|place| place.rsplit('/').next().unwrap_or(place))
             .collect();
-        let text = format!("{count} not passed ({})", latest.join(", "));
+        let text = format!("{count} failed ({})", latest.join(", "));
         Some(self.paint.verdict(Exit::Failed, &text))
     }
 
-    /// How long the rest may take by what it took before.
+    /// Estimates the remaining time from earlier durations.
     fn rest(&self) -> Option<String> {
         let usual = self.experience.usual()?;
         let mut left = Duration::ZERO;
@@ -247,12 +246,12 @@ impl Live {
         })
     }
 
-    /// Takes the view away while something is written that stays.
+    /// Hides the display while `write` prints permanent output.
     pub(super) fn aside<T>(&self, write: impl FnOnce() -> T) -> T {
         self.bars.suspend(write)
     }
 
-    /// Takes the view away for good.
+    /// Removes the display.
     pub(super) fn end(&mut self) {
         for now in self.running.values() {
             if let Some(bar) = &now.bar {
@@ -263,7 +262,7 @@ impl Live {
             self.bars.remove(&more);
         }
         self.bars.remove(&self.whole);
-        // There is nothing left to be seen; what cannot be written to is gone anyway.
+        // If the terminal cannot be written to, there is nothing to clear.
         let _ = self.bars.clear();
     }
 }
@@ -295,7 +294,7 @@ mod tests {
             feature: "F".to_owned(),
             rule: None,
             name: format!(
-                "a scenario with a name that goes on for a very long time, number {number}"
+                "a scenario with a name that is far too long to fit on the line, number {number}"
             ),
             line: number + 2,
             tags: Vec::new(),
@@ -304,7 +303,7 @@ mod tests {
         })
     }
 
-    /// The lines that stand on a terminal after these bytes.
+    /// Emulates a terminal and returns the lines that are visible after these bytes.
     fn shown(bytes: &[u8]) -> Vec<String> {
         let text = String::from_utf8(bytes.to_vec()).unwrap();
         let (mut lines, mut row, mut column) = (vec![String::new()], 0_usize, 0_usize);
@@ -314,7 +313,7 @@ mod tests {
                 let end = sequence.find(|c: char| c.is_ascii_alphabetic()).unwrap();
                 let count = sequence[..end].parse().unwrap_or(1);
                 match sequence.as_bytes()[end] {
-                    b'A' => row = row.checked_sub(count).expect("above the screen"),
+                    b'A' => row = row.checked_sub(count).expect("the cursor stays on the screen"),
                     b'B' => row += count,
                     b'K' if &sequence[..end] == "2" => lines[row].clear(),
                     b'K' => lines[row] = lines[row].chars().take(column).collect(),
@@ -343,7 +342,7 @@ mod tests {
 
     #[test]
     fn what_stands_above_the_view_stays_however_often_it_is_drawn() {
-        // With lines to spare, and with more that run than are shown.
+        // Test both below and above the limit of displayed scenarios.
         for count in [2, 14] {
             let kept = Kept::default();
             let screen = Screen::new(kept.clone(), || Some(100));
@@ -371,7 +370,7 @@ mod tests {
             for number in 0..count {
                 assert_eq!(seen.next(), Some(format!("ended {number}").as_str()));
             }
-            assert!(seen.all(str::is_empty), "the view is taken away");
+            assert!(seen.all(str::is_empty), "the live display was not cleared");
         }
     }
 
@@ -395,7 +394,7 @@ mod tests {
         );
         live.ended(ScenarioId(0), &infos[0], Exit::Passed);
         live.ended(ScenarioId(1), &infos[1], Exit::Failed);
-        assert_eq!(live.whole.message(), "1 not passed (a.feature:3)");
+        assert_eq!(live.whole.message(), "1 failed (a.feature:3)");
         assert_eq!(
             live.running
                 .values()

@@ -1,4 +1,4 @@
-//! A run on the terminal: what is happening now, how each scenario ended, how many.
+//! The terminal reporter: live progress, one result per scenario and a final summary.
 
 pub mod ending;
 mod experience;
@@ -21,41 +21,38 @@ use super::repeat::Repeat;
 use super::{Report, ReportError};
 use crate::{Exit, RunEvent, RunInfo, ScenarioId, ScenarioInfo, ScenarioOutcome};
 
-/// What the terminal can do and the user wants.
+/// Terminal capabilities and output preferences.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is asked for by itself")]
+#[expect(clippy::struct_excessive_bools, reason = "these are independent flags")]
 pub struct TerminalOptions {
-    /// Whether to use colours.
     pub colour: bool,
-    /// Whether to keep a live view of what is happening now below the lines.
+    /// Whether to show live progress below the results.
     pub live: bool,
-    /// How wide it is now, if that is known: it may change while the run goes on.
+    /// Returns the current terminal width, which can change during a run.
     pub width: fn() -> Option<usize>,
-    /// Whether the totals of scenarios that passed are shown, too.
+    /// Whether to also show the totals of passed scenarios.
     pub verbose: bool,
-    /// Whether nothing but what did not pass is shown, and how many.
+    /// Whether to hide passed scenarios and progress messages.
     pub quiet: bool,
-    /// How a scenario is repeated.
     pub repeat: Repeat,
 }
 
-/// How often the live view is drawn while nothing happens.
+/// The redraw interval of the live display while no events arrive.
 const REDRAWN: Duration = Duration::from_millis(200);
 
-/// Writes to a terminal, or to whatever stands in for one.
+/// Writes human-readable progress and results.
 pub struct Terminal<W> {
     to: Screen<W>,
     options: TerminalOptions,
     paint: Paint,
     live: Option<Live>,
     scenarios: Vec<Arc<ScenarioInfo>>,
-    /// What went wrong with the environment, and where that was told first.
+    /// Maps each harness error to the first scenario that reported it.
     told: HashMap<String, String>,
     drawn: Instant,
 }
 
 impl<W: Write + Send + 'static> Terminal<W> {
-    /// Writes there.
     pub fn new(to: W, options: TerminalOptions) -> Self {
         let paint = Paint {
             colour: options.colour,
@@ -72,7 +69,7 @@ impl<W: Write + Send + 'static> Terminal<W> {
         }
     }
 
-    /// Writes lines that stay, above the live view.
+    /// Prints permanent output above the live display.
     fn say(&mut self, text: &str) -> io::Result<()> {
         let mut to = self.to.clone();
         let mut write = || writeln!(to, "{text}").and_then(|()| Write::flush(&mut to));
@@ -93,11 +90,11 @@ impl<W: Write + Send + 'static> Terminal<W> {
         }
         let count = ending::scenarios(self.scenarios.len());
         let side = if jobs > 1 {
-            format!(", {jobs} at a time")
+            format!(", {jobs} in parallel")
         } else {
             String::new()
         };
-        let line = format!("run {}: {count}{side}, seed {}", run.id, run.seed);
+        let line = format!("Starting run {}: {count}{side}, seed {}", run.id, run.seed);
         self.say(&self.paint.dim(&line))
     }
 
@@ -167,7 +164,8 @@ impl<W: Write + Send + 'static> Terminal<W> {
             RunEvent::ScenarioEnded { scenario, outcome } => self.ended(*scenario, outcome),
             RunEvent::Interrupted => {
                 let text =
-                    "interrupted: steps end, worlds are closed; once more to wait for nothing";
+                    "interrupted: stopping scenarios and cleaning up (press Ctrl-C again to \
+                     exit immediately)";
                 self.say(&self.paint.warning(text))
             }
             RunEvent::RunEnded { result } => {

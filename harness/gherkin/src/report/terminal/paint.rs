@@ -1,8 +1,8 @@
-//! Colours, or none.
+//! ANSI colors for terminal output.
 
 use crate::Exit;
 
-/// Paints if colours are wanted.
+/// Styles text if color is enabled.
 #[derive(Clone, Copy, Debug)]
 pub struct Paint {
     pub colour: bool,
@@ -29,12 +29,12 @@ impl Paint {
         self.with("33", text)
     }
 
-    /// In the colour of what failed.
+    /// Applies the color of a failure.
     pub fn failure(self, text: &str) -> String {
         self.with("31", text)
     }
 
-    /// In the colour of a verdict.
+    /// Applies the color of a verdict.
     pub(super) fn verdict(self, exit: Exit, text: &str) -> String {
         let code = match exit {
             Exit::Passed => "32",
@@ -46,7 +46,7 @@ impl Paint {
     }
 }
 
-/// The sign of a verdict.
+/// Returns the symbol for a verdict.
 pub(super) fn sign(exit: Exit) -> &'static str {
     match exit {
         Exit::Passed => "✓",

@@ -1,6 +1,7 @@
-//! The terminal as the progress bars see it. Each line ends where its text does, so that
-//! nothing wraps when the terminal becomes narrower, and is as wide as a small terminal
-//! at most.
+//! The `indicatif` draw target.
+//!
+//! Lines are limited in width and are not padded with spaces, so that they rarely wrap when the
+//! terminal is resized.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -8,23 +9,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use indicatif::TermLike;
 
-/// No line of the live view is longer.
+/// The maximum width of a line in the live display.
 const WIDEST: usize = 79;
 
-/// What everything is written to.
+/// A writer shared by the live display and the permanent output.
 pub(super) struct Screen<W> {
     to: Arc<Mutex<W>>,
     frame: Arc<Mutex<Frame>>,
-    /// How wide the terminal is now.
+    /// Returns the current terminal width.
     width: fn() -> Option<usize>,
 }
 
-/// What stands there now.
+/// The lines of the live display that are currently on screen.
 #[derive(Default)]
 struct Frame {
-    /// How long each of its lines is.
+    /// The width of each line.
     lines: Vec<usize>,
-    /// Whether the line that was written last is over.
+    /// Whether the last line is complete.
     ended: bool,
 }
 
@@ -83,8 +84,7 @@ impl<W: Write + Send> TermLike for Screen<W> {
         u16::try_from((self.columns() - 1).min(WIDEST)).unwrap_or(u16::MAX)
     }
 
-    /// To the first line of what stands there: of so many more lines as a terminal that
-    /// became narrower made of them.
+    /// Moves to the first line of the frame, including any lines added by wrapping after a resize.
     fn move_cursor_up(&self, n: usize) -> io::Result<()> {
         let columns = self.columns();
         let wrapped = self.with_frame(|frame| {
@@ -134,14 +134,14 @@ impl<W: Write + Send> TermLike for Screen<W> {
         self.put(&format!("{text}\x1b[K\r\n"))
     }
 
-    /// A line, or the blanks that fill one up: those are left out.
+    /// Writes a line. Trailing padding is replaced with an erase-to-end-of-line sequence.
     fn write_str(&self, text: &str) -> io::Result<()> {
         if text == "\r" {
             return self.put(text);
         }
         let blank = text.bytes().all(|byte| byte == b' ');
         let (filler, line_break) = self.with_frame(|frame| {
-            // Nothing, where a line is to begin, is a line with nothing in it.
+            // An empty string at the start of a line is an empty line, not padding.
             let begins = frame.ended || frame.lines.is_empty();
             let filler = blank && !(text.is_empty() && begins);
             let after = frame.ended && !filler;

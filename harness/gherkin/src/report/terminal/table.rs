@@ -1,4 +1,4 @@
-//! Tables of figures.
+//! Tables for terminal output.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use indexmap::IndexMap;
 use super::ending::{plural, seconds};
 use crate::{Exit, Row, RunResult};
 
-/// Expected and seen, side by side. What differs is marked.
+/// Formats expected and actual values, marking the rows that differ.
 pub(crate) fn comparison(rows: &[Row]) -> String {
     let mut table = Table::new();
     table.load_style(UTF8_FULL_CONDENSED);
-    table.set_header(["", "expected", "seen", ""]);
+    table.set_header(["", "expected", "actual", ""]);
     for row in rows {
         let mark = if row.agrees() { "" } else { "✗" };
         table.add_row([row.name.as_str(), &row.expected, &row.seen, mark]);
@@ -22,8 +22,9 @@ pub(crate) fn comparison(rows: &[Row]) -> String {
     table.to_string()
 }
 
-/// How steady scenarios were that ran several times; none where each ran once. One that
-/// ended in several ways is unsteady, whatever the last of them was.
+/// Formats the results of `--repeat`, or returns `None` if each scenario ran once.
+///
+/// A scenario is flaky if its repetitions had different verdicts.
 pub(super) fn steadiness(result: &RunResult) -> Option<String> {
     let mut repeated: IndexMap<String, Repeated<'_>> = IndexMap::new();
     for (scenario, outcome) in &result.scenarios {
@@ -51,7 +52,7 @@ pub(super) fn steadiness(result: &RunResult) -> Option<String> {
             .iter()
             .map(|(end, count)| format!("{count} {end}"))
             .collect();
-        let state = if steady { "steady" } else { "UNSTEADY" };
+        let state = if steady { "consistent" } else { "FLAKY" };
         let least = took.iter().min().copied().unwrap_or_default();
         let most = took.iter().max().copied().unwrap_or_default();
         let times = format!("{} to {}", seconds(least), seconds(most));
@@ -59,7 +60,7 @@ pub(super) fn steadiness(result: &RunResult) -> Option<String> {
     }
     let rows = table.trim_fmt();
     let figures = format!(
-        "{}: {} steady, {unsteady} unsteady",
+        "{}: {} consistent, {unsteady} flaky",
         plural(repeated.len(), "scenario"),
         repeated.len() - unsteady
     );
@@ -70,7 +71,7 @@ pub(super) fn steadiness(result: &RunResult) -> Option<String> {
     })
 }
 
-/// One scenario over all its repetitions.
+/// The results of all repetitions of one scenario.
 #[derive(Default)]
 struct Repeated<'r> {
     name: &'r str,
@@ -78,18 +79,18 @@ struct Repeated<'r> {
     took: Vec<Duration>,
 }
 
-/// The name without its repetition: ` (2 of 5)`.
+/// Strips the repetition suffix, such as ` (2 of 5)`.
 fn name_alone(name: &str) -> &str {
     name.rsplit_once(" (").map_or(name, |(name, _)| name)
 }
 
-/// The scenarios of a run that ran and did not pass, and where each stands.
+/// Lists the scenarios that ran and did not pass, with their locations.
 pub(super) fn not_passed(result: &RunResult) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
     for (scenario, outcome) in &result.scenarios {
         let state = match outcome.verdict {
-            // How many never ran is said in the end; that they did not is nobody's failure.
+            // Scenarios that did not run are not failures. The final summary counts them.
             _ if !outcome.ran => continue,
             Exit::Passed => continue,
             verdict => verdict.to_string(),

@@ -1,3 +1,5 @@
+//! Tests for parameter parsing.
+
 use super::*;
 
 fn names(text: &str) -> Option<Vec<String>> {
@@ -61,7 +63,7 @@ fn a_wrong_name_is_told_with_its_nearest() {
         Ok(Value::Name("received".to_owned()))
     );
     let NotAValue::Unknown { nearest, .. } = stage.read("procesing").unwrap_err() else {
-        panic!("a name is unknown, not malformed");
+        panic!("expected an unknown-name error");
     };
     assert_eq!(nearest.as_deref(), Some("processing"));
     assert!(Parameter::of("settings", &names).is_none());
@@ -72,7 +74,7 @@ fn signals_are_written_with_their_prefix() {
     let signal = Parameter::Signal;
     assert_eq!(signal.read("SIGKILL"), Ok(Value::Signal(Signal::SIGKILL)));
     let NotAValue::Unknown { nearest, .. } = signal.read("SIGKIL").unwrap_err() else {
-        panic!("a signal is unknown, not malformed");
+        panic!("expected an unknown-name error");
     };
     assert_eq!(nearest.as_deref(), Some("SIGKILL"));
 }

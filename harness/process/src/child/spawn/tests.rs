@@ -1,3 +1,5 @@
+//! Tests for spawning processes.
+
 use std::io::Seek as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -33,7 +35,7 @@ fn output(launch: Launch) -> io::Result<String> {
 
 fn script(path: &Path, text: &str, mode: u32) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
-    // Written by another process: a child of a neighbouring test would hold it open.
+    // Write from another process. Otherwise a concurrent test's child could inherit the open file.
     let write = [
         "sh",
         "-c",
@@ -73,7 +75,7 @@ fn what_cannot_start_is_an_error_and_leaves_no_child() {
     assert_eq!(kind(nowhere), io::ErrorKind::NotFound);
     let nul = launch(&["true", "a\0b"], "/".as_ref(), None);
     assert_eq!(kind(nul), io::ErrorKind::InvalidInput);
-    // Not every kernel lists them.
+    // Some kernels do not provide this file.
     let children = fs::read_to_string("/proc/thread-self/children");
     assert_eq!(children.unwrap_or_default(), "");
 }
