@@ -1,17 +1,17 @@
-//! Checkpoints: stages that cross no wire, announced by the process itself.
+//! Checkpoints: stages that a process announces itself because they cause no network traffic.
 //!
-//! A process that finds `REHEARSE_CHECKPOINT_URL` in its environment announces a stage
-//! with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. A JSON body or query parameters may name
-//! what it has in hand: `{"job": "...", "message_id": "..."}`. The answer (204) is held
-//! as long as the director holds the call, so a process stands at its stage until it is
-//! let go, or dies there.
+//! A process announces a stage with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. It can identify its
+//! current work in query parameters or in a JSON body: `{"job": "...", "message_id": "..."}`. The
+//! 204 response is delayed while the interceptor holds the call, so the process waits at the stage
+//! until it is released or killed.
 //!
-//! To the director it is a call to a dependency named `checkpoint`: `before` is asked,
-//! `forwarded` told once the stage counts as passed, and there is no `after`, because
-//! no effect beyond the announcement exists. The token in the URL keeps other programs
-//! of the machine from announcing stages; it is not part of the recorded path. A wrong
-//! one is answered 403. The director is told of it, as of everything else that was to
-//! be an announcement and is none: a stage that is never passed makes no fault land.
+//! The interceptor sees a call to a dependency named `checkpoint`. It gets `before`, and then
+//! `on_forwarded` once the stage counts as reached. It gets no `after`, because an announcement has
+//! no further effect.
+//!
+//! The token in the URL stops other programs on the machine from announcing stages. It is left out
+//! of the recorded path, and a wrong token gets a 403. Every invalid announcement is reported to
+//! the interceptor, because a fault at that stage would otherwise silently never trigger.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -31,10 +31,10 @@ use rehearsal_core::boundary::{Extent, Side};
 use rehearsal_core::ids::{Author, DependencyName};
 use rehearsal_core::url::decode;
 
-/// The variable that tells a process where to announce its stages.
+/// The environment variable that holds the checkpoint URL.
 pub const VARIABLE: &str = "REHEARSE_CHECKPOINT_URL";
 
-/// Where one incarnation announces its stages.
+/// The checkpoint endpoint of one incarnation.
 pub struct Checkpoint {
     tap: Tap,
     token: Arc<str>,
@@ -44,7 +44,7 @@ impl Checkpoint {
     /// Listens on a free loopback port.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// Fails if no port is available.
     pub async fn open(
         author: Author,
         director: Arc<dyn Director>,
@@ -53,10 +53,11 @@ impl Checkpoint {
         Self::open_at(Ipv4Addr::LOCALHOST.into(), author, director, gate).await
     }
 
-    /// Listens on a free port of this machine's address at which the process reaches it.
+    /// Listens on a free port at `listen_ip`, the address at which the process reaches this
+    /// machine.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// Fails if no port is available.
     pub async fn open_at(
         near_side: IpAddr,
         author: Author,
@@ -67,7 +68,7 @@ impl Checkpoint {
         let context = TapContext {
             author,
             dependency: DependencyName::from(DEPENDENCY),
-            // Announcements go no further than here.
+            // Unused, because announcements are never forwarded.
             upstream: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             near_side,
             director,
@@ -82,24 +83,24 @@ impl Checkpoint {
         Ok(Self { tap, token })
     }
 
-    /// What the process gets as [`VARIABLE`].
+    /// Returns the value for [`URL_VARIABLE`].
     pub fn url(&self) -> String {
         format!("http://{}/{}", self.tap.address(), self.token)
     }
 
-    /// Stops accepting and waits until every connection has ended: after the death of
-    /// the process.
+    /// Stops accepting and waits until every connection has ended. Call this after the process has
+    /// exited.
     pub async fn drain(&self) {
         self.tap.drain().await;
     }
 
-    /// Stops accepting and ends every connection.
+    /// Stops accepting and closes every connection.
     pub async fn close(&self) {
         self.tap.close().await;
     }
 }
 
-/// The reply to an announcement of a stage that the manifest does not declare.
+/// Returns the reply for a stage that the manifest does not declare.
 pub fn unknown_stage(reason: &str) -> Reply {
     Reply::new(HttpReply {
         status: 404,
@@ -126,7 +127,7 @@ async fn announcements(
             Incoming::Left => return HttpEnding::left(),
             Incoming::Refused(malformed) => {
                 client.refuse(&malformed).await;
-                return HttpEnding::close(format!("no announcement: {malformed}"));
+                return HttpEnding::close(format!("invalid checkpoint request: {malformed}"));
             }
         };
         if context.tap.gate.is_closed() {
@@ -148,7 +149,8 @@ async fn announcements(
     }
 }
 
-/// The announcement with its path below the token, or the status and text of a refusal.
+/// Validates an announcement and strips the token from its path. The error is the status and body
+/// of the response.
 fn announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u16, String)> {
     let recorded = request.recorded();
     let below = recorded
@@ -159,22 +161,22 @@ fn announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u
         let stage = recorded.path.rsplit('/').next().map(decode);
         let stage = stage.filter(|stage| !stage.is_empty());
         let what = stage.map_or_else(|| "a stage".to_owned(), |stage| format!("stage `{stage}`"));
-        return Err((403, format!("{what} was announced with a wrong token")));
+        return Err((403, format!("{what} was announced with the wrong token")));
     };
     if path.trim_start_matches('/').is_empty() {
-        return Err((404, format!("name the stage: POST ${VARIABLE}/STAGE")));
+        return Err((404, format!("the stage name is missing; use POST ${VARIABLE}/STAGE")));
     }
     if recorded.method != "POST" {
         return Err((
             405,
-            format!("{} announces no stage; use POST", recorded.method),
+            format!("method {} is not allowed; use POST", recorded.method),
         ));
     }
     if !recorded.body.is_empty() {
         serde_json::from_slice::<serde::de::IgnoredAny>(&recorded.body).map_err(|fault| {
             (
                 400,
-                format!("the body of an announcement is not JSON: {fault}"),
+                format!("the request body is not valid JSON: {fault}"),
             )
         })?;
     }
@@ -184,7 +186,7 @@ fn announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u
     })
 }
 
-/// Takes one announcement past its boundary.
+/// Submits one announcement to the interceptor and sends the response.
 async fn pass(
     client: &mut Client,
     context: &ConnectionContext,
@@ -240,7 +242,7 @@ async fn pass(
         Continue(())
     } else {
         Break(HttpEnding::close(
-            "the client asked to close after its request",
+            "the client sent `Connection: close`",
         ))
     }
 }

@@ -1,15 +1,14 @@
-//! Whom the server runs as. Postgres refuses root.
+//! Chooses the user account for the server, because PostgreSQL refuses to run as root.
 
 use nix::unistd::{Uid, User};
 use rehearsal_process::Account;
 
 use super::error::DatabaseError;
 
-/// Accounts that exist on most systems. It must have an entry: `initdb` asks for its
-/// name.
+/// Accounts that exist on most systems. `initdb` needs an account with a name.
 const CANDIDATES: [&str; 2] = ["postgres", "nobody"];
 
-/// The account to drop to; none unless we are root.
+/// Returns the unprivileged account to run the server as, or `None` if we are not root.
 pub(super) fn for_server() -> Result<Option<Account>, DatabaseError> {
     if !Uid::effective().is_root() {
         return Ok(None);

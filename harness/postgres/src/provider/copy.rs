@@ -8,16 +8,16 @@ use rehearsal_process::Account;
 
 use super::error::DatabaseError;
 
-/// Makes an empty directory that only its owner can enter.
+/// Creates an empty directory that only its owner can enter.
 pub(super) fn make_private(path: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
     fs::DirBuilder::new()
         .mode(0o700)
         .create(path)
-        .map_err(DatabaseError::file("make", path))?;
+        .map_err(DatabaseError::file("create", path))?;
     own(path, owner)
 }
 
-/// Copies all that is in `from` to `to`, which does not exist yet.
+/// Recursively copies `from` to `to`, which must not exist yet.
 pub(super) fn tree(from: &Path, to: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
     make_private(to, None)?;
     let read = || DatabaseError::file("read", from);
@@ -32,15 +32,15 @@ pub(super) fn tree(from: &Path, to: &Path, owner: Option<Account>) -> Result<(),
             own(&target, owner)?;
         }
     }
-    // Last, so that the new owner cannot plant links while the copy is written.
+    // Change the owner last, so that it cannot plant symlinks during the copy.
     own(to, owner)
 }
 
-/// Gives a file to the server's account.
+/// Changes a file's owner to the server's account.
 pub(super) fn own(path: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
     let Some(Account { user, group }) = owner else {
         return Ok(());
     };
     lchown(path, Some(user.as_raw()), Some(group.as_raw()))
-        .map_err(DatabaseError::file("give away", path))
+        .map_err(DatabaseError::file("change the owner of", path))
 }

@@ -29,10 +29,10 @@ use super::visitors::Visitor;
 use crate::proxy::table::Watch;
 use crate::proxy::{PreparedTransactions, Shared, open_before};
 
-/// How long an engine may take to hand on what a server wrote.
+/// The time allowed for a container engine to relay the server's log output.
 const LAG: Duration = Duration::from_secs(10);
 
-/// Quoted names of all tables that are the system's own.
+/// Selects the quoted names of all user tables.
 const TABLES: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
     join pg_namespace n on n.oid = c.relnamespace \
     where c.relkind in ('r', 'p') and not c.relispartition \
@@ -45,21 +45,22 @@ const SEQUENCES: &str = "select format('%I.%I', schemaname, sequencename)::regcl
 pub(super) struct Database {
     template: TemplateDatabase,
     name: String,
-    /// Whether its server outlives the rehearsal.
+    /// Whether the server outlives the rehearsal.
     on_shared_server: bool,
-    /// For the queries of the manifest. It has one connection: a pool takes a round trip to have
-    /// one back, and would begin a second session for the query that follows at once.
+    /// The pool for the manifest's queries. It is limited to one connection, because returning a
+    /// connection takes a round trip and a larger pool would open a second session for the next
+    /// query.
     pool: PgPool,
-    /// For [`Self::watch`], whose looks go on beside those queries.
+    /// The pool for [`Self::watcher`], which runs concurrently with those queries.
     watching: PgPool,
-    /// Transactions that were prepared in it, whoever did.
+    /// The prepared transactions of all sessions.
     prepared: PreparedTransactions,
-    /// What becomes of rows in its tables that are queues.
+    /// Tracks the rows of queue tables.
     watch: Arc<Watch>,
 }
 
 impl Database {
-    /// A fresh copy of the template.
+    /// Creates a fresh copy of the template.
     pub(super) async fn copy(
         template: TemplateDatabase,
         tenancy: &Tenancy<'_>,
@@ -72,7 +73,7 @@ impl Database {
             quoted(&name),
             quoted(&template.name)
         );
-        let what = "make the rehearsal's database";
+        let what = "create the rehearsal's database";
         template.administer(what, statement).await?;
         let [pool, watching] = [1, 2].map(|connections| {
             let pool = PgPoolOptions::new().max_connections(connections);
@@ -89,7 +90,7 @@ impl Database {
         })
     }
 
-    /// What its taps share.
+    /// Returns the state that this database's proxies share.
     pub(crate) fn shared(&self) -> Shared {
         Shared {
             database: Some(self.name.clone()),
@@ -98,7 +99,7 @@ impl Database {
         }
     }
 
-    /// Runs a query that returns one text for each row.
+    /// Runs a query that returns one text column.
     async fn texts(&self, query: String, job: Option<&str>) -> Result<Vec<String>, QueryFailure> {
         let mut asking = sqlx::query_scalar(sqlx::AssertSqlSafe(query.clone()));
         if let Some(job) = job {
@@ -115,8 +116,8 @@ impl Database {
         tokio::join!(self.pool.close(), self.watching.close());
     }
 
-    /// Rolls back what the system prepared and never ended: a database with such a
-    /// transaction cannot be dropped.
+    /// Rolls back any prepared transactions that the system left behind, because they prevent
+    /// dropping the database.
     async fn forget_prepared(&self) -> Result<(), sqlx::Error> {
         if self.prepared.is_empty() {
             return Ok(());
@@ -131,8 +132,8 @@ impl Database {
         Ok(())
     }
 
-    /// Waits until a log that lags is whole: the harness comes as the last visitor, and
-    /// waits until its own visit stands there.
+    /// Waits until a relayed log is up to date, by making one last connection and waiting for it to
+    /// appear in the log.
     async fn catch_up(&self, logs: &Logs) -> Result<(), String> {
         let sign = format!("rehearsal-{}", uuid::Uuid::new_v4().simple());
         let options = self.template.options("postgres").application_name(&sign);
@@ -145,7 +146,7 @@ impl Database {
         let found = tokio::time::timeout(LAG, looking).await;
         found.unwrap_or_else(|_| {
             Err(format!(
-                "the log of its container says nothing of connections ({})",
+                "the container's log does not record connections ({})",
                 logs.stdout.display()
             ))
         })
@@ -252,7 +253,7 @@ impl Queues for Database {
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
             let counted = self.watch.counts(queue).await;
-            counted.map(Into::into).map_err(QueueFailure::of("a count"))
+            counted.map(Into::into).map_err(QueueFailure::of("a count query"))
         })
     }
 
@@ -263,7 +264,7 @@ impl Queues for Database {
     ) -> BoxFuture<'a, Result<String, QueueFailure>> {
         Box::pin(async {
             let put = self.watch.put(queue, body).await;
-            put.map_err(QueueFailure::of("`put` of the manifest"))
+            put.map_err(QueueFailure::of("the manifest's `insert` statement"))
         })
     }
 
@@ -274,7 +275,7 @@ impl Queues for Database {
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
         Box::pin(async {
             let expired = self.watch.expire(queue, receipt).await;
-            expired.map_err(QueueFailure::of("the end of a delivery"))
+            expired.map_err(QueueFailure::of("a request to expire a delivery"))
         })
     }
 }

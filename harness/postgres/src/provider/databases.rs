@@ -1,4 +1,4 @@
-//! PostgreSQL as a dependency: a warm server, and a copy of the template for each rehearsal.
+//! The PostgreSQL provider. It runs one server and copies a template database for each rehearsal.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -22,8 +22,8 @@ use super::server::{PostgresServer, ServerOptions};
 use super::template::USER;
 use super::template_database::TemplateDatabase;
 
-/// What a throw-away server in a container need not do (what it acknowledged survives its
-/// own death all the same), and where it says who connected, whatever the image sets.
+/// Settings for a disposable server in a container. They turn off unnecessary work and turn on
+/// connection logging, whatever the image configures. Committed data still survives a server crash.
 const IN_CONTAINER: [&str; 14] = [
     "fsync=off",
     "synchronous_commit=on",
@@ -56,7 +56,7 @@ impl Provider for Databases {
         site: &'a Site<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
-            (site.tell)("starting Postgres");
+            (site.tell)("starting PostgreSQL");
             let search = Search::from_variables(site.means.registry.ambient());
             let options = ServerOptions::new(search, site.log("postgres"));
             let tell = Arc::clone(&site.tell);

@@ -1,4 +1,4 @@
-//! What can go wrong with the embedded database.
+//! Errors of the embedded PostgreSQL server.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,90 +10,83 @@ use rehearsal_proxy::dependency::ProvideError;
 
 use super::installation::{MINIMUM, Origin};
 
-/// The embedded database cannot be had, or does not do as told.
+/// An error while finding, starting or using the embedded server.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseError {
-    /// No installation was found, nor could one be fetched.
+    /// No installation was found, and none could be downloaded.
     #[error(
-        "no Postgres server of version {MINIMUM} or later was found\n\
-         looked at:\n{}\n\
-         any one of these helps:\n  \
-           apt-get install postgresql      Debian, Ubuntu\n  \
-           brew install postgresql         macOS\n  \
-           PG_BIN=/path/to/postgresql/bin  an installation that stands elsewhere\n  \
-           {fetch}",
+        "cannot find PostgreSQL {MINIMUM} or later\n\
+         searched:\n{}\n\
+         to fix this, do one of the following:\n  \
+         apt-get install postgresql      Debian, Ubuntu\n  \
+         brew install postgresql         macOS\n  \
+         PG_BIN=/path/to/postgresql/bin  use an installation in another directory\n  \
+         {fetch}",
         list(looked_at)
     )]
     NotFound {
-        /// Each place with what was wrong with it.
+        /// Each location, with the reason that it was rejected.
         looked_at: Vec<String>,
-        /// The command that fetches one.
+        /// The command that downloads an installation.
         fetch: String,
     },
-    /// The installation that was asked for cannot be used.
-    #[error("the Postgres installation {} ({origin}) cannot be used: {reason}", path.display())]
+    /// An explicitly configured installation cannot be used.
+    #[error("cannot use the PostgreSQL installation at {} ({origin}): {reason}", path.display())]
     Unusable {
-        /// Its directory of programs.
+        /// The installation's `bin` directory.
         path: PathBuf,
-        /// Who named it.
         origin: Origin,
-        /// What is wrong with it.
         reason: String,
     },
-    /// As root: Postgres refuses to run, and there is nobody else to run it as.
+    /// The harness runs as root, and no unprivileged account exists for the server.
     #[error(
-        "Postgres refuses to run as root, and neither `postgres` nor `nobody` is an account here; \
-         run as another user, or `useradd --system postgres`"
+        "PostgreSQL cannot run as root, and this machine has no `postgres` or `nobody` account; \
+         run as another user, or run `useradd --system postgres`"
     )]
     NoAccount,
-    /// `initdb` failed.
-    #[error("initdb {outcome}; it said:\n{}", list(output))]
+    #[error("initdb {outcome}; its output ends with:\n{}", list(output))]
     Initdb {
         outcome: ExitOutcome,
-        /// The end of its output.
+        /// The last lines of output.
         output: Vec<String>,
     },
-    /// The port that was asked for is taken.
     #[error(
-        "the database cannot listen on 127.0.0.1:{port}: the port is in use; use port 0 to take a free one"
+        "cannot start the database on 127.0.0.1:{port}: the port is in use; use port 0 to pick \
+         a free one"
     )]
     PortInUse { port: u16 },
-    /// The data directory belongs to something else.
-    #[error("{} is no data directory for this server: {reason}", path.display())]
+    /// The data directory is in use, or was not created for this server.
+    #[error("cannot use {} as the data directory: {reason}", path.display())]
     Data {
         path: PathBuf,
-        /// What is wrong.
         reason: String,
     },
     /// A cache directory is not private.
     #[error(transparent)]
     NotPrivate(#[from] PrivateDirError),
-    /// The password of a new server cannot be changed.
     #[error("cannot set the password of the database server: {0}")]
     Password(#[source] sqlx::Error),
-    /// The server cannot be started.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The server does not answer.
-    #[error("the database does not answer: {0}")]
+    #[error("the database did not become ready: {0}")]
     NotReady(Box<NotReady>),
-    /// The server ended by itself.
+    /// The server exited unexpectedly.
     #[error(
-        "the database {outcome} while it was in use; the end of its output:\n{}",
+        "the database {outcome} while it was in use; its output ends with:\n{}",
         list(output)
     )]
     Died {
         outcome: ExitOutcome,
-        /// The end of its output.
+        /// The last lines of output.
         output: Vec<String>,
     },
-    /// What is to be removed later cannot be recorded.
+    /// A resource could not be registered for cleanup.
     #[error(transparent)]
     Registry(#[from] RegistryError),
-    /// A file or directory cannot be used.
+    /// A file system operation failed.
     #[error("cannot {what} {}: {source}", path.display())]
     File {
-        /// What was wanted.
+        /// The operation, as a verb.
         what: &'static str,
         path: PathBuf,
         source: io::Error,
@@ -121,8 +114,7 @@ fn list(lines: &[String]) -> String {
         .join("\n")
 }
 
-/// Why a database did not do what it was asked: its own words without the line of its own
-/// program, or what the connection met.
+/// Describes a database error for the user. Omits the line number in the server's own source code.
 pub(super) fn why_of_database(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::Database(error) => {
@@ -133,9 +125,9 @@ pub(super) fn why_of_database(error: &sqlx::Error) -> String {
             }
         }
         sqlx::Error::Io(error) if error.kind() == std::io::ErrorKind::TimedOut => error.to_string(),
-        sqlx::Error::Io(error) => format!("nobody answers there as a database ({error})"),
-        sqlx::Error::Protocol(_) => "what answers there is no PostgreSQL server".to_owned(),
-        sqlx::Error::PoolTimedOut => "it gave no connection in time".to_owned(),
+        sqlx::Error::Io(error) => format!("no database is responding ({error})"),
+        sqlx::Error::Protocol(_) => "the server does not speak the PostgreSQL protocol".to_owned(),
+        sqlx::Error::PoolTimedOut => "timed out waiting for a connection".to_owned(),
         other => other.to_string(),
     }
 }

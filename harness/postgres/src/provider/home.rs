@@ -1,4 +1,4 @@
-//! Where one server's data stands, and whether it stays there.
+//! The data directory of one server, which is either temporary or persistent.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -16,13 +16,13 @@ use super::installation::Installation;
 use super::server::blocking;
 use super::template::PASSWORD_FILE;
 
-/// What the servers and databases of a run may need together.
+/// The space that all servers and databases of a run may need.
 const ROOM: u64 = 1 << 30;
-/// What stands here is in memory.
+/// A file system that is backed by memory.
 const MEMORY: &str = "/dev/shm";
 
-/// Where data that is not kept stands unless somebody says otherwise: in memory, if there
-/// is room for it. A container has 64 MiB there, unless it is started otherwise.
+/// Returns the default parent directory for temporary data. It is in memory if there is enough
+/// space, but containers have only 64 MiB there by default.
 pub(super) fn usual_base() -> PathBuf {
     if free(Path::new(MEMORY)).is_some_and(|free| free >= ROOM) {
         PathBuf::from(MEMORY)
@@ -31,33 +31,33 @@ pub(super) fn usual_base() -> PathBuf {
     }
 }
 
-/// Everywhere that such data may stand.
+/// Returns every directory that [`default_base`] can choose.
 pub fn usual_bases() -> [PathBuf; 2] {
     [PathBuf::from(MEMORY), std::env::temp_dir()]
 }
 
-/// How many bytes are left in the file system of a directory.
+/// Returns the free space in a directory's file system, in bytes.
 fn free(directory: &Path) -> Option<u64> {
     let told = statvfs(directory).ok()?;
-    // The widths of both differ between systems.
+    // The integer widths differ between platforms.
     let free = u128::from(told.blocks_available()) * u128::from(told.fragment_size());
     u64::try_from(free).ok()
 }
 
-/// Where one server's data stands.
+/// The data directory of one server.
 #[derive(Clone, Debug)]
 pub(super) struct Home {
-    /// The data directory, symbolic links resolved.
+    /// The canonical path.
     pub(super) data: PathBuf,
-    /// What is removed with the server, if its data is not kept.
+    /// The directory to remove when the server stops, if the data is temporary.
     pub(super) throwaway: Option<PathBuf>,
-    /// Two servers in namespaces of their own would not notice each other: each is
-    /// process 1 and finds its own number in the other's lock file.
+    /// PostgreSQL's own lock file does not work across PID namespaces. Each server is process 1, so
+    /// it mistakes the other's lock for its own.
     _lock: Option<Arc<File>>,
 }
 
 impl Home {
-    /// A fresh copy of the template that goes with the run.
+    /// Creates a copy of the template that is removed after the run.
     pub(super) async fn throwaway(
         base: &Path,
         template: PathBuf,
@@ -75,8 +75,8 @@ impl Home {
         })
     }
 
-    /// A directory that outlives the server; filled from the template if it is empty
-    /// or missing.
+    /// Opens a directory that outlives the server. It is filled from the template if it is empty or
+    /// missing.
     pub(super) async fn kept(
         data: PathBuf,
         template: PathBuf,
@@ -91,7 +91,7 @@ impl Home {
             Ok(true) => {
                 let target = data.clone();
                 blocking(move || {
-                    // The copy makes the directory itself, with the right owner and mode.
+                    // The copy creates the directory itself, with the right owner and mode.
                     match fs::remove_dir(&target) {
                         Err(error) if error.kind() != io::ErrorKind::NotFound => {
                             return Err(DatabaseError::file("replace", &target)(error));
@@ -109,18 +109,18 @@ impl Home {
             .canonicalize()
             .map_err(DatabaseError::file("find", &data))?;
         let made_for = fs::read_to_string(data.join("PG_VERSION")).map_err(|_| {
-            invalid("it holds other things; name an empty or a new directory".to_owned())
+            invalid("it contains other files; choose an empty or new directory".to_owned())
         })?;
         let version = &installation.version;
         if made_for.trim() != version.major.to_string() {
             return Err(invalid(format!(
-                "it was made by Postgres {}, this is {version}",
+                "it was created by PostgreSQL {}, but this is version {version}",
                 made_for.trim()
             )));
         }
         if !data.join(PASSWORD_FILE).exists() {
             return Err(invalid(
-                "another program made it; name an empty or a new directory".to_owned(),
+                "it was created by another program; choose an empty or new directory".to_owned(),
             ));
         }
         let lock_path = data.join("rehearsal.lock");
@@ -131,7 +131,7 @@ impl Home {
             .open(&lock_path);
         let lock = lock.map_err(DatabaseError::file("open", &lock_path))?;
         lock.try_lock()
-            .map_err(|_| invalid("another server runs on it".to_owned()))?;
+            .map_err(|_| invalid("another server is using it".to_owned()))?;
         Ok(Self {
             data,
             throwaway: None,

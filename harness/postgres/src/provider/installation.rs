@@ -1,4 +1,4 @@
-//! One installation of Postgres: its programs and their version.
+//! A PostgreSQL installation and its version.
 
 use std::fmt;
 use std::os::unix::process::CommandExt;
@@ -7,44 +7,43 @@ use std::process::{Command, Stdio};
 
 use rehearsal_process::Account;
 
-/// The oldest major version whose `CREATE DATABASE` copies files.
+/// The oldest major version that supports `CREATE DATABASE ... STRATEGY file_copy`.
 pub(super) const MINIMUM: u32 = 15;
 
-/// Who named an installation.
+/// The way that an installation was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     Explicit,
-    /// The variable `PG_BIN`.
+    /// The `PG_BIN` environment variable.
     PgBin,
     /// A directory in `PATH`.
     Path,
-    /// A place where distributions install it.
+    /// A standard location of a distribution's package.
     Distribution,
-    /// Fetched earlier.
+    /// Downloaded by an earlier run.
     Cache,
-    /// Fetched just now.
+    /// Downloaded by this run.
     Fetched,
 }
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Explicit => "given",
+            Self::Explicit => "set explicitly",
             Self::PgBin => "from PG_BIN",
             Self::Path => "from PATH",
-            Self::Distribution => "installed",
-            Self::Cache => "fetched earlier",
-            Self::Fetched => "just fetched",
+            Self::Distribution => "system package",
+            Self::Cache => "cached",
+            Self::Fetched => "just downloaded",
         })
     }
 }
 
-/// A server's version: `15.18`.
+/// A server version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// 15
     pub major: u32,
-    /// `15.18`, as it calls itself.
+    /// The full version, such as `15.18`.
     pub text: String,
 }
 
@@ -54,37 +53,36 @@ impl fmt::Display for Version {
     }
 }
 
-/// An installation that can be used.
+/// A usable installation.
 #[derive(Clone, Debug)]
 pub struct Installation {
-    /// The directory with `postgres` and `initdb`, symbolic links resolved.
+    /// The canonical path of the directory that contains `postgres` and `initdb`.
     pub bin: PathBuf,
     pub version: Version,
-    /// Who named it.
     pub origin: Origin,
 }
 
 impl Installation {
-    /// The server's program.
+    /// Returns the path of the server executable.
     pub(super) fn postgres(&self) -> PathBuf {
         self.bin.join("postgres")
     }
 
-    /// Looks whether `directory` holds a usable installation; else says why not.
+    /// Checks that `directory` contains a usable installation. The error explains why it does not.
     pub(super) fn at(
         directory: &Path,
         origin: Origin,
         account: Option<Account>,
     ) -> Result<Self, String> {
-        // A distribution links `postgres` into PATH, but its neighbours stand where it
-        // really is.
+        // Distributions symlink `postgres` into `PATH`, but the other programs are next to the real
+        // file.
         let postgres = directory
             .join("postgres")
             .canonicalize()
-            .map_err(|_| "no `postgres` in it".to_owned())?;
+            .map_err(|_| "`postgres` not found".to_owned())?;
         let bin = postgres.parent().unwrap_or(directory).to_owned();
         if !bin.join("initdb").exists() {
-            return Err(format!("no `initdb` beside {}", postgres.display()));
+            return Err(format!("`initdb` not found next to {}", postgres.display()));
         }
         let mut command = Command::new(&postgres);
         command
@@ -97,17 +95,18 @@ impl Installation {
         }
         let output = command.output().map_err(|error| match (error.kind(), account) {
             (std::io::ErrorKind::PermissionDenied, Some(account)) => format!(
-                "{} cannot be reached by uid {}, which the server must run as because Postgres refuses root",
+                "{} is not accessible to uid {}, which the server runs as because PostgreSQL \
+                 cannot run as root",
                 postgres.display(),
                 account.user
             ),
-            _ => format!("{} cannot be executed: {error}", postgres.display()),
+            _ => format!("cannot run {}: {error}", postgres.display()),
         })?;
         let said = String::from_utf8_lossy(&output.stdout);
         let version = parse(&said).ok_or_else(|| {
             let complaint = String::from_utf8_lossy(&output.stderr);
             format!(
-                "`postgres --version` said `{}`",
+                "unexpected output from `postgres --version`: `{}`",
                 format!("{said}{complaint}").trim()
             )
         })?;
@@ -122,7 +121,8 @@ impl Installation {
     }
 }
 
-/// `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`; a beta says `19beta1`.
+/// Parses output such as `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`. A beta version
+/// looks like `19beta1`.
 fn parse(said: &str) -> Option<Version> {
     let text = said
         .split_once("(PostgreSQL) ")?

@@ -1,10 +1,10 @@
-//! A real Postgres server, started from whatever installation can be found.
+//! Starts a real PostgreSQL server from any installation that can be found.
 //!
 //! ```text
-//! Search ─▶ Installation ─▶ template data directory (made once per version)
+//! Search ─▶ Installation ─▶ template data directory (created once per version)
 //!                                    │ copied
 //!                                    ▼
-//!                  PostgresServer: loopback, password, its own PID namespace where allowed
+//!                  PostgresServer: loopback, password, own PID namespace if allowed
 //!                                    │ CREATE DATABASE … TEMPLATE
 //!                                    ▼
 //!                              one database per rehearsal

@@ -1,5 +1,5 @@
-//! The manifest's queries, prepared once against the prepared databases: what is wrong with
-//! one is told with its place in the file, before any scenario.
+//! Validates the manifest's queries against the template database, so that errors are reported with
+//! their location before any scenario runs.
 
 use rehearsal_manifest::{Manifest, Query, Refusal};
 use rehearsal_proxy::dependency::ProvideError;
@@ -11,12 +11,12 @@ use sqlx::{
 
 use super::template_database::{TemplateDatabase, connected};
 
-/// SQLSTATE of a table, a schema and a function that is not there.
+/// The SQLSTATEs for a missing table, schema or function.
 const ABSENT: [&str; 3] = ["42P01", "3F000", "42883"];
-/// Types of which a figure can be read.
+/// The column types that can be read as a number.
 const NUMBERS: [&str; 6] = ["INT2", "INT4", "INT8", "NUMERIC", "FLOAT4", "FLOAT8"];
 
-/// The queries that a database refuses, by their position among the manifest's.
+/// Returns the queries that the database rejects, each with its index in the manifest.
 pub(crate) async fn refused_queries(
     manifest: &Manifest,
     template: &TemplateDatabase,
@@ -29,7 +29,7 @@ pub(crate) async fn refused_queries(
     if own.is_empty() {
         return Ok(refused);
     }
-    let failed = |cause| template.failed("look at the queries of the manifest", &cause);
+    let failed = |cause| template.failed("validate the manifest's queries", &cause);
     let options = template.options(&template.name);
     let mut connection = connected(&options).await.map_err(failed)?;
     for (position, query) in own {
@@ -40,7 +40,7 @@ pub(crate) async fn refused_queries(
     Ok(refused)
 }
 
-/// What the server says against a query, as the harness asks it.
+/// Prepares a query both as written and as the harness wraps it. Returns the first error.
 async fn refusal(
     connection: &mut PgConnection,
     query: &Query,
@@ -70,7 +70,7 @@ async fn refusal(
                 let hint = hint.and_then(PgDatabaseError::hint).map(str::to_owned);
                 let code = error.code().unwrap_or_default();
                 return Ok(Some(Refusal {
-                    fault: format!("is refused: {}", error.message()),
+                    fault: format!("was rejected by the database: {}", error.message()),
                     help: hint,
                     position,
                     absent: ABSENT.contains(&code.as_ref()),
@@ -82,18 +82,18 @@ async fn refusal(
     Ok(None)
 }
 
-/// What is wrong with the columns that a query gives.
+/// Checks the number and the types of a query's columns.
 fn misshapen(query: &Query, types: &[&str]) -> Option<Refusal> {
     let wanted = if query.columns == 1 {
         (types.len() != 1).then_some("one column")
     } else {
         let number = types.iter().any(|name| NUMBERS.contains(name));
         let fits = matches!(types.len(), 1 | 2) && number;
-        (!fits).then_some("one number, or rows of a text and a number")
+        (!fits).then_some("one number, or rows with a text column and a number column")
     }?;
     let given: Vec<String> = types.iter().map(|name| name.to_lowercase()).collect();
     Some(Refusal {
-        fault: format!("gives {}, and {wanted} is wanted", shown(&given)),
+        fault: format!("returns {}, but must return {wanted}", shown(&given)),
         help: None,
         position: None,
         absent: false,
@@ -102,14 +102,14 @@ fn misshapen(query: &Query, types: &[&str]) -> Option<Refusal> {
 
 fn shown(types: &[String]) -> String {
     match types {
-        [] => "no column".to_owned(),
+        [] => "no columns".to_owned(),
         [one] => format!("one column of type {one}"),
         several => format!("{} columns ({})", several.len(), several.join(", ")),
     }
 }
 
-/// A query whose rows come as JSON, and what stands before it there. What follows stands on
-/// a line of its own, in case the query ends with a comment.
+/// Wraps a query so that it returns its rows as JSON. Returns the added prefix and the full SQL.
+/// The suffix is on its own line in case the query ends with a comment.
 pub(super) fn as_json(query: &str) -> (&'static str, String) {
     let before = "select row_to_json(row)::text from (";
     let query = query.trim_end().trim_end_matches(';');

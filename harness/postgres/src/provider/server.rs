@@ -1,4 +1,4 @@
-//! A running server.
+//! Starts, restarts and stops the embedded PostgreSQL server.
 
 use std::fmt;
 use std::fs;
@@ -26,31 +26,30 @@ use super::installation::{Installation, Version};
 use super::search::Search;
 use super::template::{self, PASSWORD_FILE, USER};
 
-/// What logs and errors call it.
+/// The server's name in logs and errors.
 const NAME: &str = "postgres";
-/// How long a start may take; recovery after a kill included.
+/// The time allowed for a start, including crash recovery.
 const START: Duration = Duration::from_mins(1);
-/// Between two tries to connect. A port that opens tells nobody.
+/// The interval between connection attempts while the server starts.
 const TICK: Duration = Duration::from_millis(3);
 
-/// How to start a server.
+/// The options for starting a server.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
-    /// Where its programs come from.
     pub search: Search,
-    /// Where it listens on 127.0.0.1; none for any free port.
+    /// The port on 127.0.0.1, or `None` for any free port.
     pub port: Option<u16>,
-    /// A data directory to keep; made if it does not exist. None for one that goes
-    /// with the server.
+    /// A persistent data directory, which is created if it is missing. If `None`, the data is
+    /// temporary.
     pub data: Option<PathBuf>,
-    /// Where data that is not kept stands: memory, if there is a file system for it.
+    /// The parent directory for temporary data. By default it is in memory if possible.
     pub base: PathBuf,
-    /// Its log; each start appends.
+    /// The log file. Each start appends to it.
     pub log: PathBuf,
 }
 
 impl ServerOptions {
-    /// A server on a free port whose data goes with it.
+    /// Creates options for a server with a free port and temporary data.
     pub fn new(search: Search, log: impl Into<PathBuf>) -> Self {
         Self {
             search,
@@ -62,14 +61,14 @@ impl ServerOptions {
     }
 }
 
-/// A running server. Stop it with [`PostgresServer::stop`]; dropping it kills it.
+/// A running server. Stop it with [`PostgresServer::stop`]. Dropping it kills the server.
 pub struct PostgresServer {
     ground: Ground,
     port: u16,
     child: Mutex<Child>,
 }
 
-/// What stays the same across restarts.
+/// The state that stays the same across restarts.
 #[derive(Clone)]
 struct Ground {
     installation: Installation,
@@ -81,11 +80,11 @@ struct Ground {
 }
 
 impl PostgresServer {
-    /// Finds an installation and starts a server; returns once it answered a query.
+    /// Finds an installation, starts a server and waits until it answers a query.
     ///
     /// # Errors
-    /// When no installation can be had, the port is in use, or the server does not
-    /// start. Nothing is left running then.
+    /// Fails if no installation is found, the port is in use, or the server does not start. No
+    /// process is left running.
     pub async fn start(
         options: ServerOptions,
         registry: &Registry,
@@ -141,22 +140,19 @@ impl PostgresServer {
         })
     }
 
-    /// The server's version.
     pub fn version(&self) -> &Version {
         &self.ground.installation.version
     }
 
-    /// The installation it runs from.
     pub fn installation(&self) -> &Installation {
         &self.ground.installation
     }
 
-    /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port).into()
     }
 
-    /// Where a client connects to one of its databases. Holds the password.
+    /// Returns the connection URL for a database, including the password.
     pub fn url_for(&self, database: &str) -> String {
         format!(
             "postgres://{USER}:{}@127.0.0.1:{}/{database}",
@@ -164,27 +160,27 @@ impl PostgresServer {
         )
     }
 
-    /// Where it says who connected.
+    /// Returns the path of the server's log, which records connections.
     pub fn log(&self) -> &Path {
         &self.ground.log
     }
 
-    /// What to mask wherever it would be written.
+    /// Returns the password. Mask it in all output.
     pub fn password(&self) -> &str {
         &self.ground.password
     }
 
-    /// The server process of now: a restart changes it.
+    /// Returns the server's current PID, which changes on restart.
     pub fn pid(&self) -> Pid {
         self.child().pid()
     }
 
-    /// The server process and those of its sessions, to stop or go on with them all.
+    /// Returns the server process and its session processes.
     pub fn processes(&self) -> Vec<Pid> {
         procfs::tree(self.pid())
     }
 
-    /// The handle of the server process of now, to signal it or to await its end.
+    /// Returns a handle to the current server process.
     pub fn child(&self) -> Child {
         self.child
             .lock()
@@ -192,17 +188,17 @@ impl PostgresServer {
             .clone()
     }
 
-    /// Kills it without warning. What clients were told is committed stays.
+    /// Kills the server abruptly. Committed data is preserved.
     pub async fn kill(&self) -> ExitOutcome {
         let outcome = self.child().kill().await;
         self.ground.end_sessions().await;
         outcome
     }
 
-    /// Starts it again, at the same address with the same data, after it ended.
+    /// Restarts the server with the same address and data.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Fails if the server does not start.
     pub async fn restart(&self) -> Result<(), DatabaseError> {
         self.kill().await;
         let (_, child) = self.ground.start(Some(self.port)).await?;
@@ -210,10 +206,11 @@ impl PostgresServer {
         Ok(())
     }
 
-    /// Ends it: in order if its data is kept, else quickly and with its data.
+    /// Stops the server. With persistent data, this is a clean shutdown. Otherwise it stops
+    /// immediately and the data is removed.
     ///
     /// # Errors
-    /// When the data cannot be removed.
+    /// Fails if the data cannot be removed.
     pub async fn stop(&self) -> Result<ExitOutcome, DatabaseError> {
         let child = self.child();
         let (request, grace) = match self.ground.home.throwaway {
@@ -236,7 +233,7 @@ impl PostgresServer {
 
 impl fmt::Debug for PostgresServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without the password.
+        // Leave out the password.
         let mut server = f.debug_struct("PostgresServer");
         server
             .field("version", self.version())
@@ -247,7 +244,7 @@ impl fmt::Debug for PostgresServer {
 }
 
 impl Ground {
-    /// Starts it at this port, or at a free one.
+    /// Starts the server on this port, or on a free one.
     async fn start(&self, port: Option<u16>) -> Result<(u16, Child), DatabaseError> {
         let begun = Instant::now();
         loop {
@@ -263,8 +260,8 @@ impl Ground {
             let taken = said("Address already in use");
             match port {
                 Some(port) if taken => return Err(DatabaseError::PortInUse { port }),
-                // Somebody was quicker, or the kernel still counts processes of the last
-                // start.
+                // Another process took the port first, or processes from the previous start are
+                // still attached to the shared memory.
                 _ if (taken || said("pre-existing shared memory block"))
                     && begun.elapsed() < START =>
                 {
@@ -294,7 +291,7 @@ impl Ground {
         };
         let child = match Child::start(start.clone(), &self.registry).await {
             Ok(child) => child,
-            // Namespaces are not allowed here, or something is really wrong.
+            // PID namespaces may not be allowed here. Any other error will happen again.
             Err(_) => {
                 Child::start(
                     Start {
@@ -308,7 +305,7 @@ impl Ground {
         };
         let options = self.connect_options(port);
         let condition = Condition::new(
-            format!("an answer to a query at 127.0.0.1:{port}"),
+            format!("a response to a query at 127.0.0.1:{port}"),
             |seen| async move {
                 loop {
                     match answer(&options).await {
@@ -339,7 +336,7 @@ impl Ground {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// Gives a fresh copy of the template a password of its own.
+    /// Gives a fresh copy of the template its own password.
     async fn replace_password(&mut self, port: u16) -> Result<(), DatabaseError> {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
@@ -361,7 +358,8 @@ impl Ground {
         Ok(())
     }
 
-    /// Sessions leave their server's group; without a namespace they outlive it.
+    /// Ends the session processes. They leave the server's process group, so they outlive it unless
+    /// it has a PID namespace.
     async fn end_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.home.data.clone());
         blocking(move || end_server(&program, &data)).await;
@@ -379,13 +377,14 @@ async fn answer(options: &PgConnectOptions) -> Result<(), sqlx::Error> {
     connection.close().await
 }
 
-/// Runs what blocks on a thread that may.
+/// Runs `work` on a blocking thread.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // Only a runtime that shuts down cancels it, and then nobody polls this.
+            // The task is only cancelled when the runtime shuts down, and then this future is never
+            // polled again.
             Err(_) => std::future::pending().await,
         },
     }
@@ -395,7 +394,7 @@ fn free_port() -> Result<u16, DatabaseError> {
     free(0)
 }
 
-/// The port itself if nobody listens there; for 0 any such port.
+/// Checks that a port is free and returns it. For port 0, returns any free port.
 fn free(port: u16) -> Result<u16, DatabaseError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     let address = listener.and_then(|listener| listener.local_addr());

@@ -1,5 +1,5 @@
-//! The data directory that every server's is copied from: made once per version, since
-//! `initdb` takes longer than all the rest of a start.
+//! The template data directory that each server copies. It is created once per version, because
+//! `initdb` takes longer than the rest of startup combined.
 
 use std::fs::{self, File, OpenOptions};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,27 +18,27 @@ use super::installation::Installation;
 use super::server::blocking;
 use super::settings;
 
-/// Raised whenever what a template holds changes.
+/// Increment this whenever the contents of a template change.
 const FORMAT: u32 = 2;
 
-/// What the file is called that is locked for a template, and a copy that is being made.
+/// The file extensions of a template's lock file and of an incomplete template.
 const LOCK: &str = "lock";
 const UNFINISHED: &str = "unfinished";
 
 /// The superuser's name.
 pub(super) const USER: &str = "rehearsal";
-/// Its password, in the data directory, which only the server's account can enter.
+/// The file with the superuser's password. It is in the data directory, which only the server's
+/// account can enter.
 pub(super) const PASSWORD_FILE: &str = "rehearsal.password";
 
-/// A template that nobody removes meanwhile.
+/// A template that is locked against removal.
 pub(super) struct Template {
-    /// Its data directory.
     pub(super) path: PathBuf,
-    /// Released when it is dropped, or when this process dies.
+    /// Released on drop or when this process exits.
     _lock: File,
 }
 
-/// The template for this installation below `base`; made if there is none.
+/// Returns the template for this installation under `base`, and creates it if necessary.
 pub(super) async fn template(
     installation: &Installation,
     base: &Path,
@@ -48,8 +48,8 @@ pub(super) async fn template(
     loop {
         let root = PrivateDir::create(&root_path(base))?;
         let path = root.path().join(name(installation, account));
-        // Readers share the lock; a maker and a remover have it for themselves. Others may
-        // come first whenever it is taken anew.
+        // Copying takes a shared lock. Creating and removing take an exclusive lock. Another
+        // process may get in first each time, so check again after locking.
         if let Some(lock) = locked(&path, File::lock_shared).await?
             && path.exists()
         {
@@ -77,11 +77,11 @@ pub(super) async fn template(
             let _ = fs::remove_dir_all(&unfinished);
         }
         made?;
-        fs::rename(&unfinished, &path).map_err(DatabaseError::file("make", &path))?;
+        fs::rename(&unfinished, &path).map_err(DatabaseError::file("create", &path))?;
     }
 }
 
-/// Takes the lock of a template; none if somebody removed it while it was waited for.
+/// Locks a template. Returns `None` if the lock file was removed in the meantime.
 async fn locked(
     template: &Path,
     take: fn(&File) -> io::Result<()>,
@@ -94,7 +94,7 @@ async fn locked(
         .open(&path);
     let file = match opened {
         Ok(file) => file,
-        // Together with its directory.
+        // Another process removed the directory.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(DatabaseError::file("open", &path)(error)),
     };
@@ -104,18 +104,18 @@ async fn locked(
     Ok(is_still(&file, &path).then_some(file))
 }
 
-/// Whether this file still stands there.
+/// Returns whether `path` still refers to this open file.
 fn is_still(file: &File, path: &Path) -> bool {
     let number = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
     let own = number(file.metadata());
     own.is_some() && own == number(fs::symlink_metadata(path))
 }
 
-/// Removes this user's templates below `base` that nobody makes or copies right now, and
-/// tells which. Blocks.
+/// Removes this user's templates under `base`, except those being created or copied. Returns the
+/// removed paths. This blocks the thread.
 ///
 /// # Errors
-/// When one cannot be removed.
+/// Fails if a template cannot be removed.
 pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     let root = root_path(base);
     if PrivateDir::open(&root)?.is_none() {
@@ -135,7 +135,8 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         if file.try_lock().is_err() || !is_still(&file, lock) {
             continue;
         }
-        // What a maker that was killed had begun has the same stem. The lock goes last.
+        // An incomplete template from a killed process has the same stem. Remove the lock file
+        // last.
         let of_template = all
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());
@@ -150,7 +151,7 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         }
         fs::remove_file(lock).map_err(DatabaseError::file("remove", lock))?;
     }
-    // Refused while something is left in it.
+    // This fails harmlessly if the directory is not empty.
     let _ = fs::remove_dir(&root);
     Ok(removed)
 }
@@ -161,7 +162,7 @@ fn root_path(base: &Path) -> PathBuf {
 
 fn name(installation: &Installation, account: Option<Account>) -> String {
     let mut hasher = DefaultHasher::new();
-    // Two builds of one version need not be able to read each other's files.
+    // Two builds of the same version may have incompatible data formats.
     (
         FORMAT,
         &installation.bin,
@@ -169,7 +170,7 @@ fn name(installation: &Installation, account: Option<Account>) -> String {
     )
         .hash(&mut hasher);
     settings::file(&installation.version).hash(&mut hasher);
-    // No dot: the names of lock and unfinished copy replace what follows one.
+    // Avoid dots, because `with_extension` would replace the text after them.
     format!(
         "postgres-{}-{:016x}",
         installation.version.text.replace('.', "-"),
@@ -187,8 +188,7 @@ async fn make(
         fs::write(path, content).map_err(DatabaseError::file("write", path))?;
         own(path, account)
     };
-    // Beside the data directory, which must be empty; in a directory that only the
-    // account can enter.
+    // The data directory must be empty, so put the password in a private directory next to it.
     let outside = data.with_extension("password");
     make_private(data, account)?;
     make_private(&outside, account)?;
@@ -196,7 +196,7 @@ async fn make(
     write(&password_file, &uuid::Uuid::new_v4().simple().to_string())?;
     let log = data.with_extension("log");
 
-    // Names beyond ASCII need a ctype; not every system has this one.
+    // Non-ASCII names need a UTF-8 ctype, but not every system has `C.UTF-8`.
     let mut initialised = initdb(
         installation,
         data,

@@ -1,4 +1,4 @@
-//! The database that the commands of `prepare` fill and that rehearsals copy.
+//! The template database, which the `prepare` commands fill and each rehearsal copies.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -17,22 +17,22 @@ use uuid::Uuid;
 use super::error::why_of_database;
 use super::queries::refused_queries;
 
-/// Between two tries to connect to it.
+/// The interval between connection attempts.
 const TICK: Duration = Duration::from_millis(20);
-/// How long a server that runs may take to let the harness in.
+/// The time allowed for a running server to accept a connection.
 const CONNECTING: Duration = Duration::from_secs(20);
 /// SQLSTATE `cannot_connect_now`.
 const STARTING_UP: &str = "57P03";
 
-/// A template database, and the server that it is on.
+/// A template database and the credentials for its server.
 pub struct TemplateDatabase {
     pub(crate) dependency: DependencyName,
     pub(crate) address: SocketAddr,
-    /// Where the server is, if `address` is that of a relay; for errors.
+    /// The server's real address, for error messages. `address` may belong to a TLS relay.
     behind: SocketAddr,
     user: String,
     password: String,
-    /// The database from which others are made and dropped.
+    /// The database to connect to when creating or dropping others.
     administration: String,
     pub(super) name: String,
     in_container: bool,
@@ -64,7 +64,7 @@ impl TemplateDatabase {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// How a database on its server is reached at `at`.
+    /// Returns the placeholder values for a client that connects to `database` at `address`.
     pub(super) fn values_of(&self, database: &str, at: SocketAddr) -> Vec<(String, String)> {
         let (user, password) = (encode(&self.user), encode(&self.password));
         let url = format!("postgres://{user}:{password}@{at}/{database}");
@@ -103,7 +103,7 @@ impl TemplateDatabase {
         }
     }
 
-    /// Waits until a server in a container accepts this user: its port may be open before.
+    /// Waits until a containerized server accepts logins. Its port may open earlier than that.
     async fn accepting(&self) -> Result<(), ProvideError> {
         let options = self.options(&self.administration);
         let trying = async {
@@ -121,7 +121,7 @@ impl TemplateDatabase {
         let tried = tokio::time::timeout(CONTAINER_START, trying).await;
         tried
             .unwrap_or(Err(sqlx::Error::PoolTimedOut))
-            .map_err(|cause| self.failed("connect to the server in its container", &cause))
+            .map_err(|cause| self.failed("connect to the containerized server", &cause))
     }
 }
 
@@ -144,7 +144,7 @@ impl DatabaseTemplate for TemplateDatabase {
                 self.accepting().await?;
             }
             let statement = format!("CREATE DATABASE {}", quoted(&self.name));
-            self.administer("make the template database", statement)
+            self.administer("create the template database", statement)
                 .await
         })
     }
@@ -165,14 +165,14 @@ impl DatabaseTemplate for TemplateDatabase {
     }
 }
 
-/// A connection, or why there is none, within a limit: what listens there may be no database
-/// and wait for ever.
+/// Connects with a timeout, because a server that is not PostgreSQL may never respond.
 pub(super) async fn connected(options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
     let connecting = PgConnection::connect_with(options);
     let connected = tokio::time::timeout(CONNECTING, connecting).await;
     connected.unwrap_or_else(|_| {
         let told = format!(
-            "it takes the connection and says nothing within {CONNECTING:?}; is it a database?"
+            "the server accepted the connection but did not respond within {CONNECTING:?}; is \
+             it a PostgreSQL server?"
         );
         let silent = std::io::Error::new(std::io::ErrorKind::TimedOut, told);
         Err(sqlx::Error::Io(silent))
@@ -183,8 +183,8 @@ pub(super) fn quoted(identifier: &str) -> String {
     format!("\"{}\"", identifier.replace('"', "\"\""))
 }
 
-/// How the harness's own sessions name themselves: nobody else can know it, so that
-/// whoever comes past the taps is not taken for the harness.
+/// Returns the `application_name` of the harness's own sessions. It is random, so that a client
+/// that bypasses the proxies cannot be mistaken for the harness.
 pub(super) fn own_session() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(|| format!("rehearse-{}", Uuid::new_v4()))

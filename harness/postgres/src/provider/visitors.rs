@@ -1,19 +1,19 @@
-//! Who connected to a database, by the server's own log: even the shortest connection
-//! stands there before it can do anything.
+//! Reads client connections from the server's log. The server logs every connection before it can
+//! run anything.
 
 use std::collections::BTreeMap;
 
-/// One connection that the server let in.
+/// A connection that the server authorized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Visitor {
-    /// Where it came from.
+    /// The client's source port.
     pub port: u16,
-    /// What it calls itself, if it does.
+    /// The client's `application_name`, if it set one.
     pub application: Option<String>,
 }
 
 impl Visitor {
-    /// The connections to one database, in the order of its server's log.
+    /// Returns the connections to one database, in log order.
     pub fn all(log: &str, database: &str) -> Vec<Self> {
         let mut ports: BTreeMap<&str, u16> = BTreeMap::new();
         let mut visitors = Vec::new();
@@ -42,14 +42,14 @@ impl Visitor {
     }
 }
 
-/// The process and the message of a line: `2026-11-30 06:12:00.000 UTC [42] LOG:  …`.
+/// Returns the PID and the message of a line such as `2026-11-30 06:12:00.000 UTC [42] LOG:  …`.
 fn parts(line: &str) -> Option<(&str, &str)> {
     let (_, rest) = line.split_once(" [")?;
     let (process, rest) = rest.split_once("] LOG:  ")?;
     Some((process, rest))
 }
 
-/// `name=value` among words.
+/// Finds `name=value` in a space-separated message and returns the value.
 fn value<'t>(told: &'t str, name: &str) -> Option<&'t str> {
     told.split(' ')
         .find_map(|word| word.strip_prefix(name)?.strip_prefix('='))

@@ -1,4 +1,4 @@
-//! What a tap saw of one round trip and of its end, as plain values.
+//! The recorded form of a PostgreSQL round trip and its reply.
 
 use std::sync::{Arc, LazyLock};
 
@@ -13,45 +13,46 @@ use rehearsal_proxy::tap::{Reply, Request};
 
 use super::Statements;
 
-/// So many words tell what a statement does, and to what: `insert into orders`.
+/// The number of leading words that summarize a statement, as in `insert into orders`.
 const ACTION_WORDS: usize = 3;
 
 /// One PostgreSQL round trip that executes something.
 #[derive(Clone, Debug)]
 pub struct PgRequest {
-    /// What this round trip executes, in order.
+    /// The statements of this round trip, in order.
     pub statements: Vec<Statement>,
-    /// What the open transaction executed before this round trip.
+    /// The statements that the open transaction executed earlier.
     pub transaction: Statements,
-    /// Whether a transaction ends durably with this round trip if all goes well:
-    /// it is a COMMIT, or it runs outside a transaction block.
+    /// Whether this round trip commits if it succeeds. That is, it contains a `COMMIT` or runs
+    /// outside a transaction block.
     pub commits: bool,
-    /// The session's database, where it is another than the declared one: what is done
-    /// there passes no stage.
+    /// The session's database, if it is not the declared one. Calls to other databases reach no
+    /// stage.
     pub elsewhere: Option<String>,
 }
 
-/// The values of a row that are not NULL, each with the name of its column.
+/// The non-null values of a row, each with its column name.
 pub(super) type ReturnedRow = Vec<(String, String)>;
 
 /// One executed statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Statement {
-    /// The text with every run of white space folded to one blank.
+    /// The SQL, with each run of whitespace collapsed to one space.
     pub sql: Sql,
-    /// The bind values, in order of their positions.
+    /// The bind values in positional order.
     pub binds: Vec<Bind>,
-    /// How many rows it wrote, once it completed: nothing before, and for statements
-    /// that report no such count. What its own transaction took away again is not counted.
+    /// The number of rows written, excluding those that the same transaction removed again. `None`
+    /// until the statement completes, or if it reports no count.
     pub wrote: Option<u64>,
-    /// The rows that came after it, if it is a COPY from the client that completed.
+    /// The rows of a completed `COPY FROM STDIN`.
     pub copied: Option<Arc<Copied>>,
-    /// The rows that it returned, once it completed, where a stage captures a column.
+    /// The rows that the completed statement returned. They are only kept if a stage captures a
+    /// column.
     pub returned: Option<Arc<[ReturnedRow]>>,
 }
 
 impl Statement {
-    /// Adds the rows of a later part of its portal.
+    /// Appends the rows from a later execution of the same portal.
     pub(super) fn add_returned(&mut self, part: &Self) {
         if let Some(more) = &part.returned {
             let before = self.returned.as_deref().unwrap_or_default();
@@ -63,12 +64,13 @@ impl Statement {
         self.sql.shape(shape::statement::shape).to_owned()
     }
 
-    /// Whether it calls a function or procedure that may write: no command tag would tell.
+    /// Returns whether the statement calls a function or procedure, whose writes no command tag
+    /// reports.
     pub(crate) fn calls_function(&self) -> bool {
         shape::calls_function(self.sql.written())
     }
 
-    /// A statement that has not completed.
+    /// Creates a statement that has not completed yet.
     pub fn new(sql: impl Into<Sql>, binds: Vec<Bind>) -> Self {
         Self {
             sql: sql.into(),
@@ -80,52 +82,48 @@ impl Statement {
     }
 }
 
-/// Rows that a client sent for a COPY.
+/// The rows that a client sent for a `COPY`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Copied {
-    /// The first of them, column by column.
+    /// The rows that were parsed, up to a limit.
     pub rows: Vec<Vec<Bind>>,
-    /// Whether there were more, or some that could not be read.
+    /// Whether rows were dropped because of the limit or because they could not be parsed.
     pub more: bool,
 }
 
 /// One bind value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Bind {
-    /// SQL NULL.
     Null,
-    /// A value whose type the tap knows, in PostgreSQL's text form.
+    /// A value of a known type, in PostgreSQL's text format.
     Text(String),
-    /// A value of another type, with its type's OID (0: the server was to infer it).
+    /// A value of an unknown type.
     Opaque {
-        /// The type's OID.
+        /// The type's OID, or 0 if the server infers the type.
         oid: u32,
-        /// The value as sent.
         bytes: Bytes,
     },
 }
 
-/// The end of a PostgreSQL round trip: everything up to `ReadyForQuery`.
+/// The reply to a round trip, up to `ReadyForQuery`.
 #[derive(Clone, Debug)]
 pub struct PgReply {
     /// The command tags, one per statement that completed.
     pub tags: Vec<String>,
-    /// The error, if one was reported.
     pub error: Option<PgError>,
-    /// The transaction status of `ReadyForQuery`.
+    /// The transaction status in `ReadyForQuery`.
     pub status: TransactionStatus,
-    /// All statements whose effects became durable with this round trip: those of
-    /// the transaction that ended. Empty while a transaction stays open, and when
-    /// it was rolled back.
+    /// The statements of the transaction that this round trip committed. Empty if the transaction
+    /// is still open or was rolled back.
     pub durable: Vec<Statement>,
-    /// What it did to tables that are queues.
+    /// The effects on queue tables.
     pub effects: Vec<QueueEffect>,
 }
 
 /// An error as PostgreSQL reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PgError {
-    /// SQLSTATE, five characters.
+    /// The five-character SQLSTATE.
     pub code: String,
     /// The primary message.
     pub message: String,
@@ -138,7 +136,7 @@ pub enum TransactionStatus {
     Idle,
     /// `T`: a transaction is open.
     Open,
-    /// `E`: a transaction is open and failed.
+    /// `E`: the open transaction has failed.
     Failed,
 }
 
@@ -228,7 +226,7 @@ impl Asks for PgRequest {
     }
 
     fn pretended(&self) -> Result<Reply, String> {
-        Err("what a database answers, its tap knows alone".to_owned())
+        Err("only the PostgreSQL proxy can fake a database reply".to_owned())
     }
 
     fn is_altered_by_proxy(&self) -> bool {
@@ -260,7 +258,7 @@ impl Asks for PgRequest {
     }
 }
 
-/// Whether a server that only reads would refuse a statement.
+/// Returns whether a read-only server would reject the statement.
 fn writes(sql: &Sql) -> bool {
     static WRITING: LazyLock<[Sql; 8]> = LazyLock::new(|| {
         [
@@ -278,7 +276,7 @@ fn writes(sql: &Sql) -> bool {
     WRITING.iter().any(|word| sql.find(word).is_some())
 }
 
-/// Whether rows are changed anywhere in a statement. A lock (`for update`) changes none.
+/// Returns whether any part of the statement modifies rows. `for update` only locks them.
 fn changes_rows(sql: &Sql) -> bool {
     let mut before = None;
     for (token, _) in Lexer::new(sql.written()) {
@@ -294,7 +292,7 @@ fn changes_rows(sql: &Sql) -> bool {
     false
 }
 
-/// Whether it is a statement that changes rows, and not one that has such a one in it.
+/// Returns whether the top-level statement modifies rows, ignoring any nested ones.
 fn begins_with_a_change(sql: &Sql) -> bool {
     let first = Lexer::new(sql.written()).next();
     first.is_some_and(|(token, _)| {
@@ -320,7 +318,7 @@ impl Answers for PgReply {
     }
 
     fn wrote(&self, _request: &Request) -> bool {
-        // Of a portal of which a part was fetched no tag tells the count: it had a row at least.
+        // A partly fetched portal has no command tag, but it returned at least one row.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
             let uncounted = || begins_with_a_change(&statement.sql);
@@ -349,8 +347,8 @@ impl Answers for PgReply {
         &self.effects
     }
 
-    /// Whether something that was made durable may have changed rows, although no tag tells
-    /// how many: in a `WITH` list, say.
+    /// Returns whether a committed statement may have modified rows without reporting a count, for
+    /// example in a `WITH` clause.
     fn may_have_written(&self) -> bool {
         let uncounted = self.durable.iter().filter(|one| one.wrote.is_none());
         uncounted.into_iter().any(|one| changes_rows(&one.sql))
@@ -392,11 +390,11 @@ mod tests {
             });
             reply(sql, rows).wrote(&nothing)
         };
-        // A client that fetches one row of `RETURNING` gets no tag.
+        // A client that fetches only one row of `RETURNING` gets no command tag.
         assert!(wrote("INSERT INTO jobs VALUES (1) RETURNING 1", None));
         assert!(!wrote("INSERT INTO jobs VALUES (1) RETURNING 1", Some(0)));
         let hidden = "with x as (update jobs set a = 1 returning a) select * from x";
-        assert!(!wrote(hidden, None), "a poll may find nothing");
+        assert!(!wrote(hidden, None), "a poll may match no rows");
         assert!(reply(hidden, None).may_have_written());
         for reads in [
             "select 1 from jobs for update skip locked",

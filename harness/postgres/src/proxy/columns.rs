@@ -1,4 +1,4 @@
-//! What the rows of an answer consist of, and the values in them.
+//! Parses row descriptions and data rows.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::frame::{Body, MalformedPg, lossy};
 use super::message::{Format, Value};
 use super::value;
 
-/// The columns of a statement's rows.
+/// The columns of a result set.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Columns(Arc<[Column]>);
 
@@ -20,16 +20,16 @@ struct Column {
 }
 
 impl Columns {
-    /// What a `RowDescription` says.
+    /// Parses a `RowDescription`.
     pub(super) fn read(body: &[u8]) -> Result<Self, MalformedPg> {
         let mut body = Body::new(b'T', body);
-        let count = body.u16("the count of columns")?;
+        let count = body.u16("the column count")?;
         let column = |_| {
-            let name = lossy(body.text("a column's name")?);
-            body.bytes(6, "a column's place")?;
-            let oid = body.u32("a column's type")?;
-            body.bytes(6, "a column's size")?;
-            let format = match body.u16("a column's format")? {
+            let name = lossy(body.text("a column name")?);
+            body.bytes(6, "a column's source table")?;
+            let oid = body.u32("a column type")?;
+            body.bytes(6, "a column size")?;
+            let format = match body.u16("a column format")? {
                 0 => Format::Text,
                 _ => Format::Binary,
             };
@@ -38,8 +38,8 @@ impl Columns {
         (0..count).map(column).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The same columns in the formats that a client asked for: none is text for all, one
-    /// holds for all.
+    /// Applies the result formats from a `Bind`. An empty list means text, and a single format
+    /// applies to all columns.
     pub(super) fn in_formats(&self, formats: &[Format]) -> Self {
         let of = |at: usize| match formats {
             [] => Format::Text,
@@ -54,13 +54,13 @@ impl Columns {
         Self(columns.collect())
     }
 
-    /// The values of a `DataRow` that can be read.
+    /// Parses a `DataRow`, skipping nulls and values of unknown types.
     pub(super) fn values(&self, body: &[u8]) -> Result<ReturnedRow, MalformedPg> {
         let mut row = Vec::new();
         let mut body = Body::new(b'D', body);
-        let count = body.u16("the count of values")?;
+        let count = body.u16("the value count")?;
         for at in 0..usize::from(count) {
-            let length = body.u32("a value's length")?;
+            let length = body.u32("a value length")?;
             if length == u32::MAX {
                 continue;
             }

@@ -1,31 +1,33 @@
-//! One tapped connection after its start: round trip after round trip.
+//! Serves one proxied PostgreSQL connection, one round trip at a time.
 //!
-//! Logging in for a client, where its own proof cannot pass.
+//! # Authentication
 //!
-//! Over TLS a server offers SCRAM with channel binding. A client that takes the offer binds to
-//! the tap's certificate; one from which the offer is hidden reports that. The server refuses
-//! both, as it should. So the tap asks the client for its password and makes the exchange itself
-//! (RFC 5802, without binding). It is still the server that accepts or refuses the password.
+//! Over TLS, a server offers SCRAM with channel binding. A client that accepts would bind to the
+//! proxy's certificate, and hiding the offer is detected as a downgrade. The server rejects both.
+//! The proxy therefore asks the client for its password and runs the exchange itself (RFC 5802,
+//! without binding). The server still decides whether the password is correct.
 //!
-//! Replies that the director gives in the dependency's place.
+//! # Injected errors
 //!
-//! An error that only the client sees would leave the dependency's transaction intact, and
-//! a later COMMIT would commit what the client believes failed. So the dependency's
-//! transaction is made to fail too.
+//! If only the client saw an error, its transaction would stay intact on the server. A later
+//! `COMMIT` would then commit work that the client believes failed. The proxy therefore makes the
+//! transaction fail on the server too.
 //!
-//! Round trips that misbehave as a broken system's would: taken back behind the client's
-//! back, answered before they are made, or with another content than the client sent.
+//! # Protocol mutations
+//!
+//! To simulate a buggy system, the proxy can secretly roll back a round trip, acknowledge a commit
+//! before performing it, or corrupt a value.
 //!
 //! ```text
-//! take back    BEGIN or SAVEPOINT ─▶ the round trip ─▶ ROLLBACK (TO) ─▶ its answer to the client
-//!              of a COMMIT: ROLLBACK, BEGIN ─▶ the COMMIT, of nothing ─▶ its answer
-//! answer first COMMIT's answer to the client ─▶ wait ─▶ the COMMIT
+//! roll back          BEGIN or SAVEPOINT ─▶ round trip ─▶ ROLLBACK (TO) ─▶ original reply
+//! roll back a COMMIT ROLLBACK, BEGIN ─▶ COMMIT of the empty transaction ─▶ its reply
+//! acknowledge early  fake reply ─▶ wait ─▶ COMMIT
 //! ```
 //!
-//! How a connection ends on both sides.
+//! # Closing
 //!
-//! The dependency frees a client's locks when *it* has seen the end of the connection, so
-//! a connection counts as ended only once the dependency's own end was read.
+//! The server releases a client's locks only after it sees the connection close. A connection
+//! therefore counts as ended only once the server has closed its side.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +35,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
-use rehearsal_core::boundary::{Extent, Side as Boundary};
+use rehearsal_core::boundary::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
 use rehearsal_proxy::call::QueueEffect;
 use rehearsal_proxy::tap::wire::{self, BufferedSocket, Stopped, ended};
@@ -47,23 +49,23 @@ use super::startup::{CancelKeys, Key};
 use super::{PgError, PgReply, TransactionStatus};
 use crate::proxy::table::Watch;
 
-/// An answer larger than this is passed on while it still comes in. Its last part, with
-/// the last command tag and `ReadyForQuery`, is held all the same.
+/// Larger replies are streamed. The final part, with the last command tag and `ReadyForQuery`, is
+/// still held.
 const LARGEST_HELD: usize = 8 << 20;
 
-/// How much a client may send ahead. Beyond, its bytes wait in its socket, and the tap
-/// learns that it left only when it reads again.
+/// The maximum number of bytes to read ahead from a client. Beyond this, a disconnect is only
+/// noticed when reading resumes.
 const LARGEST_AHEAD: usize = 16 << 20;
 
-/// A round trip that was forwarded and whose answer is not whole, or not yet told of.
+/// A forwarded round trip whose reply is incomplete or has not been reported yet.
 #[derive(Debug)]
 pub(super) struct Outstanding {
-    /// Nothing when nothing is executed.
+    /// `None` if the round trip is not reported as a call.
     pub(super) call: Option<Arc<Call>>,
     pub(super) round_trip: RoundTrip,
 }
 
-/// A tapped connection.
+/// A proxied connection.
 pub(super) struct PgConnection {
     pub(super) context: ConnectionContext,
     pub(super) client: BufferedSocket,
@@ -71,7 +73,7 @@ pub(super) struct PgConnection {
     pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
     pub(super) watch: Arc<Watch>,
-    /// How much of the upstream's buffer belongs to frames that were looked at.
+    /// The number of bytes in the upstream buffer that were already parsed into frames.
     scanned: usize,
     cutter: Cutter,
     copy: CopyIn,
@@ -97,7 +99,7 @@ impl PgConnection {
         }
     }
 
-    /// Passes round trips on until the connection ends.
+    /// Forwards round trips until the connection ends.
     pub(super) async fn run(&mut self) -> Result<(), PgEnding> {
         loop {
             while let Some(segment) = self.next_segment().await? {
@@ -129,7 +131,7 @@ impl PgConnection {
         Ok(self.cutter.cut(&mut self.client.buffer)?)
     }
 
-    /// Passes on what the dependency sends while no round trip is under way.
+    /// Relays messages that the server sends between round trips.
     async fn relay_asynchronous(&mut self) -> Result<(), PgEnding> {
         while let Some((tag, body)) = self.next_frame()? {
             if tag == b'S' {
@@ -139,7 +141,7 @@ impl PgConnection {
         self.deliver().await
     }
 
-    /// Steps over the next whole frame of the dependency: its tag and where its body is.
+    /// Advances past the server's next complete frame. Returns its tag and the range of its body.
     fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnding> {
         let start = self.scanned;
         match frame::first(&self.upstream.buffer[start..], frame::from_server) {
@@ -155,7 +157,7 @@ impl PgConnection {
         }
     }
 
-    /// Tells of the message of a NOTIFY: the sender's process id, the channel, the payload.
+    /// Reports a `NOTIFY` message. Its body holds the sender's PID, the channel and the payload.
     fn notified(&self, body: &[u8]) {
         let texts = body.get(4..).unwrap_or_default();
         let mut texts = texts.split(|&byte| byte == 0).map(frame::lossy);
@@ -166,7 +168,7 @@ impl PgConnection {
         }
     }
 
-    /// One round trip from its request to its answer.
+    /// Handles one round trip, from request to reply.
     async fn exchange(&mut self, segment: &Segment) -> Result<(), PgEnding> {
         let round_trip = RoundTrip::begin(segment, &mut self.session)?;
         let call = round_trip.request(&self.session).map(|request| {
@@ -182,7 +184,7 @@ impl PgConnection {
             match self.held_before(call).await? {
                 Before::Forward | Before::ForwardTwice | Before::ForwardInstead(_) => {}
                 Before::ForwardAgain(_) => {
-                    let reason = "a database connection repeats no call";
+                    let reason = "database calls cannot be replayed";
                     self.context.tap.director.misbehaved(call, Err(reason));
                 }
                 Before::TakeBack => return self.take_back(segment, round_trip, call).await,
@@ -195,7 +197,7 @@ impl PgConnection {
                     self.session.names.undo_from(0);
                     return self.answer(round_trip, reply).await;
                 }
-                // Another protocol's reply says nothing that this client would understand.
+                // The client could not understand a reply in another protocol.
                 Before::Answer(_) => return Err(PgEnding::Discarded(Discard::Close)),
             }
         }
@@ -203,7 +205,7 @@ impl PgConnection {
             .await
     }
 
-    /// Forwards a round trip and delivers what is answered.
+    /// Forwards a round trip and delivers its reply.
     async fn pass_on(
         &mut self,
         segment: &Segment,
@@ -257,11 +259,11 @@ impl PgConnection {
             reason = self.client.gone(LARGEST_AHEAD) => PgEnding::Client(reason),
             () = self.context.closing.cancelled() => PgEnding::Closing,
         };
-        director.abandoned(call, Boundary::After);
+        director.abandoned(call, Side::After);
         Err(ending)
     }
 
-    /// Forwards a round trip, which is outstanding from then on.
+    /// Forwards a round trip and marks it as outstanding.
     async fn send(
         &mut self,
         bytes: Bytes,
@@ -289,7 +291,7 @@ impl PgConnection {
         ending.map_or(Ok(()), Err)
     }
 
-    /// Writes to the dependency through the gate.
+    /// Writes to the server through the gate.
     pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<PgEnding>) {
         let (context, upstream) = (&self.context, &mut self.upstream);
         let passing = wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD);
@@ -297,8 +299,8 @@ impl PgConnection {
         (extent, stopped.map(PgEnding::from))
     }
 
-    /// Reads until the outstanding answer is whole; it is then the scanned part of the
-    /// upstream's buffer.
+    /// Reads until the outstanding reply is complete. The reply is then the scanned part of the
+    /// upstream buffer.
     async fn receive(&mut self) -> Result<(), PgEnding> {
         loop {
             match self.scan().await {
@@ -321,7 +323,7 @@ impl PgConnection {
         }
     }
 
-    /// Looks at the frames that came in. True once the outstanding answer is whole.
+    /// Processes the buffered frames. Returns `true` once the outstanding reply is complete.
     async fn scan(&mut self) -> Result<bool, PgEnding> {
         loop {
             if self
@@ -344,7 +346,7 @@ impl PgConnection {
             match progress {
                 Progress::Whole => return Ok(true),
                 Progress::CopyIn => {
-                    // The client sends its rows only when it has seen this.
+                    // The client waits for this message before it sends rows.
                     self.copy.begin();
                     self.deliver().await?;
                 }
@@ -356,7 +358,7 @@ impl PgConnection {
         }
     }
 
-    /// Passes the rows of a COPY on. False while no more of them are to come.
+    /// Forwards buffered `COPY` data. Returns whether more is expected.
     async fn pass_rows_on(&mut self) -> Result<bool, PgEnding> {
         loop {
             let taken = match &mut self.outstanding {
@@ -376,7 +378,7 @@ impl PgConnection {
             if let (true, Some(outstanding)) = (piece.synced, &mut self.outstanding) {
                 outstanding.round_trip.synced();
             }
-            // More may come in meanwhile, which nothing but this loop would look at.
+            // Forwarding can buffer more client data, which only this loop would process.
             if let (_, Some(ending)) = self.forward(&piece.bytes).await {
                 return Err(ending);
             }
@@ -386,7 +388,7 @@ impl PgConnection {
         }
     }
 
-    /// Delivers the dependency's last bytes.
+    /// Delivers the server's remaining bytes after it has closed the connection.
     async fn upstream_ended(&mut self, reason: String) -> PgEnding {
         self.scanned = self.upstream.buffer.len();
         match self.deliver().await {
@@ -395,7 +397,7 @@ impl PgConnection {
         }
     }
 
-    /// Delivers the scanned part of the upstream's buffer.
+    /// Delivers the scanned part of the upstream buffer.
     pub(super) async fn deliver(&mut self) -> Result<(), PgEnding> {
         if self.scanned == 0 {
             return Ok(());
@@ -412,21 +414,20 @@ impl PgConnection {
         delivered
     }
 
-    /// Gives up what was looked at and not delivered.
+    /// Discards the scanned part without delivering it.
     fn forget_scanned(&mut self) {
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
     }
 
-    /// The part that was looked at, which is delivered no more.
+    /// Removes and returns the scanned part, so that it is not delivered.
     fn take_scanned(&mut self) -> BytesMut {
         self.upstream
             .buffer
             .split_to(std::mem::take(&mut self.scanned))
     }
 
-    /// Delivers `answer` in place of the scanned part, of which only what belongs to no
-    /// round trip is kept.
+    /// Delivers `response` in place of the scanned part, keeping only its asynchronous messages.
     async fn deliver_instead(&mut self, answer: &[u8]) -> Result<(), PgEnding> {
         let mut bytes = frame::asynchronous(&self.upstream.buffer[..self.scanned]);
         bytes.extend_from_slice(answer);
@@ -437,8 +438,8 @@ impl PgConnection {
         self.deliver().await
     }
 
-    /// Passes the start of a session on until the dependency is ready for queries. Passwords
-    /// and proofs go by unread, unless the dependency offers channel binding.
+    /// Relays the startup exchange until the server is ready for queries. Credentials are forwarded
+    /// unread, unless the server offers channel binding.
     pub(super) async fn authenticate(
         &mut self,
         startup: &[u8],
@@ -481,7 +482,8 @@ impl PgConnection {
         }
     }
 
-    /// Answers the offer that was just scanned, whose body is so long.
+    /// Runs the SCRAM exchange for the client. `offer_len` is the body length of the SASL offer
+    /// that was just scanned.
     async fn log_in(&mut self, offer: usize) -> Result<(), PgEnding> {
         let mut asking = self.take_scanned();
         asking.truncate(asking.len() - offer - HEADER);
@@ -492,7 +494,7 @@ impl PgConnection {
         let mut scram = ScramSha256::new(&password, ChannelBinding::unsupported());
         let mut initial = BytesMut::new();
         frame::put_text(&mut initial, SCRAM_SHA_256);
-        initial.put_u32(u32::try_from(scram.message().len()).expect("a nonce is short"));
+        initial.put_u32(u32::try_from(scram.message().len()).expect("the SCRAM message is short"));
         initial.put_slice(scram.message());
         let challenge = self.step(&initial, SASL_CONTINUE).await?;
         scram
@@ -509,13 +511,14 @@ impl PgConnection {
                     let message = self.client.buffer.split_to(length).freeze();
                     return Ok(message.slice(HEADER..length - 1));
                 }
-                Some(_) => return Err(PgEnding::Client("gave no password".to_owned())),
+                Some(_) => return Err(PgEnding::Client("did not send a password".to_owned())),
                 None => self.read_either().await?,
             }
         }
     }
 
-    /// Sends one message of the exchange and returns the answer. An error goes to the client.
+    /// Sends one SASL message and returns the server's response. Errors are delivered to the
+    /// client.
     async fn step(&mut self, message: &[u8], expected: u32) -> Result<String, PgEnding> {
         let mut framed = BytesMut::new();
         frame::put(&mut framed, b'p', |body| body.put_slice(message));
@@ -535,7 +538,7 @@ impl PgConnection {
         }
     }
 
-    /// Waits for more from either side, while a session starts.
+    /// Waits for more data from either side during startup.
     async fn read_either(&mut self) -> Result<(), PgEnding> {
         tokio::select! {
             read = self.client.fill() => ended(read).map_or(Ok(()), |why| Err(PgEnding::Client(why))),
@@ -547,7 +550,7 @@ impl PgConnection {
         }
     }
 
-    /// Answers a round trip that the dependency never gets.
+    /// Replies to a round trip without forwarding it.
     pub(super) async fn answer(
         &mut self,
         round_trip: RoundTrip,
@@ -559,7 +562,8 @@ impl PgConnection {
         let transaction = &self.session.transaction;
         let open = transaction.status() == TransactionStatus::Open || transaction.awaits_sync();
         if open || round_trip.end == SegmentEnd::Flush {
-            // A COMMIT that fails ends its transaction; any other statement leaves it failed.
+            // A failed `COMMIT` ends its transaction. Any other error leaves the transaction open
+            // and failed.
             let commit = round_trip
                 .executed()
                 .find(|executed| executed.kind.is_control())
@@ -569,7 +573,7 @@ impl PgConnection {
         self.deliver_error(&round_trip, reply).await
     }
 
-    /// Gives the client another reply than the dependency's, which took effect.
+    /// Replaces the server's reply to a round trip that has already taken effect.
     pub(super) async fn replace(
         &mut self,
         round_trip: &RoundTrip,
@@ -586,8 +590,8 @@ impl PgConnection {
         self.deliver_error(round_trip, reply).await
     }
 
-    /// The error, and what the dependency's transaction has come to. Between Flush and Sync
-    /// an error stands alone, and the dependency skips what the client would skip.
+    /// Delivers an error and the resulting transaction status. After a `Flush` no status is sent,
+    /// and the server skips all messages up to the next `Sync`, as the client expects.
     async fn deliver_error(
         &mut self,
         round_trip: &RoundTrip,
@@ -603,7 +607,7 @@ impl PgConnection {
         self.deliver_instead(&answer).await
     }
 
-    /// Makes the dependency's transaction fail, and ends it if `rollback`.
+    /// Makes the server's transaction fail, and also ends it if `rollback` is set.
     async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnding> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
@@ -629,7 +633,7 @@ impl PgConnection {
         Ok(())
     }
 
-    /// Lets a round trip take place, undoes it, and answers as if it lasted.
+    /// Runs a round trip, rolls it back, and replies as if it had taken effect.
     async fn take_back(
         &mut self,
         segment: &Segment,
@@ -665,7 +669,7 @@ impl PgConnection {
         let failed = round_trip.error().is_some();
         let status = match way {
             Way::Commit => TransactionStatus::Idle,
-            // What has failed by itself fails the client's transaction, as it would.
+            // A real error still fails the client's transaction.
             Way::Savepoint if failed => TransactionStatus::Failed,
             Way::Savepoint => {
                 let back = format!("ROLLBACK TO SAVEPOINT {ROLLBACK_NAME}");
@@ -683,9 +687,9 @@ impl PgConnection {
         self.misbehaved(
             call,
             if failed {
-                Err("it failed by itself: there was nothing to take back")
+                Err("the call failed anyway, so there was nothing to roll back")
             } else {
-                Ok("was answered as if it lasted, and taken back")
+                Ok("was acknowledged but rolled back")
             },
         );
         let reply = PgReply {
@@ -704,7 +708,8 @@ impl PgConnection {
         self.deliver_instead(&answer).await
     }
 
-    /// Answers a COMMIT, and makes it later. What its client sends meanwhile waits.
+    /// Acknowledges a `COMMIT` immediately and performs it after `delay`. Further client messages
+    /// wait until then.
     async fn answer_first(
         &mut self,
         segment: &Segment,
@@ -714,7 +719,7 @@ impl PgConnection {
     ) -> Result<(), PgEnding> {
         let way = self.way(&round_trip);
         if way != Ok(Way::Commit) {
-            let reason = way.err().unwrap_or("only a COMMIT is answered first");
+            let reason = way.err().unwrap_or("only a COMMIT can be acknowledged early");
             self.misbehaved(call, Err(reason));
             let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
             return self.pass_on(segment, bytes, round_trip, Some(call)).await;
@@ -726,7 +731,7 @@ impl PgConnection {
             durable: Vec::new(),
             effects: Vec::new(),
         };
-        self.misbehaved(call, Ok("was answered before it was made"));
+        self.misbehaved(call, Ok("was acknowledged before it was committed"));
         self.deliver_instead(&round_trip.success(&done)).await?;
         tokio::select! {
             () = tokio::time::sleep(later) => {}
@@ -744,7 +749,7 @@ impl PgConnection {
         self.deliver_instead(&[]).await
     }
 
-    /// Passes a round trip on with one letter of its longest value changed.
+    /// Forwards a round trip with one letter of its longest value changed.
     async fn spoil(
         &mut self,
         segment: &Segment,
@@ -755,8 +760,8 @@ impl PgConnection {
         self.misbehaved(
             call,
             match &spoilt {
-                Some(_) => Ok("got there with a letter changed"),
-                None => Err("none of its values is a text of any length"),
+                Some(_) => Ok("was forwarded with one letter changed"),
+                None => Err("the call has no text value that is long enough to corrupt"),
             },
         );
         let bytes = spoilt.unwrap_or_else(|| segment.bytes.clone());
@@ -768,18 +773,18 @@ impl PgConnection {
         self.context.tap.director.misbehaved(call, outcome);
     }
 
-    /// How a round trip can be taken back, if it can.
+    /// Chooses how to roll back a round trip, or returns the reason that it cannot be rolled back.
     fn way(&self, round_trip: &RoundTrip) -> Result<Way, &'static str> {
         if !matches!(round_trip.end, SegmentEnd::Sync | SegmentEnd::Query) {
-            return Err("it does not end with a Sync, and more may belong to it");
+            return Err("the round trip does not end with a Sync, so more messages may follow");
         }
         if self.watch.is_needed() {
-            return Err("tables of this database are queues, of which rows are told by the wire");
+            return Err("this fault is not supported for a database with queue tables");
         }
         let mut kinds = round_trip.executed().map(|executed| &executed.kind);
         let (first, more) = (kinds.next(), kinds.next().is_some());
         let Some(first) = first else {
-            return Err("it executes nothing");
+            return Err("the round trip executes no statement");
         };
         let transaction = &self.session.transaction;
         let is_control = round_trip
@@ -789,15 +794,15 @@ impl PgConnection {
             (TransactionStatus::Open, StatementKind::Commit { chain: false }) if !more => {
                 Ok(Way::Commit)
             }
-            _ if is_control => Err("it begins or ends a transaction along with something else"),
-            (_, StatementKind::CopyIn(_)) => Err("rows come after it"),
+            _ if is_control => Err("the round trip begins or ends a transaction"),
+            (_, StatementKind::CopyIn(_)) => Err("the statement is a COPY FROM STDIN"),
             (TransactionStatus::Open, _) => Ok(Way::Savepoint),
             (TransactionStatus::Idle, _) if !transaction.awaits_sync() => Ok(Way::Alone),
-            _ => Err("its transaction has failed, or is not over"),
+            _ => Err("the transaction has failed or is still waiting for a Sync"),
         }
     }
 
-    /// Executes a command of the tap's own, which leaves the unnamed statement as it is.
+    /// Runs a command on the proxy's own behalf, without replacing the unnamed statement.
     async fn command(&mut self, text: &str) -> Result<(), PgEnding> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
@@ -816,7 +821,7 @@ impl PgConnection {
             frame::put_text(body, ROLLBACK_NAME);
             body.put_u32(0);
         });
-        // A portal lives as long as its transaction, and no second one may have its name.
+        // Close the portal, or its name would stay in use until the transaction ends.
         for of in [b'P', b'S'] {
             frame::put(&mut bytes, b'C', |body| {
                 body.put_u8(of);
@@ -832,15 +837,15 @@ impl PgConnection {
             let done = self.outstanding.take();
             let failure = done.as_ref().and_then(|done| done.round_trip.error());
             if let Some(error) = failure {
-                let reason = format!("refused `{text}` of the tap: {}", error.message);
+                let reason = format!("rejected the proxy's `{text}` command: {}", error.message);
                 return Err(PgEnding::Upstream(reason));
             }
         }
-        // What the server tells without being asked goes on.
+        // Deliver any asynchronous messages that arrived.
         self.deliver_instead(&[]).await
     }
 
-    /// Ends both sides, and says why.
+    /// Closes both sides and returns the reason that the connection ended.
     pub(super) async fn end(mut self, ending: PgEnding) -> String {
         let ending = match ending {
             PgEnding::Upstream(_) | PgEnding::Discarded(_) if self.context.tap.gate.is_closed() => {
@@ -853,7 +858,7 @@ impl PgConnection {
             PgEnding::Upstream(_) | PgEnding::Discarded(Discard::Close) => {
                 self.client.finish().await;
             }
-            // A client that is about to be killed must not see its connection end before.
+            // A client that is about to be killed must not see its connection close first.
             PgEnding::GateClosed => tokio::select! {
                 () = self.client.drained() => {}
                 () = self.context.closing.cancelled() => {}
@@ -868,7 +873,6 @@ impl PgConnection {
         }
         let client = match ending {
             PgEnding::Discarded(Discard::Reset) => {
-                // Closing sends a reset when nothing may linger.
                 let _ = self.client.stream.set_zero_linger();
                 None
             }
@@ -888,7 +892,7 @@ impl PgConnection {
         let mut client = client.map(|()| side);
         let director = &context.tap.director;
         if let Some(call) = outstanding.as_ref().and_then(|it| it.call.as_ref()) {
-            director.abandoned(call, Boundary::After);
+            director.abandoned(call, Side::After);
         }
         upstream.finish().await;
         let mut late = outstanding.filter(|it| it.call.is_some());
@@ -908,7 +912,7 @@ impl PgConnection {
             }
             tokio::select! {
                 biased;
-                // Nobody gets this reply, so nothing waits for what is decided on it.
+                // The reply is undeliverable, so the decision is ignored.
                 _ = &mut told, if telling => telling = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
                 () = drained(&mut client) => client = None,
@@ -920,7 +924,7 @@ impl PgConnection {
         reason(&ending)
     }
 
-    /// The dependency ended the connection in the middle of a round trip.
+    /// Handles the server closing the connection in the middle of a round trip.
     async fn broken(&mut self, reason: String) -> PgEnding {
         let Some(Outstanding {
             call, round_trip, ..
@@ -960,8 +964,8 @@ impl PgConnection {
     }
 }
 
-/// What a call that was answered did to tables that are queues; what others did is told for
-/// them.
+/// Returns the effects of a completed call on queue tables. Effects that belong to other calls are
+/// reported to the interceptor.
 pub(super) async fn tell(
     watch: &Watch,
     context: &ConnectionContext,
@@ -983,7 +987,8 @@ pub(super) async fn tell(
     own
 }
 
-/// Waits until the client has left, or, with `copying`, until it has sent something.
+/// Waits until the client disconnects and returns the reason. If `copying` is set, it also returns
+/// `None` as soon as data arrives.
 async fn left(client: &mut BufferedSocket, copying: bool) -> Option<String> {
     if copying {
         ended(client.fill().await)
@@ -1004,7 +1009,7 @@ const SASL_CONTINUE: u32 = 11;
 
 const SASL_FINAL: u32 = 12;
 
-/// Whether the body of an authentication request offers channel binding.
+/// Returns whether an authentication request offers channel binding.
 pub(super) fn offers_binding(body: &[u8]) -> bool {
     body.strip_prefix(&SASL.to_be_bytes()).is_some_and(|names| {
         names
@@ -1017,26 +1022,27 @@ fn not_scram() -> PgEnding {
     PgEnding::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
-/// A statement that no server can parse. Its name keeps the unnamed statement intact.
+/// Names the invalid statement that fails a transaction. Using a name keeps the unnamed statement
+/// intact.
 const INJECTED_ERROR_NAME: &str = "rehearsal_injected_error";
 
 const INJECTED_ERROR_TEXT: &str = "rehearsal fails this transaction on purpose";
 
-/// Names that no program takes for its own.
-const ROLLBACK_NAME: &str = "rehearsal_taken_back";
+/// Names the proxy's own savepoint, statement and portal. No application should use this name.
+const ROLLBACK_NAME: &str = "rehearsal_rollback";
 
-/// How a round trip is taken back.
+/// The way to roll back a round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
-    /// It is a COMMIT: its transaction is undone before, and it commits nothing.
+    /// For a `COMMIT`: roll back its transaction first, so that it commits nothing.
     Commit,
-    /// It runs in a transaction of the client's: up to a savepoint.
+    /// Inside the client's transaction: roll back to a savepoint.
     Savepoint,
-    /// It runs by itself: in a transaction of its own.
+    /// Outside a transaction: wrap it in one and roll that back.
     Alone,
 }
 
-/// Writes another status into the `ReadyForQuery` at the end of an answer.
+/// Overwrites the status in the `ReadyForQuery` at the end of a reply.
 fn set_status(answer: &mut BytesMut, status: TransactionStatus) {
     let end = answer.len();
     if end < 6 || answer[end - 6] != b'Z' {
@@ -1049,22 +1055,22 @@ fn set_status(answer: &mut BytesMut, status: TransactionStatus) {
     };
 }
 
-/// Why a connection ends.
+/// The reason that a connection ends.
 #[derive(Debug)]
 pub(super) enum PgEnding {
-    /// The client left.
+    /// The client disconnected.
     Client(String),
-    /// The client said that it would leave.
+    /// The client sent `Terminate`.
     Terminated,
-    /// The tap is being closed.
+    /// The proxy is closing.
     Closing,
-    /// The dependency ended the connection.
+    /// The server closed the connection.
     Upstream(String),
-    /// The director wants it so.
+    /// The interceptor decided to disconnect the client.
     Discarded(Discard),
-    /// The gate is closed, and the client may not notice.
+    /// The gate is closed, and the client must not notice.
     GateClosed,
-    /// The client does not speak the protocol.
+    /// The client violated the protocol.
     Malformed(MalformedPg),
 }
 
@@ -1084,7 +1090,7 @@ impl From<MalformedPg> for PgEnding {
     }
 }
 
-/// The rest of an answer whose client has gone, once it is whole.
+/// Parses the rest of a reply whose client has disconnected. Returns it once it is complete.
 fn late_reply(
     late: &mut Option<Outstanding>,
     buffer: &mut BytesMut,
@@ -1117,7 +1123,7 @@ fn late_reply(
     }
 }
 
-/// Waits for the client's own end, so that closing in order does not become a reset.
+/// Waits for the client to close its side, so that a normal close does not turn into a reset.
 async fn drained(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drained().await,
@@ -1125,7 +1131,7 @@ async fn drained(client: &mut Option<BufferedSocket>) {
     }
 }
 
-/// Tells a client why it is not served.
+/// Sends the client a fatal protocol error.
 pub(super) async fn refuse(client: &mut BufferedSocket, malformed: &MalformedPg) {
     let mut answer = BytesMut::new();
     let error = PgError {
@@ -1133,7 +1139,7 @@ pub(super) async fn refuse(client: &mut BufferedSocket, malformed: &MalformedPg)
         message: malformed.to_string(),
     };
     frame::put_error(&mut answer, "FATAL", &error);
-    // It may be gone, or not listening; its connection ends either way.
+    // Best effort, because the connection ends either way.
     let _ = client.stream.write(&answer).now_or_never();
     client.finish().await;
 }
@@ -1141,12 +1147,12 @@ pub(super) async fn refuse(client: &mut BufferedSocket, malformed: &MalformedPg)
 fn reason(ending: &PgEnding) -> String {
     match ending {
         PgEnding::Client(reason) => format!("the client {reason}"),
-        PgEnding::Terminated => "the client said goodbye".to_owned(),
-        PgEnding::Closing => "the tap was closed".to_owned(),
+        PgEnding::Terminated => "the client sent Terminate".to_owned(),
+        PgEnding::Closing => "the proxy was closed".to_owned(),
         PgEnding::Upstream(reason) => format!("the dependency {reason}"),
-        PgEnding::Discarded(Discard::Close) => "closed by a fault".to_owned(),
-        PgEnding::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
+        PgEnding::Discarded(Discard::Close) => "a fault closed the connection".to_owned(),
+        PgEnding::Discarded(Discard::Reset) => "a fault reset the connection".to_owned(),
         PgEnding::GateClosed => "the gate was closed".to_owned(),
-        PgEnding::Malformed(malformed) => format!("the client was refused: {malformed}"),
+        PgEnding::Malformed(malformed) => format!("the proxy rejected the client: {malformed}"),
     }
 }

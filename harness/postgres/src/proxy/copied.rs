@@ -1,4 +1,4 @@
-//! The rows of a COPY, read as they pass: they say whom it concerns.
+//! Parses the rows of a `COPY` as they are forwarded, to find the IDs in them.
 
 use bytes::Bytes;
 use rehearsal_core::sql::CopyFormat;
@@ -7,22 +7,22 @@ use super::message::{Format, Value};
 use super::value;
 use super::{Bind, Copied};
 
-/// More rows than these are not kept.
+/// The maximum number of rows to keep.
 const MOST_ROWS: usize = 10_000;
 
-/// Nor more bytes.
+/// The maximum number of bytes to keep.
 const MOST_BYTES: usize = 4 << 20;
 
-/// What a binary COPY begins with.
+/// The signature at the start of a binary `COPY`.
 const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 
-/// Reads rows however they are cut.
+/// An incremental parser for `COPY` data.
 #[derive(Debug)]
 pub(super) struct RowReader {
     format: CopyFormat,
-    /// Bytes of a row that is not whole.
+    /// The bytes of an incomplete row.
     pending: Vec<u8>,
-    /// Up to here no row of `pending` ends.
+    /// The number of bytes in `pending` that are known to contain no row terminator.
     looked: usize,
     quoted: bool,
     begun: bool,
@@ -31,15 +31,15 @@ pub(super) struct RowReader {
     copied: Copied,
 }
 
-/// What the bytes at the start hold.
+/// The result of parsing the next row.
 enum Next {
-    /// A row and the length of its bytes.
+    /// A row and its length in bytes.
     Row(Vec<Bind>, usize),
-    /// No row in so many bytes.
+    /// A header of this many bytes.
     Skip(usize),
     /// More bytes are needed.
     Partial,
-    /// No more rows follow.
+    /// The end-of-data marker.
     End,
     Malformed,
 }
@@ -58,7 +58,7 @@ impl RowReader {
         }
     }
 
-    /// Takes the next bytes of the client's.
+    /// Parses the next bytes from the client.
     pub(super) fn push(&mut self, bytes: &[u8]) {
         if self.ended || self.copied.more {
             return;
@@ -89,9 +89,9 @@ impl RowReader {
         }
     }
 
-    /// All rows there were.
+    /// Returns all parsed rows.
     pub(super) fn finish(mut self) -> Copied {
-        // The last line may lack its end.
+        // The last line may have no terminator.
         if !self.pending.is_empty() && self.format != CopyFormat::Binary {
             self.push(b"\n");
         }
@@ -134,8 +134,7 @@ impl RowReader {
         }
     }
 
-    /// Where the line that begins at `from` has ended. What was looked at is not looked at
-    /// again.
+    /// Finds the end of the line that starts at `from`, resuming where the previous scan stopped.
     fn line(&mut self, from: usize, quotes: Option<(char, char)>) -> Option<usize> {
         let mut at = from + std::mem::take(&mut self.looked);
         while let Some(byte) = self.pending.get(at) {
@@ -207,7 +206,7 @@ impl RowReader {
     }
 }
 
-/// The rest of a binary row.
+/// The unread part of a binary row.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -223,7 +222,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A binary field, whose type nobody says: printable text, else what its length suits.
+/// Decodes a binary field of unknown type. Printable text is kept as is. Otherwise the type is
+/// guessed from the length.
 fn untyped(field: &[u8]) -> Bind {
     let is_text = |text: &str| text.chars().all(|sign| !sign.is_control());
     if let Some(text) = std::str::from_utf8(field).ok().filter(|text| is_text(text)) {

@@ -1,74 +1,75 @@
-//! The rows of a COPY on their way to the dependency. A frame need not be whole to be
-//! passed on: one may be as long as the protocol allows.
+//! Forwards `COPY FROM STDIN` data. Frames are streamed, because one can be as long as the protocol
+//! allows.
 
 use bytes::{Bytes, BytesMut};
 
 use super::frame::{self, HEADER, MalformedPg};
 use super::segment::SegmentEnd;
 
-/// How much is passed on in one go.
+/// The maximum number of bytes to forward at once.
 const PIECE: usize = 1 << 20;
 
-/// What the client owes within a round trip.
+/// The next message that the client must send in this round trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Awaited {
-    /// Nothing: the server asked for no rows, or they have ended.
+    /// The server has not asked for rows, or they have ended.
     #[default]
     Nothing,
     Rows,
-    /// The rows have ended; in the extended protocol a Sync must follow, because the one
-    /// that came before the rows was ignored, and without one the server keeps its answer.
+    /// The rows have ended, and the extended protocol needs another `Sync`. The server ignored the
+    /// one before the rows, and does not reply without one.
     Sync,
 }
 
-/// The client's side of the COPY FROM STDIN of a connection.
+/// The client-side state of `COPY FROM STDIN` on one connection.
 #[derive(Debug, Default)]
 pub(super) struct CopyIn {
     awaited: Awaited,
-    /// Bytes of a frame that are yet to come.
+    /// The number of bytes still missing from the current frame.
     unfinished: usize,
 }
 
-/// What may be passed on.
+/// Client data that is ready to be forwarded.
 #[derive(Debug, PartialEq)]
 pub(super) struct Piece {
     pub(super) bytes: Bytes,
-    /// The client said goodbye in the middle of its rows.
+    /// Whether the client sent `Terminate` in the middle of the rows.
     pub(super) terminated: bool,
-    /// A Sync went with them where the round trip began with a Flush.
+    /// Whether the data includes a `Sync` for a round trip that was started by a `Flush`.
     pub(super) synced: bool,
 }
 
-/// The round trip within which the client sends its rows.
+/// The state of the round trip that the rows belong to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Within {
-    /// How it began.
+    /// The message that ended its first segment.
     pub(super) end: SegmentEnd,
-    /// Whether the server has refused the rows.
+    /// Whether the server has rejected the rows.
     pub(super) failed: bool,
 }
 
 impl CopyIn {
-    /// The server awaits rows.
+    /// Records that the server expects rows.
     pub(super) fn begin(&mut self) {
         self.awaited = Awaited::Rows;
     }
 
-    /// The round trip is over. What still comes of its rows is passed on all the same: the
-    /// server ignores it, and its last frame may have begun.
+    /// Records that the round trip is over. Any remaining rows are still forwarded, because a frame
+    /// may be partly sent and the server ignores them.
     pub(super) fn end(&mut self) {
         self.awaited = Awaited::Nothing;
     }
 
-    /// Whether more of the client belongs to this round trip.
+    /// Returns whether more client data belongs to this round trip.
     pub(super) fn is_open(&self) -> bool {
         self.awaited != Awaited::Nothing || self.unfinished > 0
     }
 
-    /// Takes the next piece off the client's bytes; none while more of them are needed, or
-    /// when what is there belongs to no COPY. Rows go by `row` in the parts in which they
-    /// come. What a client sends ahead waits until the server asks for it; between round
-    /// trips rows are what is left of one.
+    /// Removes the next piece of `COPY` data from `buffer`, and passes its row bytes to `on_data`.
+    /// Returns `None` if more bytes are needed or the next message is not part of a `COPY`.
+    ///
+    /// Rows that the client sends early stay buffered until the server asks for them. Rows that
+    /// arrive between round trips are left over from the previous `COPY`.
     pub(super) fn take(
         &mut self,
         buffer: &mut BytesMut,
@@ -123,7 +124,7 @@ impl CopyIn {
         }))
     }
 
-    /// What is awaited once a frame that is no row has gone by.
+    /// Returns the expected message after a frame other than `CopyData`.
     fn after(&self, tag: u8, within: Option<Within>) -> Awaited {
         let Some(Within { end, failed }) = within else {
             return Awaited::Nothing;
@@ -131,7 +132,7 @@ impl CopyIn {
         match (tag, self.awaited) {
             (b'c' | b'f', _) if end != SegmentEnd::Query => Awaited::Sync,
             (b'S', Awaited::Rows) if !failed => Awaited::Rows,
-            // What was flushed before may be flushed again.
+            // A client may repeat `Flush`.
             (b'H', awaited) if awaited != Awaited::Sync || end != SegmentEnd::Flush => awaited,
             _ => Awaited::Nothing,
         }
@@ -156,7 +157,7 @@ mod tests {
         copy.take(buffer, Some(Within { end, failed: false }), |_| {})
     }
 
-    /// All that is taken of `chunks`, and what is left.
+    /// Feeds `chunks` to a `CopyIn`. Returns the bytes that it took and the bytes that remain.
     fn taken(chunks: &[&[u8]], end: SegmentEnd) -> (Vec<u8>, Vec<u8>) {
         let mut copy = CopyIn::default();
         copy.begin();

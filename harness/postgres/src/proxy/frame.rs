@@ -1,34 +1,34 @@
-//! Frames of the v3 protocol: one byte of tag, four of length, a body.
+//! Frames of the v3 protocol: a one-byte tag, a four-byte length and a body.
 
 use bytes::{BufMut, BytesMut};
 
 use super::{PgError, TransactionStatus};
 
-/// The server's own bound on one message.
+/// The server's own limit on message length.
 const LONGEST: usize = 0x3fff_ffff;
 
-/// Tag and length.
+/// The size of the tag and the length field.
 pub(super) const HEADER: usize = 5;
 
-/// What came is not the v3 protocol, or a part of it that the tap does not speak.
+/// Input that violates the v3 protocol, or uses a feature that the proxy does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MalformedPg {
-    #[error("message type 0x{0:02x} is not one of the PostgreSQL v3 protocol")]
+    #[error("unknown PostgreSQL message type 0x{0:02x}")]
     Tag(u8),
-    #[error("a `{tag}` message claims a length of {length} bytes, outside of 4 to {LONGEST}")]
+    #[error("invalid length {length} for a `{tag}` message: expected 4 to {LONGEST} bytes")]
     Length { tag: char, length: usize },
     #[error("a `{tag}` message ends in the middle of {what}")]
     Short { tag: char, what: &'static str },
-    #[error("a startup packet claims a length of {0} bytes, outside of 8 to 10000")]
+    #[error("invalid startup packet length {0}: expected 8 to 10000 bytes")]
     Startup(usize),
-    #[error("protocol {major}.{minor} is not spoken here; use a client of protocol 3")]
+    #[error("unsupported protocol version {major}.{minor}; use a client that supports version 3")]
     Version { major: u16, minor: u16 },
-    #[error("a replication connection cannot be tapped; connect it to the server itself")]
+    #[error("replication connections cannot be proxied; connect directly to the server")]
     Replication,
 }
 
 impl MalformedPg {
-    /// The SQLSTATE a client is told.
+    /// Returns the SQLSTATE to send to the client.
     pub(super) fn code(&self) -> &'static str {
         match self {
             Self::Version { .. } | Self::Replication => "0A000",
@@ -37,7 +37,7 @@ impl MalformedPg {
     }
 }
 
-/// The first frame of `bytes`, once it is whole: its tag and its length from the tag on.
+/// Returns the tag and total length of the first frame in `bytes`, if the frame is complete.
 pub(super) fn first(
     bytes: &[u8],
     known: fn(u8) -> bool,
@@ -45,8 +45,7 @@ pub(super) fn first(
     Ok(header(bytes, known)?.filter(|(_, length)| bytes.len() >= *length))
 }
 
-/// The tag of the first frame of `bytes`, and the length that it will have from the tag on,
-/// once these are there.
+/// Returns the tag and total length of the first frame in `bytes`, if its header is complete.
 pub(super) fn header(
     bytes: &[u8],
     known: fn(u8) -> bool,
@@ -70,22 +69,20 @@ pub(super) fn header(
     Ok(Some((tag, length + 1)))
 }
 
-/// Whether a client may send this tag.
 pub(super) fn from_client(tag: u8) -> bool {
     b"BCDEFHPQSXcdfp".contains(&tag)
 }
 
-/// Whether a server may send this tag.
 pub(super) fn from_server(tag: u8) -> bool {
     b"123ACDEGHIKNRSTVWZcdnstv".contains(&tag)
 }
 
-/// Whether a server may send this tag at any time, outside of any reply.
+/// Returns whether a server may send this tag at any time, outside a reply.
 pub(super) fn is_asynchronous(tag: u8) -> bool {
     matches!(tag, b'A' | b'N' | b'S')
 }
 
-/// The frames in `bytes` that belong to no reply.
+/// Returns only the asynchronous frames in `bytes`.
 pub(super) fn asynchronous(mut bytes: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
     while let Ok(Some((tag, length))) = first(bytes, from_server) {
@@ -97,7 +94,7 @@ pub(super) fn asynchronous(mut bytes: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// Appends a frame whose body `write` makes.
+/// Appends a frame whose body is written by `write`.
 pub(super) fn put(into: &mut BytesMut, tag: u8, write: impl FnOnce(&mut BytesMut)) {
     into.put_u8(tag);
     let start = into.len();
@@ -107,7 +104,7 @@ pub(super) fn put(into: &mut BytesMut, tag: u8, write: impl FnOnce(&mut BytesMut
     into[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Appends a text and its closing zero.
+/// Appends a null-terminated string.
 pub(super) fn put_text(into: &mut BytesMut, text: &str) {
     into.extend(text.bytes().filter(|byte| *byte != 0));
     into.put_u8(0);
@@ -140,7 +137,7 @@ pub(super) fn put_ready(into: &mut BytesMut, status: TransactionStatus) {
     });
 }
 
-/// Reads the fields of a body one after the other.
+/// A cursor over the fields of a frame's body.
 pub(super) struct Body<'a> {
     tag: u8,
     rest: &'a [u8],
@@ -185,7 +182,7 @@ impl<'a> Body<'a> {
         Ok(u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
-    /// A text that ends with a zero byte.
+    /// Reads a null-terminated string.
     pub(super) fn text(&mut self, what: &'static str) -> Result<&'a [u8], MalformedPg> {
         let end = self
             .rest
@@ -198,12 +195,11 @@ impl<'a> Body<'a> {
     }
 }
 
-/// A name or text as the tap keeps it.
 pub(super) fn lossy(text: &[u8]) -> String {
     String::from_utf8_lossy(text).into_owned()
 }
 
-/// Code and message of an `ErrorResponse`.
+/// Parses the code and the message of an `ErrorResponse`.
 pub(super) fn read_error(body: &[u8]) -> PgError {
     let mut error = PgError {
         code: String::new(),

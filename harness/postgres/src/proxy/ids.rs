@@ -1,4 +1,4 @@
-//! Which values of a statement may be ids.
+//! Selects the values in a statement that may be IDs.
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::protocol::postgres::PgConfig;
@@ -12,18 +12,19 @@ use super::call::ReturnedRow;
 use super::spelled::SpelledRow;
 use crate::proxy::table;
 
-/// Where ids stand in the rows of one statement. Its text is searched once, however many there are.
+/// Selects the IDs in the rows of one statement. The SQL is searched only once, however many rows
+/// there are.
 pub(super) struct IdPlaces<'m> {
     values: Values,
-    /// The tables that are queues which it names.
+    /// The queue tables that the statement mentions.
     queues: Vec<(&'m String, &'m TableQueue)>,
 }
 
 enum Values {
     All,
-    /// Those of the binds at these positions.
+    /// The bind values at these positions.
     At(Vec<usize>),
-    /// Where nobody says it, only what can hardly be anything else.
+    /// The default: only values that are unlikely to equal an ID by chance.
     Telling,
 }
 
@@ -52,7 +53,8 @@ impl<'m> IdPlaces<'m> {
         Self { values, queues }
     }
 
-    /// The ids in a row, and what the rows of tables that are queues are called which it names.
+    /// Returns the IDs in a row. For each queue table in the statement, it adds every value as a
+    /// possible queue message ID.
     pub(super) fn in_row(&self, row: &SpelledRow) -> Vec<String> {
         let mut ids: Vec<String> = match &self.values {
             Values::All => row.all().cloned().collect(),
@@ -72,8 +74,8 @@ impl<'m> IdPlaces<'m> {
         rows.iter().flat_map(|row| self.in_row(row)).collect()
     }
 
-    /// The ids in a row of a reply. A small number is one only in the id column of a queue, or
-    /// where the statement asked for it.
+    /// Returns the IDs in a result row. A small number only counts if it is in a queue's ID column
+    /// or was an ID in the request.
     pub(super) fn in_returned(&self, row: &ReturnedRow, asked: &FxHashSet<&String>) -> Vec<String> {
         let values = row.iter().map(|(_, value)| value);
         let mut ids: Vec<String> = values

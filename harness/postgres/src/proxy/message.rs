@@ -1,8 +1,8 @@
-//! What a client's messages say.
+//! Parses client messages.
 
 use super::frame::{Body, MalformedPg};
 
-/// One message of a client, borrowed from its bytes.
+/// A client message that borrows from the buffer.
 #[derive(Debug, PartialEq)]
 pub(super) enum Message<'a> {
     Parse {
@@ -14,7 +14,7 @@ pub(super) enum Message<'a> {
         portal: &'a [u8],
         statement: &'a [u8],
         values: Vec<Value<'a>>,
-        /// In which formats its rows are to come.
+        /// The formats of the result columns.
         formats: Vec<Format>,
     },
     Describe {
@@ -36,22 +36,22 @@ pub(super) enum Message<'a> {
         values: Vec<Value<'a>>,
     },
     Sync,
-    /// Nothing that a round trip depends on.
+    /// A message that does not affect the round trip.
     Other,
 }
 
-/// What Describe and Close speak of.
+/// The kind of object that `Describe` or `Close` refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     Statement,
     Portal,
 }
 
-/// A value as it stands on the wire.
+/// A value in its wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Value<'a> {
     pub(super) format: Format,
-    /// Nothing for NULL.
+    /// `None` for NULL.
     pub(super) bytes: Option<&'a [u8]>,
 }
 
@@ -66,17 +66,17 @@ impl<'a> Message<'a> {
         let mut body = Body::new(tag, body);
         Ok(match tag {
             b'P' => {
-                let name = body.text("the statement's name")?;
-                let sql = body.text("the statement's text")?;
-                let count = body.u16("the count of types")?;
+                let name = body.text("the statement name")?;
+                let sql = body.text("the statement text")?;
+                let count = body.u16("the type count")?;
                 let oids = (0..count)
                     .map(|_| body.u32("a type"))
                     .collect::<Result<_, MalformedPg>>()?;
                 Self::Parse { name, sql, oids }
             }
             b'B' => {
-                let portal = body.text("the portal's name")?;
-                let statement = body.text("the statement's name")?;
+                let portal = body.text("the portal name")?;
+                let statement = body.text("the statement name")?;
                 Self::Bind {
                     portal,
                     statement,
@@ -93,10 +93,10 @@ impl<'a> Message<'a> {
                 name: body.text("a name")?,
             },
             b'E' => Self::Execute {
-                portal: body.text("the portal's name")?,
+                portal: body.text("the portal name")?,
             },
             b'Q' => Self::Query {
-                sql: body.text("the query's text")?,
+                sql: body.text("the query text")?,
             },
             b'F' => Self::Function {
                 oid: body.u32("the function")?,
@@ -109,7 +109,7 @@ impl<'a> Message<'a> {
 }
 
 fn target(body: &mut Body<'_>) -> Result<Target, MalformedPg> {
-    // The server refuses any other letter; what the tap takes it for is then without effect.
+    // The server rejects any letter other than `S` and `P`, so the fallback has no effect.
     Ok(if body.byte("the target")? == b'S' {
         Target::Statement
     } else {
@@ -118,7 +118,7 @@ fn target(body: &mut Body<'_>) -> Result<Target, MalformedPg> {
 }
 
 fn formats(body: &mut Body<'_>) -> Result<Vec<Format>, MalformedPg> {
-    let count = body.u16("the count of formats")?;
+    let count = body.u16("the format count")?;
     let format = |_| {
         let code = body.u16("a format")?;
         Ok(if code == 0 {
@@ -132,16 +132,16 @@ fn formats(body: &mut Body<'_>) -> Result<Vec<Format>, MalformedPg> {
 
 fn values<'a>(body: &mut Body<'a>) -> Result<Vec<Value<'a>>, MalformedPg> {
     let formats = formats(body)?;
-    let count = usize::from(body.u16("the count of values")?);
+    let count = usize::from(body.u16("the value count")?);
     (0..count)
         .map(|position| {
-            // No format means text for all, one format holds for all.
+            // An empty list means text, and a single format applies to all values.
             let format = match formats.as_slice() {
                 [] => Format::Text,
                 [all] => *all,
                 each => each.get(position).copied().unwrap_or(Format::Text),
             };
-            let length = body.u32("a value's length")?;
+            let length = body.u32("a value length")?;
             let bytes = match length {
                 u32::MAX => None,
                 length => Some(body.bytes(length as usize, "a value")?),

@@ -1,48 +1,60 @@
-//! The database tap: speaks enough of the v3 protocol to know what each round trip
-//! executes, with which values, and when its effects became durable.
+//! The PostgreSQL proxy. It parses enough of the v3 protocol to know which statements each round
+//! trip executes, with which values, and when they become durable.
 //!
 //! ```text
 //! client bytes ─▶ segment ─▶ round trip ─▶ before? ─▶ gate ─▶ dependency
 //!                 (up to Sync,  (names       │
-//!                  Flush or      resolved)   └─ answer, or lose the connection
+//!                  Flush or      resolved)   └─ respond, or disconnect
 //!                  Query)
-//! client ◀─ after? ◀─ whole answer, up to ReadyForQuery ◀──── dependency
+//! client ◀─ after? ◀─ complete reply, up to ReadyForQuery ◀── dependency
 //! ```
 //!
-//! **What a call is.** One simple Query, or all messages up to a Sync, if it executes
-//! something. A segment that only parses, describes or closes passes through the gate
-//! without a call. Messages up to a Flush are a call of their own when they execute
-//! something; the Sync that then ends their implicit transaction is a call with no
-//! statements that commits. Segments are taken one at a time: what a client sends ahead
-//! waits until the answer before it was delivered, and is not forwarded at all if the
-//! client leaves before that.
+//! # Calls
 //!
-//! **What an answer is.** Everything up to `ReadyForQuery` (or all that Flush brings out),
-//! held back whole. Two things pass earlier: rows beyond 8 MiB, of which the last part
-//! with the last command tag is still held, and the invitation to send the rows of a
-//! COPY, with those rows. The extent reported for a COPY is that of its statement.
-//! Messages of `NOTIFY`, notices and parameter changes pass at once between round trips.
+//! A call is one simple `Query`, or all messages up to a `Sync` or `Flush`, provided that they
+//! execute something. A segment that only parses, describes or closes goes through the gate without
+//! becoming a call. After a `Flush`, the `Sync` that ends the implicit transaction is a committing
+//! call with no statements.
 //!
-//! **What is durable.** What the transaction executed, once a round trip ends it without
-//! an error: `ReadyForQuery` says that none is open, or COMMIT itself completed, which the
-//! server says only after it committed. So COMMIT AND CHAIN makes durable what came before
-//! it, also though a transaction stays open. A COMMIT that answers ROLLBACK makes nothing
-//! durable; statements rolled back to a savepoint are forgotten; PREPARE TRANSACTION makes
-//! nothing durable, and COMMIT PREPARED, in whichever session, what was prepared. Commits
-//! inside of a procedure are seen when the CALL ends. Statements that only mark a transaction
-//! (BEGIN, SAVEPOINT, COMMIT …) are among a call's statements and not among the durable.
-//! Rows that the same transaction deletes again, rows of temporary tables and rows in
-//! another database than the declared one are durable for nobody.
+//! Segments are processed one at a time. A pipelined segment waits until the previous reply was
+//! delivered, and is dropped if the client disconnects first.
 //!
-//! **Rows.** Where tables of the database are queues, the values of the rows of an answer are
-//! read, also of a statement whose columns were described long before; so too where a stage
-//! captures a column, and nowhere else.
+//! # Replies
 //!
-//! **Faults.** An error in the dependency's place aborts the dependency's transaction too,
-//! if one is open there: a statement that cannot be parsed is sent in it (the server's log
-//! shows it). The client sees `E`, or `I` when none was open, or when it was COMMIT that
-//! failed, which ends a transaction. An error in place of a reply that left a transaction
-//! open does the same.
+//! A reply is everything up to `ReadyForQuery`, or all output of a `Flush`. It is buffered
+//! completely, with two exceptions:
+//!
+//! - Rows beyond 8 MiB are streamed. The final part with the last command tag is still held.
+//! - The server's request for `COPY` data, and the data itself, are forwarded immediately. The
+//!   extent reported for a `COPY` covers only its statement.
+//!
+//! Between round trips, `NOTIFY` messages, notices and parameter changes are delivered immediately.
+//!
+//! # Durability
+//!
+//! A transaction's statements become durable when a round trip ends the transaction without an
+//! error. Either `ReadyForQuery` reports that no transaction is open, or `COMMIT` completes.
+//!
+//! - `COMMIT AND CHAIN` makes the earlier statements durable, although a transaction stays open.
+//! - A `COMMIT` whose command tag is `ROLLBACK` makes nothing durable.
+//! - Statements that are rolled back to a savepoint are dropped.
+//! - `PREPARE TRANSACTION` makes nothing durable. `COMMIT PREPARED` does, from any session.
+//! - Commits inside a procedure are seen when the `CALL` ends.
+//! - Transaction control statements appear in a call, but never count as durable.
+//! - Rows do not count if the same transaction deletes them, or if they are in a temporary table or
+//!   an undeclared database.
+//!
+//! # Result rows
+//!
+//! Result rows are parsed only if the database has queue tables or a stage captures a column. This
+//! also works for statements that were described in an earlier round trip.
+//!
+//! # Faults
+//!
+//! An injected error also aborts the open transaction on the server. To do that, the proxy sends an
+//! invalid statement, which appears in the server's log. The client then sees status `E`. It sees
+//! `I` if no transaction was open or the failed statement was `COMMIT`. The same applies when an
+//! error replaces a reply that left a transaction open.
 
 mod call;
 mod columns;
@@ -78,18 +90,18 @@ pub use self::statements::Statements;
 pub use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
 use rehearsal_proxy::tap::{Tap, TapContext};
 
-/// Opens a tap before a database server, whichever database its sessions are in.
+/// Opens a proxy in front of a server. Sessions in any database count as declared.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port is available.
 pub async fn open(context: TapContext) -> io::Result<Tap> {
     open_before(context, Shared::default()).await
 }
 
-/// Opens a tap before one database.
+/// Opens a proxy in front of one database.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port is available.
 pub async fn open_before(context: TapContext, shared: Shared) -> io::Result<Tap> {
     let keys = startup::CancelKeys::default();
     Tap::open(context, move |client, connection| {

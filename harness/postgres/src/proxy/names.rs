@@ -1,7 +1,7 @@
-//! What the names of a session stand for: prepared statements and portals.
+//! Tracks the prepared statements and portals of a session by name.
 //!
-//! Names change when the client asks, so that the next message of the same segment
-//! resolves them; what the server then refuses is taken back.
+//! Changes are applied as soon as the client requests them, so that later messages in the same
+//! segment can use the names. They are undone if the server rejects them.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -14,36 +14,37 @@ use super::message::{Format, Target, Value};
 use super::value;
 use super::{Bind, Statement};
 
-/// A statement that was parsed.
+/// A prepared statement.
 #[derive(Clone, Debug)]
 pub(super) struct Prepared {
     pub(super) sql: Sql,
     pub(super) kind: StatementKind,
-    /// Known parameter types; 0 where the server was to infer one and was not asked.
+    /// The parameter types. 0 means that the server infers the type and the client has not asked
+    /// for it.
     pub(super) oids: Vec<u32>,
-    /// What its rows consist of, once the server has said it.
+    /// The result columns, once the server has described them.
     columns: OnceLock<Columns>,
 }
 
-/// A statement with its values.
+/// A prepared statement with its bind values.
 #[derive(Clone, Debug)]
 struct Portal {
     prepared: Arc<Prepared>,
     binds: Vec<Bind>,
-    /// In which formats its rows come.
+    /// The formats of the result columns.
     formats: Vec<Format>,
 }
 
-/// A statement about to be executed.
+/// One execution of a statement.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Executed {
     pub(super) statement: Statement,
     pub(super) kind: StatementKind,
-    /// The portal through which it is executed, perhaps in parts.
+    /// The portal, which may be executed in several parts.
     pub(super) portal: Option<Vec<u8>>,
-    /// Rows that it returned so far; a portal's tag counts those of its last part.
+    /// The number of rows returned so far. A portal's command tag counts only its last part.
     pub(super) returned: u64,
-    /// What its rows consist of, as far as it is known.
+    /// The result columns, if known.
     pub(super) columns: Option<Columns>,
 }
 
@@ -57,7 +58,7 @@ impl Prepared {
         }
     }
 
-    /// What a statement `PREPARE name AS …` prepares.
+    /// Returns the statement that `PREPARE name AS …` defines.
     fn by(statement: &Sql) -> Self {
         Self::of(
             prepared_text(statement.written()).unwrap_or_default(),
@@ -77,12 +78,12 @@ impl Executed {
         }
     }
 
-    /// What the tap cannot name.
+    /// Creates a placeholder for a statement whose SQL the proxy does not know.
     pub(super) fn unknown(what: String, binds: Vec<Bind>) -> Self {
         Self::new(Statement::new(what, binds), StatementKind::Plain)
     }
 
-    /// What `EXECUTE` executes: the prepared statement with these arguments.
+    /// Resolves an `EXECUTE` to the prepared statement with these arguments.
     fn of(&self, prepared: &Prepared, arguments: &[Cell]) -> Self {
         let binds = arguments
             .iter()
@@ -107,12 +108,12 @@ impl Executed {
     }
 }
 
-/// The names of one session.
+/// The prepared statements and portals of one session.
 #[derive(Debug, Default)]
 pub(super) struct SessionNames {
     statements: HashMap<Vec<u8>, Arc<Prepared>>,
     portals: HashMap<Vec<u8>, Arc<Portal>>,
-    /// How to take back what the present segment changed, with the step that did.
+    /// The undo log of the current segment. Each entry has the index of its step.
     undo: Vec<(usize, Undo)>,
 }
 
@@ -123,12 +124,12 @@ enum Undo {
 }
 
 impl SessionNames {
-    /// What was changed so far stays, whatever becomes of the next segment.
+    /// Starts a new segment, which makes all earlier changes permanent.
     pub(super) fn begin_segment(&mut self) {
         self.undo.clear();
     }
 
-    /// Takes back what this segment's steps changed, from `step` on.
+    /// Undoes the changes that this segment made from `step` onward.
     pub(super) fn undo_from(&mut self, step: usize) {
         while let Some((_, undo)) = self.undo.pop_if(|(changed_by, _)| *changed_by >= step) {
             match undo {
@@ -158,7 +159,8 @@ impl SessionNames {
     ) {
         let prepared = self.statements.get(statement).map_or_else(
             || {
-                // The server refuses it, unless the name was made in a way that no tap sees.
+                // The server will reject this name, unless it was defined in a way that the proxy
+                // cannot see.
                 let sql = format!("(statement `{}`)", lossy(statement)).into();
                 Arc::new(Prepared {
                     sql,
@@ -187,10 +189,10 @@ impl SessionNames {
         );
     }
 
-    /// The server said what the rows of a statement consist of.
+    /// Records the result columns of a statement.
     pub(super) fn described_rows(&self, name: &[u8], columns: Columns) {
         if let Some(prepared) = self.statements.get(name) {
-            // Once said it holds for as long as the statement.
+            // The columns never change during a statement's lifetime.
             let _ = prepared.columns.set(columns);
         }
     }
@@ -202,7 +204,7 @@ impl SessionNames {
         }
     }
 
-    /// What executing a portal executes.
+    /// Resolves the execution of a portal.
     pub(super) fn executed(&self, portal: &[u8]) -> Executed {
         let Some(Portal {
             prepared,
@@ -210,7 +212,7 @@ impl SessionNames {
             formats,
         }) = self.portals.get(portal).map(Arc::as_ref)
         else {
-            // A cursor that SQL opened, or a name that the server will refuse.
+            // Either a cursor that was opened in SQL, or a name that the server will reject.
             return Executed::unknown(format!("(portal `{}`)", lossy(portal)), Vec::new());
         };
         let executed = Executed {
@@ -226,7 +228,8 @@ impl SessionNames {
         self.resolved(executed, &HashMap::new())
     }
 
-    /// What the statements of a simple query execute: one may prepare what the next executes.
+    /// Resolves the statements of a simple query. One of them may prepare a statement that a later
+    /// one executes.
     pub(super) fn simple<'a>(
         &self,
         statements: impl Iterator<Item = &'a str>,
@@ -255,25 +258,25 @@ impl SessionNames {
         }
     }
 
-    /// The server told a statement's parameter types.
+    /// Records the parameter types of a statement.
     pub(super) fn described(&mut self, statement: &[u8], oids: Vec<u32>) {
         if let Some(prepared) = self.statements.get_mut(statement) {
             Arc::make_mut(prepared).oids = oids;
         }
     }
 
-    /// A simple query takes the place of the unnamed statement and portal.
+    /// Drops the unnamed statement and portal, as a simple query does.
     pub(super) fn simple_query(&mut self) {
         self.statements.remove(&b""[..]);
         self.portals.remove(&b""[..]);
     }
 
-    /// No portal outlives its transaction.
+    /// Drops all portals, because they do not outlive their transaction.
     pub(super) fn transaction_ended(&mut self) {
         self.portals.clear();
     }
 
-    /// A statement was executed that may change names by itself.
+    /// Applies a completed statement that changes names, such as `PREPARE` or `DEALLOCATE`.
     pub(super) fn completed(&mut self, executed: &Executed) {
         match &executed.kind {
             StatementKind::Prepare { name } => {

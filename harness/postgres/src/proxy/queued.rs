@@ -1,4 +1,4 @@
-//! What round trips say of the rows of tables that are queues.
+//! Derives IDs and stage hits from a call's effects on queue tables.
 
 use rehearsal_manifest::{Pattern, RowChange, Stage};
 use rehearsal_proxy::call::{IdCandidate, Item, QueueEffect, Reply, Subject};
@@ -7,7 +7,7 @@ use super::PgReply;
 use super::subject::columns;
 use crate::proxy::table;
 
-/// The element that an effect on a queue is about, where it says so.
+/// Returns the item that a queue effect refers to, if it has one.
 fn item(effect: &QueueEffect) -> Option<&Item> {
     match effect {
         QueueEffect::Sent(item)
@@ -17,7 +17,7 @@ fn item(effect: &QueueEffect) -> Option<&Item> {
     }
 }
 
-/// The ids of the rows that a call did something to.
+/// Returns the IDs in the rows that a call affected.
 pub(super) fn affected_ids(reply: &Reply) -> Vec<IdCandidate> {
     let Some(reply) = reply.get::<PgReply>() else {
         return Vec::new();
@@ -32,7 +32,7 @@ fn item_ids(item: &Item) -> Vec<IdCandidate> {
     ids
 }
 
-/// The rows that became what a pattern says, if any did.
+/// Returns a subject for each row change that matches the pattern, or `None` if none matches.
 pub(super) fn became(
     stage: &Stage,
     pattern: &Pattern,

@@ -1,4 +1,4 @@
-//! One round trip: what a segment asks for, and how far its answer has come.
+//! Tracks one round trip: the steps that a segment requests and the progress of the reply.
 
 #[cfg(test)]
 mod tests;
@@ -21,35 +21,34 @@ use super::transaction::Transaction;
 use super::{PgError, PgReply, PgRequest, Statement, Statements, TransactionStatus, value};
 use crate::proxy::table::{Returned, Seen};
 
-/// What one connection remembers from round trip to round trip.
+/// The state that a connection keeps between round trips.
 #[derive(Debug, Default)]
 pub(super) struct PgSession {
     pub(super) names: SessionNames,
     pub(super) transaction: Transaction,
-    /// The server skips everything up to the next Sync.
+    /// Whether the server is skipping all messages up to the next `Sync`.
     pub(super) skipping: bool,
-    /// Transactions that are prepared for a second phase.
     pub(super) prepared: PreparedTransactions,
-    /// The database it is in, where that is not the declared one.
+    /// The session's database, if it is not the declared one.
     pub(super) elsewhere: Option<String>,
     pub(super) rows: RowHandling,
-    /// `standard_conforming_strings` is off.
+    /// Whether `standard_conforming_strings` is off.
     backslashes: bool,
 }
 
-/// What becomes of the rows of replies.
+/// The amount of processing that result rows need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum RowHandling {
     #[default]
     Passed,
-    /// Their values are read.
+    /// Their values are parsed.
     Read,
-    /// Each statement also keeps its own.
+    /// Their values are parsed and also stored with each statement.
     Kept,
 }
 
 impl PgSession {
-    /// Takes note of a `ParameterStatus`.
+    /// Handles a `ParameterStatus`.
     pub(super) fn parameter(&mut self, body: &[u8]) {
         let mut body = Body::new(b'S', body);
         if let (Ok(b"standard_conforming_strings"), Ok(value)) =
@@ -60,7 +59,7 @@ impl PgSession {
     }
 }
 
-/// One message of a segment that the server answers.
+/// A client message that the server responds to.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     Parse,
@@ -76,7 +75,7 @@ pub(super) enum Step {
 }
 
 impl Step {
-    /// The tag of the frame that completes it.
+    /// Returns the tag of the frame that completes this step.
     fn answer(&self) -> u8 {
         match self {
             Self::Parse => b'1',
@@ -92,36 +91,36 @@ impl Step {
     }
 }
 
-/// Whether more of an answer is to come.
+/// The state of a reply after a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     More,
-    /// The server awaits the rows of a COPY from the client.
+    /// The server expects `COPY` data from the client.
     CopyIn,
     Whole,
 }
 
-/// A segment on its way.
+/// A segment and the state of its reply.
 #[derive(Debug)]
 pub(super) struct RoundTrip {
     pub(super) end: SegmentEnd,
-    /// What is yet to be answered; the first is the step numbered `answered`.
+    /// The steps that have no response yet. The first one has the index `answered`.
     steps: VecDeque<Step>,
     answered: usize,
-    /// What its transaction executed before it.
+    /// The statements that the transaction executed before this round trip.
     earlier: Statements,
-    /// The tags that a successful answer would begin its parts with.
+    /// The tag that completes each step, for building a fake success reply.
     shape: Vec<u8>,
     tags: Vec<String>,
     error: Option<PgError>,
     durable: Vec<Statement>,
     status: Option<TransactionStatus>,
-    /// The rows of the COPY that is under way.
+    /// The parser for the current `COPY`.
     rows: Option<RowReader>,
-    /// What the rows that come consist of.
+    /// The columns of the current result set.
     columns: Option<Columns>,
     returned: Returned,
-    /// The rows of the statement that is being answered.
+    /// The result rows of the current statement.
     kept: Vec<ReturnedRow>,
     whole: bool,
 }
@@ -182,7 +181,7 @@ impl RoundTrip {
             });
             shape.extend(steps.back().map(Step::answer));
         }
-        // A Terminate is never answered, nor is anything that the server skips.
+        // The server does not respond to `Terminate` or to messages that it skips.
         let whole = steps.is_empty() || segment.end == SegmentEnd::Terminate;
         Ok(Self {
             end: segment.end,
@@ -202,7 +201,7 @@ impl RoundTrip {
         })
     }
 
-    /// An answer without rows that reports success with these command tags.
+    /// Builds a success reply with the given command tags and no rows.
     pub(super) fn success(&self, reply: &PgReply) -> BytesMut {
         let mut answer = BytesMut::new();
         let mut tags = reply.tags.iter().map(String::as_str);
@@ -228,7 +227,7 @@ impl RoundTrip {
         answer
     }
 
-    /// What a director is asked about, unless nothing is executed.
+    /// Returns the request for the interceptor, or `None` if the round trip executes nothing.
     pub(super) fn request(&self, session: &PgSession) -> Option<PgRequest> {
         let transaction = &session.transaction;
         let ends = self.end != SegmentEnd::Flush;
@@ -252,20 +251,20 @@ impl RoundTrip {
         })
     }
 
-    /// It goes on up to a Sync, which was to be a round trip of its own.
+    /// Extends the round trip to include a `Sync` that would otherwise be separate.
     pub(super) fn synced(&mut self) {
         self.end = SegmentEnd::Sync;
         self.steps.push_back(Step::Sync);
     }
 
-    /// Rows of the COPY that is under way go by.
+    /// Records data of the current `COPY`.
     pub(super) fn copying(&mut self, rows: &[u8]) {
         if let Some(reader) = &mut self.rows {
             reader.push(rows);
         }
     }
 
-    /// What it executes, in order.
+    /// Returns the pending executions, in order.
     pub(super) fn executed(&self) -> impl Iterator<Item = &Executed> {
         self.steps.iter().flat_map(|step| match step {
             Step::Execute(executed) | Step::Function(executed) => {
@@ -279,19 +278,18 @@ impl RoundTrip {
         })
     }
 
-    /// The server is about to get it: a simple query takes the unnamed statement's place.
+    /// Updates the session just before forwarding. A simple query replaces the unnamed statement.
     pub(super) fn forwarded(&self, session: &mut PgSession) {
         if self.steps.iter().any(|step| matches!(step, Step::Query(_))) {
             session.names.simple_query();
         }
     }
 
-    /// Whether no more of an answer is to come.
     pub(super) fn is_whole(&self) -> bool {
         self.whole
     }
 
-    /// What a watch over tables is told of its end.
+    /// Returns the summary that the table watcher needs, and moves the returned values into it.
     pub(super) fn seen(&mut self) -> Seen {
         let status = self.status.unwrap_or(TransactionStatus::Open);
         Seen {
@@ -301,13 +299,12 @@ impl RoundTrip {
         }
     }
 
-    /// The error that was reported, if one was.
     pub(super) fn error(&self) -> Option<&PgError> {
         self.error.as_ref()
     }
 
-    /// What is told of the answer once it is whole. Between Flush and Sync no status is
-    /// reported: the transaction that Sync will end counts as open.
+    /// Returns the completed reply. No status is sent between `Flush` and `Sync`, so the implicit
+    /// transaction counts as open.
     pub(super) fn reply(&self) -> PgReply {
         let unreported = if self.error.is_some() {
             TransactionStatus::Failed
@@ -323,7 +320,7 @@ impl RoundTrip {
         }
     }
 
-    /// Takes note of one frame of the answer.
+    /// Processes one frame of the reply.
     pub(in crate::proxy) fn frame(
         &mut self,
         tag: u8,
@@ -364,7 +361,7 @@ impl RoundTrip {
             }
             (b't', Some(Step::DescribeStatement(name))) => {
                 let mut body = Body::new(tag, body);
-                let count = body.u16("the count of types")?;
+                let count = body.u16("the type count")?;
                 let oids = (0..count)
                     .map(|_| body.u32("a type"))
                     .collect::<Result<_, MalformedPg>>()?;
@@ -436,7 +433,7 @@ impl RoundTrip {
         self.tags.push(tag);
     }
 
-    /// Reads what rows consist of, and their values.
+    /// Parses row descriptions and data rows.
     fn read_rows(
         &mut self,
         tag: u8,
@@ -481,7 +478,7 @@ impl RoundTrip {
     fn completed(&mut self, executed: Executed, tag: &str, session: &mut PgSession) {
         session.names.completed(&executed);
         match &executed.kind {
-            // A transaction that had failed is rolled back, as the tag says.
+            // The tag is `ROLLBACK` if the transaction had already failed.
             StatementKind::PrepareTransaction(name) if tag != "ROLLBACK" => {
                 session.prepared.put(name, session.transaction.prepared());
             }
@@ -497,7 +494,7 @@ impl RoundTrip {
     fn failed(&mut self, error: PgError, session: &mut PgSession) -> Progress {
         session.names.undo_from(self.answered);
         self.error.get_or_insert(error);
-        // After an error the extended protocol skips up to the next Sync, whatever comes.
+        // After an error, the extended protocol skips all messages up to the next `Sync`.
         let simple = matches!(self.steps.front(), Some(Step::Query(_) | Step::Function(_)));
         let has_sync = self.end == SegmentEnd::Sync;
         self.steps.clear();

@@ -1,4 +1,4 @@
-//! Cuts a client's byte stream where a round trip ends.
+//! Splits a client's byte stream into segments, one for each round trip.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::frame::{self, HEADER, MalformedPg};
 use super::message::Message;
 
-/// A client's messages up to and with the one that asks for an answer.
+/// A run of client messages, up to and including one that requests a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) bytes: Bytes,
@@ -21,7 +21,7 @@ struct Frame {
     body: Range<usize>,
 }
 
-/// Which message ended a segment.
+/// The message that ended a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SegmentEnd {
     Sync,
@@ -45,14 +45,13 @@ impl SegmentEnd {
 }
 
 impl Segment {
-    /// The messages in order.
     pub(super) fn messages(&self) -> impl Iterator<Item = Result<Message<'_>, MalformedPg>> {
         self.frames
             .iter()
             .map(|frame| Message::read(frame.tag, &self.bytes[frame.body.clone()]))
     }
 
-    /// Where the values of its Binds stand in its bytes.
+    /// Returns the byte ranges of all bind values.
     pub(super) fn values(&self) -> Vec<Range<usize>> {
         let start = self.bytes.as_ptr() as usize;
         let bound = self.messages().filter_map(|message| match message {
@@ -68,7 +67,7 @@ impl Segment {
             .collect()
     }
 
-    /// Its bytes with one letter of the longest text among its values changed.
+    /// Returns the segment's bytes with one letter changed in the longest text value.
     pub(super) fn spoilt(&self) -> Option<Bytes> {
         let values = self.values().into_iter().filter_map(|at| {
             let spoilt = rehearsal_proxy::protocol::spoilt(&self.bytes[at.clone()])?;
@@ -81,7 +80,7 @@ impl Segment {
     }
 }
 
-/// Cuts segments off a growing buffer without reading any byte twice.
+/// Splits segments off a growing buffer without scanning any byte twice.
 #[derive(Debug, Default)]
 pub(super) struct Cutter {
     frames: Vec<Frame>,
@@ -89,12 +88,12 @@ pub(super) struct Cutter {
 }
 
 impl Cutter {
-    /// Whether no frame of the next segment was looked at.
+    /// Returns whether no frame of the next segment has been scanned yet.
     pub(super) fn is_between_segments(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// The next whole segment of `buffer`, which loses its bytes.
+    /// Removes the next complete segment from `buffer`.
     pub(super) fn cut(&mut self, buffer: &mut BytesMut) -> Result<Option<Segment>, MalformedPg> {
         while let Some((tag, length)) = frame::first(&buffer[self.scanned..], frame::from_client)? {
             let end = self.scanned + length;
@@ -121,11 +120,11 @@ mod tests {
     use super::super::message::{Format, Target, Value};
     use super::*;
 
-    /// What sqlx sends to execute a prepared statement with one binary value.
+    /// The bytes that sqlx sends to execute a prepared statement with one binary value.
     const EXECUTION: &[u8] = b"B\0\0\0\x1c\0sqlx_s_1\0\0\x01\0\x01\0\x01\0\0\0\x02\0\x07\0\0\
         E\0\0\0\x09\0\0\0\0\0S\0\0\0\x04";
 
-    /// One of each kind of segment.
+    /// One segment of each kind.
     const STREAM: &[u8] = b"P\0\0\0\x16s\0select $1\0\0\x01\0\0\0\x17D\0\0\0\x07Ss\0H\0\0\0\x04\
         S\0\0\0\x04Q\0\0\0\x0dselect 1\0C\0\0\0\x06P\0S\0\0\0\x04\
         F\0\0\0\x0e\0\0\0\x01\0\0\0\0\0\0d\0\0\0\x05xX\0\0\0\x04";

@@ -7,8 +7,8 @@ use super::{Bind, Statement};
 /// Keywords that end the expression after `column =`.
 const CLAUSES: [&str; 7] = ["and", "or", "where", "from", "returning", "order", "limit"];
 
-/// The bind values and literals of `statement` that may belong to `column` (`table.column`, or
-/// `column` for any table). An insert without a list of columns returns all its values.
+/// Returns the bind values and literals that may belong to `column`, which is `table.column` or a
+/// bare column name. For an insert without a column list, this is all of its values.
 pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     let mut parts = column.rsplit('.');
     let (column, table) = (parts.next().unwrap_or_default(), parts.next());
@@ -38,7 +38,7 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
             match statement.binds.get(index)? {
                 Bind::Null => None,
                 Bind::Text(text) => Some(text.clone()),
-                // The same escapes as in the history.
+                // Use the same escapes as the history.
                 Bind::Opaque { bytes, .. } => {
                     let quoted = format!("{bytes:?}");
                     Some(quoted[2..quoted.len() - 1].to_owned())
@@ -50,8 +50,8 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     found.into_iter().filter_map(value).collect()
 }
 
-/// The other side of `column = ...`, `value = column` or `(a, column) = ...` at the start of
-/// `tokens`.
+/// Returns the other operand if `tokens` starts with `column = ...`, `value = column` or `(a,
+/// column) = ...`.
 fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
     match tokens {
         [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
@@ -78,7 +78,7 @@ fn is_name(token: Token<'_>, name: &str) -> bool {
     token.name().is_some_and(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// The tokens up to the next comma, closing parenthesis or clause at the same depth.
+/// Returns the tokens up to the next comma, closing parenthesis or clause at the same depth.
 fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     let mut depth = 0_usize;
     let end = tokens.iter().position(|token| {
@@ -108,7 +108,8 @@ fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
     close.is_sign(")").then_some(items)
 }
 
-/// The tokens that an insert puts into `column`, or all of them if that cannot be determined.
+/// Returns the tokens that an insert puts into `column`, or all tokens if that cannot be
+/// determined.
 fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>> {
     let by_position = || {
         let is_source = |token: &Token<'_>| token.is("values") || token.is("select");

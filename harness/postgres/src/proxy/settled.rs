@@ -1,4 +1,4 @@
-//! What a statement settled: the values that it gave a row, whatever stood there before.
+//! Detects idempotent statements, which give a row the same values whatever its previous state.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,8 @@ use rehearsal_core::timeless::timeless;
 
 use super::call::{Bind, Statement};
 
-/// The values, one text for equal ones; nothing where they depend on more than the statement.
+/// Returns the assigned values in a canonical form, or `None` if they depend on anything outside
+/// the statement.
 pub(super) fn by(statement: &Statement) -> Option<String> {
     let assigned = statement.sql.assigned()?;
     let mut made = assigned.table.clone();

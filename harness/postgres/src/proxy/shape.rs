@@ -1,4 +1,4 @@
-//! Shapes of round trips: statements without their values.
+//! Normalizes a round trip by removing the values from its statements.
 
 use rehearsal_core::shape::{Asked, statement};
 

@@ -1,4 +1,4 @@
-//! What the sessions of one database share, whichever process opened them.
+//! State shared by all sessions of one database, across processes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,19 +6,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::Statement;
 use crate::proxy::table::Watch;
 
-/// A database as the manifest means it.
+/// The shared state of the database that the manifest declares.
 #[derive(Clone, Debug, Default)]
 pub struct Shared {
-    /// Its name; none where a session of any database is meant.
+    /// The database's name, or `None` to accept sessions in any database.
     pub database: Option<String>,
-    /// Transactions that are prepared for a second phase.
+    /// The transactions that are prepared for two-phase commit.
     pub prepared: PreparedTransactions,
-    /// What becomes of rows in tables that are queues.
+    /// Tracks the rows of queue tables.
     pub(crate) watch: Arc<Watch>,
 }
 
 impl Shared {
-    /// Of the database of this name, in which no table is a queue.
+    /// Creates the state for a database that has no queue tables.
     #[must_use]
     pub fn of(database: &str) -> Self {
         Self {
@@ -27,19 +27,18 @@ impl Shared {
         }
     }
 
-    /// The database of a session, where it is another than the one that is meant.
+    /// Returns a session's database if it is not the declared one.
     pub(super) fn elsewhere(&self, database: Option<String>) -> Option<String> {
         database.filter(|name| self.database.as_ref().is_some_and(|meant| meant != name))
     }
 }
 
-/// Prepared transactions by their identifiers: any session may commit one, also after the
-/// process that prepared it has died.
+/// Prepared transactions by identifier. Any session can commit one, even after the process that
+/// prepared it has exited.
 #[derive(Clone, Debug, Default)]
 pub struct PreparedTransactions(Arc<Mutex<BTreeMap<String, Vec<Statement>>>>);
 
 impl PreparedTransactions {
-    /// Whether none waits for its second phase.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.transactions().is_empty()

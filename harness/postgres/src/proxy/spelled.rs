@@ -1,5 +1,5 @@
-//! The rows that a statement spells out: the tuples of its `VALUES`, the rows of its COPY,
-//! the elements of arrays and of JSON that it takes apart. Each may concern another message.
+//! Extracts the input rows of a statement: `VALUES` tuples, `COPY` rows, and the elements of
+//! unnested arrays or JSON. Each row may belong to a different message.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,15 @@ use serde_json::Value;
 
 use super::{Bind, Statement};
 
-/// What one row says.
+/// The values of one input row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SpelledRow {
-    /// Values by the position of their bind in the statement, and in a COPY by their
-    /// column; several where one bind holds a list.
+    /// The values by bind position, or by column number for a `COPY`. A bind that holds a list has
+    /// several values.
     pub(super) by_position: BTreeMap<usize, Vec<String>>,
 }
 
 impl SpelledRow {
-    /// All its values.
     pub(super) fn all(&self) -> impl Iterator<Item = &String> {
         self.by_position.values().flatten()
     }
@@ -33,7 +32,7 @@ impl SpelledRow {
     }
 }
 
-/// The rows that a statement spells out: at least one.
+/// Returns the input rows of a statement.
 pub(super) fn rows(statement: &Statement) -> Vec<SpelledRow> {
     if let Some(copied) = &statement.copied {
         let read = |row: &Vec<Bind>| SpelledRow::of(row.iter().map(texts));
@@ -50,8 +49,8 @@ pub(super) fn rows(statement: &Statement) -> Vec<SpelledRow> {
     elements(statement)
 }
 
-/// The rows that an insert wrote once more: it wrote all that it spells out, and these are
-/// in every value as an earlier one. Rows that differ may be parts of one result.
+/// Returns the rows of an insert that exactly duplicate an earlier row, provided that all rows were
+/// written. Rows that differ are not duplicates, because they may be parts of one result.
 pub(super) fn written_again(statement: &Statement) -> Vec<SpelledRow> {
     let inserts = statement.sql.split(' ').next();
     let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
@@ -71,7 +70,7 @@ pub(super) fn written_again(statement: &Statement) -> Vec<SpelledRow> {
         .collect()
 }
 
-/// All values of each row; nothing for a row in which something is computed.
+/// Returns the complete values of each row, or `None` for a row with a computed value.
 fn given(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     if let Some(copied) = &statement.copied {
         return copied.rows.iter().cloned().map(Some).collect();
@@ -104,7 +103,7 @@ fn given(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     (0..lists.first().map_or(0, Vec::len)).map(row).collect()
 }
 
-/// One row for each tuple. A bind of the first tuple stands for its column.
+/// Returns one row for each tuple. Each column is keyed by its bind position in the first tuple.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<SpelledRow> {
     let cell = |cell: &Cell| match cell {
         Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),
@@ -124,14 +123,15 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<SpelledRow> {
             for (column, first) in first.iter().enumerate() {
                 let position = match first {
                     Cell::Parameter(number) => *number,
-                    // Where the values are written out, columns are counted.
+                    // Without binds, use the column number.
                     _ if statement.binds.is_empty() => column + 1,
                     _ => continue,
                 };
                 let texts = tuple.get(column).map(cell).unwrap_or_default();
                 by_position.insert(position, texts);
             }
-            // Values beside the list hold for each row, others of the tuple by their own bind.
+            // Binds outside the `VALUES` list apply to every row. Other binds in the tuple keep
+            // their own position.
             by_position.extend(beside.iter().cloned());
             let others = parameters(tuple).filter(|position| !columns.contains(position));
             by_position.extend(others.filter_map(told));
@@ -148,8 +148,8 @@ fn parameters(tuple: &[Cell]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// One row for each element, where lists are taken apart that are all of one length; else
-/// one.
+/// Returns one row per element if the statement unnests lists of equal length, or else a single
+/// row.
 fn elements(statement: &Statement) -> Vec<SpelledRow> {
     let whole = || vec![SpelledRow::of(statement.binds.iter().map(texts))];
     if !statement.sql.takes_lists_apart() {
@@ -189,7 +189,7 @@ fn texts(bind: &Bind) -> Vec<String> {
     }
 }
 
-/// The value, and what it holds where it is a list or an object.
+/// Returns the value itself and, for a list or an object, the scalars in it.
 fn parts(text: &str) -> Vec<String> {
     let mut parts = vec![text.to_owned()];
     if let Some(json) = json(text) {
@@ -200,7 +200,7 @@ fn parts(text: &str) -> Vec<String> {
     parts
 }
 
-/// The elements of a list, each with what it holds.
+/// Returns the scalars in each element of a list.
 fn list(text: &str) -> Option<Vec<Vec<String>>> {
     match json(text) {
         Some(Value::Array(elements)) => Some(
@@ -218,7 +218,7 @@ fn list(text: &str) -> Option<Vec<Vec<String>>> {
     }
 }
 
-/// A list or an object in JSON.
+/// Parses a JSON array or object.
 fn json(text: &str) -> Option<Value> {
     let value = text.trim_start();
     if !value.starts_with(['[', '{']) {
@@ -237,12 +237,12 @@ fn scalars(value: &Value, into: &mut Vec<String>) {
     }
 }
 
-/// The elements of an array in PostgreSQL's text form, those of several dimensions one
-/// after the other; nothing for NULL.
+/// Parses an array in PostgreSQL's text format, flattening its dimensions. NULL elements are
+/// `None`.
 fn array(text: &str) -> Option<Vec<Option<String>>> {
     let text = text.trim();
     let text = match text.strip_prefix('[') {
-        // Bounds other than the usual ones stand before.
+        // Skip the explicit bounds.
         Some(bounds) => bounds.split_once("]=")?.1,
         None => text,
     };
@@ -297,7 +297,7 @@ mod tests {
         Statement::new(sql, binds.collect())
     }
 
-    /// What stands at a position of each row.
+    /// Returns the values at `position` in each row.
     fn at(statement: &Statement, position: usize) -> Vec<Vec<String>> {
         let of = |row: &SpelledRow| row.by_position.get(&position).cloned().unwrap_or_default();
         rows(statement).iter().map(of).collect()
@@ -311,7 +311,7 @@ mod tests {
         assert_eq!(at(&statement, 2), [["p"], ["q"], ["x"]]);
     }
 
-    /// At a cost that is cubic in the tuples this would take hours.
+    /// Guards against cubic complexity, which would take hours here.
     #[test]
     fn twenty_thousand_tuples_are_read() {
         let tuples = (0..20_000).map(|row| format!("(${}, ${})", 2 * row + 1, 2 * row + 2));

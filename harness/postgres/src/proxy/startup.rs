@@ -1,4 +1,4 @@
-//! How a connection starts: requests for encryption, cancellation, authentication.
+//! Handles the start of a connection: encryption requests, cancel requests and the startup packet.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,10 +21,10 @@ const GSS_REQUEST: u32 = 80_877_104;
 
 const CANCEL_REQUEST: u32 = 80_877_102;
 
-/// The server's own bound on a startup packet.
+/// The server's own limit on the length of a startup packet.
 const LONGEST: usize = 10_000;
 
-/// The cancellation keys of one tap's connections, as the dependency gave them.
+/// The cancel keys that the server issued for one proxy's connections.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CancelKeys(Arc<Mutex<HashSet<Bytes>>>);
 
@@ -48,7 +48,7 @@ impl CancelKeys {
     }
 }
 
-/// A key, for as long as its connection lives.
+/// Keeps a cancel key registered until it is dropped.
 pub(super) struct Key {
     keys: CancelKeys,
     key: Bytes,
@@ -64,15 +64,15 @@ impl Drop for Key {
     }
 }
 
-/// What a client opens a connection for.
+/// The purpose of a new connection.
 enum Opening {
-    /// The whole startup packet.
+    /// A session, with the complete startup packet.
     Session(Bytes),
-    /// The key of the connection whose statement is to be cancelled.
+    /// A request to cancel the current statement of the connection with this key.
     Cancel { packet: Bytes, key: Bytes },
 }
 
-/// Handles one client connection from its first byte to the end of both sides.
+/// Serves a client connection until both sides have closed. Returns the reason that it ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -82,7 +82,7 @@ pub(super) async fn serve(
     let mut client = BufferedSocket::new(client);
     let opening = tokio::select! {
         opening = open(&mut client, &context.tap) => opening,
-        () = context.closing.cancelled() => return "the tap was closed".to_owned(),
+        () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
     let startup = match opening {
         Ok(Opening::Session(startup)) => startup,
@@ -93,9 +93,9 @@ pub(super) async fn serve(
         Err(PgEnding::Malformed(malformed)) => {
             refuse(&mut client, &malformed).await;
             drain(&mut client, &context).await;
-            return format!("the client was refused: {malformed}");
+            return format!("the proxy rejected the client: {malformed}");
         }
-        Err(_) => return "the client left".to_owned(),
+        Err(_) => return "the client disconnected".to_owned(),
     };
     if context.tap.gate.is_closed() {
         drain(&mut client, &context).await;
@@ -104,14 +104,14 @@ pub(super) async fn serve(
     let upstream = tokio::select! {
         connected = context.tap.connect() => connected,
         reason = client.gone(usize::MAX) => return format!("the client {reason}"),
-        () = context.closing.cancelled() => return "the tap was closed".to_owned(),
+        () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // As near to a refused connection as an accepted one can come.
+            // A reset is the closest equivalent to a refused connection.
             let _ = client.stream.set_zero_linger();
-            return format!("the dependency could not be reached: {error}");
+            return format!("cannot connect to the dependency: {error}");
         }
     };
     let mut connection = PgConnection::new(
@@ -139,12 +139,12 @@ pub(super) async fn serve(
     };
     drop(key);
     match ending {
-        Ok(()) => "the client left".to_owned(),
+        Ok(()) => "the client disconnected".to_owned(),
         Err(ending) => connection.end(ending).await,
     }
 }
 
-/// Reads on until the client has gone or the tap is closed.
+/// Discards client data until the client disconnects or the proxy closes.
 async fn drain(client: &mut BufferedSocket, context: &ConnectionContext) {
     tokio::select! {
         () = client.drained() => {}
@@ -152,7 +152,7 @@ async fn drain(client: &mut BufferedSocket, context: &ConnectionContext) {
     }
 }
 
-/// Reads startup packets up to one that says what the connection is for.
+/// Handles encryption requests until the client sends a startup or cancel packet.
 async fn open(client: &mut BufferedSocket, tap: &TapContext) -> Result<Opening, PgEnding> {
     loop {
         let packet = loop {
@@ -181,7 +181,7 @@ async fn open(client: &mut BufferedSocket, tap: &TapContext) -> Result<Opening, 
     }
 }
 
-/// Answers a request for encryption.
+/// Responds to an encryption request.
 async fn negotiate(
     request: u32,
     client: &mut BufferedSocket,
@@ -196,7 +196,7 @@ async fn negotiate(
     }
 }
 
-/// The length of the startup packet at the start of `bytes`, once it is there.
+/// Returns the length of the startup packet at the start of `bytes`, if it is complete.
 fn startup_packet(bytes: &[u8]) -> Result<Option<usize>, MalformedPg> {
     let Some(length) = bytes.first_chunk::<4>() else {
         return Ok(None);
@@ -208,7 +208,7 @@ fn startup_packet(bytes: &[u8]) -> Result<Option<usize>, MalformedPg> {
     Ok((bytes.len() >= length).then_some(length))
 }
 
-/// Refuses what a tap cannot pass on.
+/// Rejects unsupported protocol versions and replication connections.
 fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     let [a, b, c, d] = version.to_be_bytes();
     let (major, minor) = (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
@@ -217,8 +217,8 @@ fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     }
     let mut parameters = Body::new(b'0', parameters);
     while let (Ok(name), Ok(value)) = (
-        parameters.text("a parameter's name"),
-        parameters.text("a parameter's value"),
+        parameters.text("a parameter name"),
+        parameters.text("a parameter value"),
     ) {
         let off = [&b"false"[..], b"off", b"no", b"0"];
         if name == b"replication" && !off.iter().any(|off| value.eq_ignore_ascii_case(off)) {
@@ -228,13 +228,13 @@ fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     Ok(())
 }
 
-/// The database that a startup packet asks for: by default it is named like the user.
+/// Returns the database in a startup packet, which defaults to the user name.
 fn database(parameters: &[u8]) -> Option<String> {
     let mut parameters = Body::new(b'0', parameters);
     let mut user = None;
     while let (Ok(name), Ok(value)) = (
-        parameters.text("a parameter's name"),
-        parameters.text("a parameter's value"),
+        parameters.text("a parameter name"),
+        parameters.text("a parameter value"),
     ) {
         match name {
             b"database" if !value.is_empty() => return Some(lossy(value)),
@@ -245,13 +245,13 @@ fn database(parameters: &[u8]) -> Option<String> {
     user
 }
 
-/// The schema that a startup packet has tables looked for in first.
+/// Returns the first schema of the search path in a startup packet.
 fn schema(parameters: &[u8]) -> Option<String> {
     let mut parameters = Body::new(b'0', parameters);
     let mut path = None;
     while let (Ok(name), Ok(value)) = (
-        parameters.text("a parameter's name"),
-        parameters.text("a parameter's value"),
+        parameters.text("a parameter name"),
+        parameters.text("a parameter value"),
     ) {
         match name {
             b"search_path" => path = Some(lossy(value)),
@@ -262,7 +262,7 @@ fn schema(parameters: &[u8]) -> Option<String> {
     of_search_path(&path?)
 }
 
-/// The search path in options as `postgres` takes them: `-c search_path=shop,public`.
+/// Extracts the search path from server options such as `-c search_path=shop,public`.
 fn search_path_of(options: &str) -> Option<String> {
     let (_, setting) = options.rsplit_once("search_path=")?;
     let mut path = String::new();
@@ -277,7 +277,7 @@ fn search_path_of(options: &str) -> Option<String> {
     Some(path)
 }
 
-/// Passes a cancellation on if it is for one of this tap's own connections.
+/// Forwards a cancel request if it targets one of this proxy's connections.
 async fn cancel(
     context: &ConnectionContext,
     keys: &CancelKeys,
@@ -285,23 +285,23 @@ async fn cancel(
     key: &[u8],
 ) -> String {
     if !keys.contains(key) {
-        return "a cancellation for no connection of this tap".to_owned();
+        return "ignored a cancel request for an unknown connection".to_owned();
     }
     if context.tap.gate.is_closed() {
-        return "a cancellation at a closed gate".to_owned();
+        return "dropped a cancel request because the gate was closed".to_owned();
     }
     let upstream = match context.tap.connect().await {
         Ok(upstream) => upstream,
-        Err(error) => return format!("the dependency could not be reached: {error}"),
+        Err(error) => return format!("cannot connect to the dependency: {error}"),
     };
     let forwarded = context.tap.gate.forward(upstream.write(packet)).await;
     let mut upstream = BufferedSocket::new(upstream);
     upstream.finish().await;
-    // The server closes once it has signalled the other connection.
+    // The server closes the connection once it has signaled the other session.
     upstream.drained().await;
     match forwarded {
-        Ok(Extent::Whole) => "a cancellation was passed on".to_owned(),
-        Ok(_) => "a cancellation at a closed gate".to_owned(),
-        Err(error) => format!("a cancellation was lost: {error}"),
+        Ok(Extent::Whole) => "forwarded a cancel request".to_owned(),
+        Ok(_) => "dropped a cancel request because the gate was closed".to_owned(),
+        Err(error) => format!("cannot forward a cancel request: {error}"),
     }
 }

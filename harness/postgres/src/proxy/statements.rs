@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Statement;
 
-/// Statements in the order of their execution. A copy costs the same however many there are:
-/// each call of a transaction has one.
+/// A persistent list of statements in execution order. Cloning takes constant time, because every
+/// call in a transaction holds a clone.
 #[derive(Clone, Default)]
 pub struct Statements {
     last: Option<Arc<Link>>,
@@ -27,7 +27,7 @@ impl Statements {
         self.len == 0
     }
 
-    /// From the first to the last.
+    /// Returns the statements from first to last.
     pub fn in_order(&self) -> Vec<&Statement> {
         let links = std::iter::successors(self.last.as_deref(), |link| link.before.as_deref());
         let mut all: Vec<&Statement> = links.map(|link| &link.statement).collect();
@@ -35,7 +35,7 @@ impl Statements {
         all
     }
 
-    /// Keeps the first `len`.
+    /// Keeps only the first `len` statements.
     pub(super) fn truncate(&mut self, len: usize) {
         while self.len > len {
             self.last = self.last.as_ref().and_then(|link| link.before.clone());
@@ -55,7 +55,7 @@ impl Extend<Statement> for Statements {
 }
 
 impl Drop for Link {
-    /// One after the other: dropping each within the next would overflow the stack.
+    /// Drops the links iteratively, because recursion would overflow the stack.
     fn drop(&mut self) {
         let mut before = self.before.take();
         while let Some(mut link) = before.and_then(Arc::into_inner) {

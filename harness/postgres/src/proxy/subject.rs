@@ -1,4 +1,4 @@
-//! What statements say: which stage they pass, with which ids, and what they wrote.
+//! Correlates SQL statements with messages and stages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::proxy::PgReply;
 
 type Captured = BTreeMap<String, String>;
 
-/// All that its transaction executed so far, with what it executes itrequest.
+/// Returns all statements of the transaction so far, including those of this request.
 fn of_transaction(request: &PgRequest) -> impl Iterator<Item = &Statement> {
     request
         .transaction
@@ -30,7 +30,7 @@ fn of_transaction(request: &PgRequest) -> impl Iterator<Item = &Statement> {
         .chain(&request.statements)
 }
 
-/// Whether it works on a table that is this queue, or on any.
+/// Returns whether the request mentions the table of this queue, or of any queue if it is `None`.
 fn works_on(request: &PgRequest, wire: Wire<'_>, queue: Option<&str>) -> bool {
     let known = wire.manifest.dependencies.get(wire.dependency);
     let Some(PgConfig { queues }) = known.and_then(|known| known.config.get()) else {
@@ -64,7 +64,7 @@ impl Concerns for PgRequest {
         }]
     }
 
-    /// A COMMIT stands for its whole transaction.
+    /// For a `COMMIT`, returns the IDs of the whole transaction.
     fn durable_ids(
         &self,
         manifest: &Manifest,
@@ -81,7 +81,8 @@ impl Concerns for PgRequest {
         }
     }
 
-    /// What was received or finished stands in no statement where a function did it.
+    /// Adds the IDs of affected queue rows, which do not appear in the SQL if a function changed
+    /// them.
     fn concerned_after(
         &self,
         manifest: &Manifest,
@@ -155,7 +156,7 @@ impl Concerns for PgRequest {
     }
 }
 
-/// The subjects of the statements that contain `text`, if any do.
+/// Returns the subjects of the statements that contain `text`, or `None` if there are none.
 fn executed(
     wire: Wire<'_>,
     stage: &Stage,
@@ -169,9 +170,8 @@ fn executed(
     (!matching.is_empty()).then(|| subjects(wire, stage, &matching))
 }
 
-/// The subjects of the statements of a transaction that contain `text` and wrote something,
-/// if any did. A transaction inherits the messages of all its statements where the matching
-/// ones name none.
+/// Returns the subjects of the statements in a transaction that contain `text` and wrote something,
+/// or `None` if there are none. They inherit the IDs of the whole transaction as a fallback.
 fn transaction(
     wire: Wire<'_>,
     stage: &Stage,
@@ -192,9 +192,9 @@ fn transaction(
     for (statement, effect) in matching.iter().zip(effects) {
         let mut subjects = of(wire, stage, statement, &common);
         let rows = subjects.len();
-        // Rows that name nobody are nobody's where another one names somebody.
+        // If some rows have IDs, the other rows belong to no message and inherit nothing.
         let named = rows > 1 && subjects.iter().any(|subject| !subject.ids.is_empty());
-        // Rows that are told apart were all written, or it is not told which were.
+        // With one subject per row, either all rows were written or it is unknown which ones were.
         let effect = match effect {
             Effect::Rows(written) if rows > 1 => {
                 if usize::try_from(written).is_ok_and(|written| written < rows) {
@@ -211,7 +211,7 @@ fn transaction(
             }
             subject.effect.clone_from(&effect);
         }
-        // Where each row is a subject already, so are those that are alike.
+        // If each row already has its own subject, so do the duplicates.
         if rows == 1 {
             subjects.extend(again(wire, statement, &subjects[0]));
         }
@@ -220,7 +220,7 @@ fn transaction(
     Some(found)
 }
 
-/// A further passage for each row that a statement wrote once more.
+/// Returns an extra subject for each duplicate row that a statement wrote.
 fn again(wire: Wire<'_>, statement: &Statement, first: &Subject) -> Vec<Subject> {
     let rows = spelled::written_again(statement);
     if rows.is_empty() || !matches!(first.effect, Effect::Rows(_)) {
@@ -236,8 +236,8 @@ fn again(wire: Wire<'_>, statement: &Statement, first: &Subject) -> Vec<Subject>
     rows.iter().map(subject).collect()
 }
 
-/// What a durable statement that contains `text` did, unless it does not contain it or
-/// wrote nothing: it met a conflict, or found no row.
+/// Returns the effect of a durable statement. Returns `None` if it does not contain `text`, or if
+/// it wrote nothing because of a conflict or a missing row.
 fn effect(statement: &Statement, text: &Sql) -> Option<Effect> {
     match (statement.sql.find(text)?, statement.wrote) {
         (Found::Main | Found::Unqualified, Some(0)) => None,
@@ -248,7 +248,6 @@ fn effect(statement: &Statement, text: &Sql) -> Option<Effect> {
     }
 }
 
-/// The ids in statements.
 fn ids<'s>(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -264,7 +263,7 @@ fn ids<'s>(
         .collect()
 }
 
-/// The values of each row that statements spell out.
+/// Returns the values of each input row.
 pub(crate) fn together(statements: &[Statement]) -> Vec<Vec<String>> {
     let rows = statements.iter().flat_map(spelled::rows);
     rows.map(|row| row.all().cloned().collect()).collect()
@@ -278,7 +277,7 @@ fn subjects(wire: Wire<'_>, stage: &Stage, statements: &[&Statement]) -> Vec<Sub
         .collect()
 }
 
-/// What a stage captures from statements, the first value of each name.
+/// Returns the first value of each name that a stage captures from the statements.
 fn captured_by_any(stage: &Stage, statements: &[&Statement]) -> Captured {
     let mut captured = Captured::new();
     for statement in statements {
@@ -291,8 +290,8 @@ fn captured_by_any(stage: &Stage, statements: &[&Statement]) -> Captured {
     captured
 }
 
-/// One subject for a statement, or one for each of its rows where each has values of its
-/// own to tell. These come before what is `common` to all statements.
+/// Returns one subject for the statement, or one per row if the stage captures values from several
+/// rows. A row's own values override those in `common`.
 fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -> Vec<Subject> {
     let rows = spelled::rows(statement);
     let places = IdPlaces::of(wire.manifest, wire.dependency, statement);
@@ -338,7 +337,7 @@ fn of(wire: Wire<'_>, stage: &Stage, statement: &Statement, common: &Captured) -
         .collect()
 }
 
-/// The columns that a stage captures, as far as they have a value.
+/// Returns the captured columns of a stage that have a value.
 pub(super) fn columns(
     stage: &Stage,
     value: impl Fn(&str) -> Option<String>,
@@ -347,7 +346,7 @@ pub(super) fn columns(
     stage.columns().filter_map(named).collect()
 }
 
-/// The names under which a stage captures binds of this statement, with their positions.
+/// Returns the name and position of each bind that a stage captures from this statement.
 fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s String, usize)> {
     let bind = |(name, place): (&'s String, &CapturePlace)| match place {
         CapturePlace::Bind(place) if statement.sql.find(&place.statement).is_some() => {
@@ -358,7 +357,7 @@ fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s Strin
     stage.capture.iter().filter_map(bind).collect()
 }
 
-/// The first value of each of these binds.
+/// Returns the first value of each of these binds.
 fn capture(binds: &[(&String, usize)], rows: &[SpelledRow]) -> Captured {
     let mut captured = Captured::new();
     for (name, position) in binds {

@@ -1,37 +1,36 @@
-//! What the names of tables mean to a session. A temporary table is one that only the session
-//! sees: what is written to it is durable for nobody. A table without a schema is looked for
-//! in the session's search path.
+//! Resolves table names within a session. Temporary tables are private to the session, so writes to
+//! them do not count as durable. Unqualified names are resolved through the search path.
 
 use std::collections::BTreeSet;
 
 use rehearsal_core::sql::Meanings;
 
-/// The temporary tables of a session, by name, and where it looks for others.
+/// The temporary tables and the search path of a session.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TableNames {
     temporary: BTreeSet<String>,
-    /// Those that end with their transaction.
+    /// The temporary tables that are dropped on commit.
     until_commit: BTreeSet<String>,
-    /// The first schema of its own choice in its search path.
+    /// The first schema in the search path, if the session chose one.
     schema: Option<String>,
-    /// What that was when the session began.
+    /// The value of `schema` at the start of the session.
     at_first: Option<String>,
-    /// What it will be again when the transaction ends.
+    /// The value to restore after a `SET LOCAL`, when the transaction ends.
     after_commit: Option<Path>,
 }
 
-/// The schema that a session looks in, if one is said.
+/// A saved value of `schema`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Path(Option<String>);
 
 impl TableNames {
-    /// The session begins with a search path.
+    /// Sets the schema at the start of the session.
     pub(super) fn begin(&mut self, schema: Option<String>) {
         self.schema.clone_from(&schema);
         self.at_first = schema;
     }
 
-    /// Unless they mean what they mean to every session.
+    /// Returns the session's name resolution, or `None` if it is the default.
     pub(super) fn meanings(&self) -> Option<Meanings<'_>> {
         if self.temporary.is_empty() && self.schema.is_none() {
             return None;
@@ -76,7 +75,7 @@ impl TableNames {
         self.look_in(self.at_first.clone(), false);
     }
 
-    /// A transaction was committed.
+    /// Drops the tables and settings that last only until commit.
     pub(super) fn commit(&mut self) {
         for name in std::mem::take(&mut self.until_commit) {
             self.temporary.remove(&name);

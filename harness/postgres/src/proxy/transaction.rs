@@ -1,4 +1,4 @@
-//! What the open transaction executed, and when it became durable.
+//! Tracks the statements of a session's transaction and determines when they become durable.
 
 use rehearsal_core::sql::StatementKind;
 
@@ -7,25 +7,24 @@ use super::table_names::TableNames;
 use super::undoing;
 use super::{Statement, Statements, TransactionStatus};
 
-/// The transaction of one session.
+/// The transaction state of one session.
 #[derive(Debug)]
 pub(super) struct Transaction {
-    /// As the last `ReadyForQuery` said.
+    /// The status in the last `ReadyForQuery`.
     status: TransactionStatus,
-    /// What was executed since the transaction opened and not rolled back, without the
-    /// statements that only mark a transaction.
+    /// The statements that have not been rolled back, excluding transaction control statements.
     executed: Vec<Executed>,
-    /// The first of them, as calls were given them.
+    /// The prefix of `executed` that was already shared with calls.
     shared: Statements,
-    /// The places of those whose portals may go on.
+    /// The indexes in `executed` of suspended portals.
     suspended: Vec<usize>,
     savepoints: Vec<Savepoint>,
     tables: TableNames,
-    /// What names meant before it opened.
+    /// The value of `tables` before the transaction began.
     before: TableNames,
 }
 
-/// An open savepoint, with what there was before.
+/// An open savepoint and the state to roll back to.
 #[derive(Debug)]
 struct Savepoint {
     name: String,
@@ -48,7 +47,7 @@ impl Default for Transaction {
 }
 
 impl Transaction {
-    /// The session begins, and looks for tables in a schema of its own choice first.
+    /// Sets the first schema of the search path at the start of the session.
     pub(super) fn begin_session(&mut self, schema: Option<String>) {
         self.tables.begin(schema);
         self.before.clone_from(&self.tables);
@@ -58,7 +57,7 @@ impl Transaction {
         self.status
     }
 
-    /// What it executed so far.
+    /// Returns the statements executed so far.
     pub(super) fn statements(&mut self) -> Statements {
         let new = &self.executed[self.shared.len()..];
         self.shared
@@ -66,13 +65,13 @@ impl Transaction {
         self.shared.clone()
     }
 
-    /// Whether an implicit transaction has executed something that the next Sync ends.
+    /// Returns whether an implicit transaction has statements that the next `Sync` will commit.
     pub(super) fn awaits_sync(&self) -> bool {
         self.status == TransactionStatus::Idle && !self.executed.is_empty()
     }
 
-    /// Whether a transaction ends durably with these statements if all goes well.
-    /// `ends` tells whether an implicit transaction ends with them.
+    /// Returns whether these statements commit a transaction if they succeed. `ends_implicit` is
+    /// whether an implicit transaction ends after them.
     pub(super) fn commits<'a>(
         &self,
         kinds: impl Iterator<Item = &'a StatementKind>,
@@ -103,7 +102,8 @@ impl Transaction {
         commits || (ends && !block && pending)
     }
 
-    /// The server completed a statement. What a COMMIT made durable is appended.
+    /// Records a completed statement. For a `COMMIT`, appends the transaction's statements to
+    /// `durable`.
     pub(super) fn completed(
         &mut self,
         executed: Executed,
@@ -111,8 +111,8 @@ impl Transaction {
         durable: &mut Vec<Statement>,
     ) {
         match executed.kind {
-            // The server completes COMMIT only after it committed, and answers ROLLBACK
-            // when the transaction had failed.
+            // The tag is `COMMIT` only after the commit succeeded. It is `ROLLBACK` if the
+            // transaction had failed.
             StatementKind::Commit { .. } => {
                 if tag == "COMMIT" {
                     durable.extend(self.committed());
@@ -145,7 +145,8 @@ impl Transaction {
         }
     }
 
-    /// A portal was executed in part: its effect took place, and its tag comes at the end.
+    /// Records a partly executed portal. It has taken effect, but its command tag only comes at the
+    /// end.
     pub(super) fn suspended(&mut self, executed: Executed) {
         match self.begun(&executed) {
             Some(begun) => {
@@ -187,7 +188,7 @@ impl Transaction {
         if let Some(meanings) = self.tables.meanings() {
             executed.statement.sql = executed.statement.sql.in_session(meanings);
         }
-        // Only a portal that was executed in part is executed again.
+        // Only a suspended portal can be executed again.
         if !tag.is_empty() {
             executed.portal = None;
         }
@@ -197,7 +198,7 @@ impl Transaction {
         self.executed.push(executed);
     }
 
-    /// The statement that this one goes on with.
+    /// Returns the suspended execution that this one continues.
     fn begun(&mut self, executed: &Executed) -> Option<&mut Executed> {
         let portal = executed.portal.as_ref()?;
         let mut places = self.suspended.iter().copied();
@@ -206,14 +207,15 @@ impl Transaction {
         self.executed.get_mut(at)
     }
 
-    /// Forgets all but the first statements.
+    /// Keeps only the first `len` statements.
     fn truncate(&mut self, len: usize) {
         self.executed.truncate(len);
         self.shared.truncate(len);
         self.suspended.retain(|&at| at < len);
     }
 
-    /// The round trip ended. What an implicit transaction made durable is appended.
+    /// Handles `ReadyForQuery`. Appends the statements of a committed implicit transaction to
+    /// `durable`.
     pub(super) fn ready(
         &mut self,
         status: TransactionStatus,
@@ -230,7 +232,8 @@ impl Transaction {
         }
     }
 
-    /// What it executed, for a transaction that is prepared: it leaves the session.
+    /// Removes and returns the statements for `PREPARE TRANSACTION`, which detaches them from the
+    /// session.
     pub(super) fn prepared(&mut self) -> Vec<Statement> {
         self.committed().collect()
     }
@@ -258,7 +261,7 @@ impl Transaction {
     }
 }
 
-/// The count in the command tag of a statement that writes: `INSERT 0 1`, `UPDATE 3`.
+/// Parses the row count in the command tag of a write, such as `INSERT 0 1` or `UPDATE 3`.
 fn rows_written(tag: &str, kind: &StatementKind) -> Option<u64> {
     let (verb, counts) = tag.split_once(' ')?;
     let copies = verb == "COPY" && matches!(kind, StatementKind::CopyIn(_));

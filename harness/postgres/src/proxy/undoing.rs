@@ -1,4 +1,4 @@
-//! What a transaction takes away again before it commits: it made no such thing durable.
+//! Discounts rows that a transaction inserts and then removes before it commits.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use rustc_hash::FxHashMap;
 use super::names::Executed;
 use super::{Bind, Statement};
 
-/// Lowers the counts of rows that later statements of the same transaction took away, and
-/// forgets them where the wire does not tell which.
+/// Sets an insert's row count to zero if a later statement removed its rows, or to `None` if that
+/// is uncertain.
 pub(super) fn apply(executed: &mut [Executed]) {
     let mut inserts: FxHashMap<&str, Inserts<'_>> = FxHashMap::default();
     for Executed {
@@ -44,11 +44,12 @@ pub(super) fn apply(executed: &mut [Executed]) {
 #[derive(Default)]
 struct Inserts<'s> {
     fresh: Vec<&'s mut Statement>,
-    /// Those that a delete followed: a further one tells nothing more of them.
+    /// Inserts that were already followed by a delete. Another delete adds no information.
     doubtful: Vec<&'s mut Statement>,
 }
 
-/// A delete that names the row by what was inserted took it away; another one may have.
+/// Applies a delete to an earlier insert. If the delete names the inserted values, the rows are
+/// gone. Otherwise the outcome is unknown.
 fn take_away(inserted: &mut Statement, named: &[&str], deleted: Option<u64>) {
     let wrote = inserted.wrote;
     if wrote.is_none_or(|rows| rows == 0) {
@@ -61,7 +62,7 @@ fn take_away(inserted: &mut Statement, named: &[&str], deleted: Option<u64>) {
     inserted.wrote = all.then_some(0);
 }
 
-/// Its bind values and literals in order.
+/// Returns the bind values, followed by the literals.
 fn values(statement: &Statement) -> Vec<&str> {
     let binds = statement.binds.iter().filter_map(|bind| match bind {
         Bind::Text(text) => Some(text.as_str()),
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
     use crate::proxy::Statement;
 
-    /// What each of these has written in the end; each wrote `1`.
+    /// Returns the net row count of each statement, given its SQL, binds and reported count.
     fn written(statements: &[(&str, &[&str], u64)]) -> Vec<Option<u64>> {
         let mut executed: Vec<_> = statements
             .iter()

@@ -5,14 +5,13 @@ use rehearsal_manifest::PathStep;
 use rehearsal_manifest::lookup::lookup_body;
 use serde_json::Value;
 
-/// A stage that was announced, as the process said it.
+/// A parsed checkpoint request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announcement {
-    /// The stage's name.
     pub stage: String,
-    /// The job in hand.
+    /// The ID of the job that the process is working on.
     pub job: Option<String>,
-    /// The copy in hand.
+    /// The ID of the queue message that the process is working on.
     pub message_id: Option<String>,
 }
 

@@ -1,5 +1,4 @@
-//! Whom calls concern, whatever their protocol: which ids stand in them, and which stages
-//! they pass.
+//! The protocol-independent interface for finding the IDs in a call and the stages that it reaches.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +8,10 @@ use rehearsal_manifest::{Manifest, Pattern, Stage};
 
 use super::{IdCandidate, Item, ProvenEffect, Reply, Subject};
 
-/// How queues of the manifest are named at their dependency.
+/// Maps each queue in the manifest to its name on the server.
 pub type QueueNames<'a> = &'a BTreeMap<(DependencyName, String), String>;
 
-/// The wire that a call is made on, as the manifest knows it.
+/// The manifest data needed to interpret a call to one dependency.
 #[derive(Clone, Copy)]
 pub struct Wire<'a> {
     pub manifest: &'a Manifest,
@@ -20,22 +19,22 @@ pub struct Wire<'a> {
     pub queues: QueueNames<'a>,
 }
 
-/// Whom a request concerns.
+/// Finds the messages that a request belongs to and the stages that it reaches.
 pub trait Concerns {
-    /// The ids that it carries, whatever stage it belongs to.
+    /// Returns all candidate IDs in the request, regardless of stage.
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate>;
 
-    /// The values that stand together in it: in each row, in each message, in a request.
+    /// Returns the values that occur together, with one group per row, queue message or request.
     fn together(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         vec![IdCandidate::exact_values(self.ids(manifest, dependency))]
     }
 
-    /// Whom it concerns before its dependency got it: one subject for each part of it.
+    /// Returns one subject for each part of the request, as known before it is forwarded.
     fn concerned(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
         subjects_of(std::iter::once(self.ids(manifest, dependency)))
     }
 
-    /// Whom it concerned now that its effect took place; none if it handed nothing over.
+    /// Returns the subjects after the request took effect, or `None` if it returned no messages.
     fn concerned_after(
         &self,
         manifest: &Manifest,
@@ -45,7 +44,7 @@ pub trait Concerns {
         Some(self.concerned(manifest, dependency))
     }
 
-    /// The ids of all that it made durable.
+    /// Returns the IDs in everything that the request made durable.
     fn durable_ids(
         &self,
         manifest: &Manifest,
@@ -55,12 +54,12 @@ pub trait Concerns {
         self.ids(manifest, dependency)
     }
 
-    /// The ids in an element that it put on a queue, or took from one.
+    /// Returns the IDs in a queue item that the request sent or received.
     fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<IdCandidate> {
         Vec::new()
     }
 
-    /// What its reply proves of queues.
+    /// Returns the queue effects that the reply confirms.
     fn proves(
         &self,
         manifest: &Manifest,
@@ -74,15 +73,16 @@ pub trait Concerns {
             .collect()
     }
 
-    /// What it asks for, without what differs from message to message.
+    /// Returns the request without the values that differ between messages.
     fn asked(&self, wire: Wire<'_>) -> Asked;
 
-    /// The queues that it wants messages of, by their names at the dependency, and how many.
+    /// Returns the server-side name of each queue that the request receives from, and the number of
+    /// messages requested.
     fn wants(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
         Vec::new()
     }
 
-    /// Whether it is the request that `messages.submit` describes.
+    /// Returns whether this is the request that `messages.submit` describes.
     fn is_submission(&self, _: &Manifest, _: &DependencyName) -> bool {
         false
     }
@@ -92,32 +92,34 @@ pub trait Concerns {
         None
     }
 
-    /// Returns the job ID, if it asks a stub service for the content of a message.
+    /// Returns the job ID, if the request fetches a message's content from a stub.
     fn requested_job(&self, _: &Manifest, _: &DependencyName) -> Option<String> {
         None
     }
 
-    /// Whether it reaches what the manifest declares. If not, it passes no stage.
+    /// Returns whether the request targets a resource declared in the manifest. Other requests
+    /// reach no stage.
     fn is_declared(&self) -> bool {
         true
     }
 
-    /// Whether a pattern of the manifest means it.
+    /// Returns whether the request matches a manifest pattern.
     fn matches(&self, wire: Wire<'_>, pattern: &Pattern) -> bool;
 
-    /// One subject for each part of it, with what the stage captures.
+    /// Returns one subject for each part of the request, with the values that the stage captures.
     fn subjects(&self, _wire: Wire<'_>, _stage: &Stage) -> Vec<Subject> {
         vec![Subject::default()]
     }
 
-    /// Whom it passes a stage with, before its dependency gets it; none: it does not pass.
+    /// Returns the subjects that reach `stage` before the request is forwarded, or `None` if the
+    /// request does not match.
     fn passes_before(
         &self,
         wire: Wire<'_>,
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        // What will be received nobody knows yet: the call itself is what passes.
+        // The messages are not known before a receive returns, so the hit has an empty subject.
         let of_nobody = stage.is_nobodys() && pattern.is_receive();
         self.matches(wire, pattern).then(|| {
             if of_nobody {
@@ -128,7 +130,8 @@ pub trait Concerns {
         })
     }
 
-    /// Whom it passed a stage with, now that its effect took place; none: it did not pass.
+    /// Returns the subjects that reached `stage` after the request took effect, or `None` if the
+    /// request does not match.
     fn passes_after(
         &self,
         wire: Wire<'_>,
@@ -141,7 +144,7 @@ pub trait Concerns {
     }
 }
 
-/// A subject for each list of ids.
+/// Returns one subject for each list of IDs.
 pub fn subjects_of(items: impl Iterator<Item = Vec<IdCandidate>>) -> Vec<Subject> {
     let subject = |ids| Subject {
         ids,

@@ -1,8 +1,7 @@
-//! A call and its reply, whatever the protocol.
+//! Protocol-independent calls and replies.
 //!
-//! A tap wraps what it has parsed in a [`Request`] and a [`Reply`]. The engine reads them
-//! through [`Asks`], [`Concerns`] and [`Answers`]. Only a protocol's own code gets the parsed
-//! value back with `get`.
+//! A proxy wraps its parsed values in a [`Request`] and a [`Reply`]. The engine reads them through
+//! [`Asks`], [`Concerns`] and [`Answers`]. Only a protocol's own code downcasts them with `get`.
 
 mod announcement;
 mod batch;
@@ -26,57 +25,58 @@ use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName};
 use rehearsal_core::shape::Shape;
 use rehearsal_manifest::{Manifest, Pattern};
 
-/// One call. Its protocol says what that is: a request, a round trip, a command.
+/// One call to a dependency, such as an HTTP request, a PostgreSQL round trip or a Redis command.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Unique in the rehearsal.
+    /// Unique within the rehearsal.
     pub id: CallId,
     pub author: Author,
     pub dependency: DependencyName,
-    /// The client connection it came on.
+    /// The client connection that carried the call.
     pub connection: ConnectionId,
     pub request: Request,
 }
 
 impl Call {
-    /// Whether the call changed something at its dependency for good. Facts of a queue are
-    /// changes by themselves and do not count here.
+    /// Returns whether the call made a durable write. Queue effects are tracked separately and do
+    /// not count.
     pub fn wrote(&self, reply: &Reply) -> bool {
         reply
             .answers()
             .is_some_and(|answers| answers.wrote(&self.request))
     }
 
-    /// The ids that it carries, whatever stage it belongs to.
+    /// Returns all candidate IDs in the request, regardless of stage.
     pub fn ids(&self, manifest: &Manifest) -> Vec<IdCandidate> {
         self.request.asks().ids(manifest, &self.dependency)
     }
 
-    /// The values that stand together in it.
+    /// Returns the groups of values that occur together in the request.
     pub fn together(&self, manifest: &Manifest) -> Vec<Vec<String>> {
         self.request.asks().together(manifest, &self.dependency)
     }
 
-    /// Whom it concerns before its dependency got it.
+    /// Returns the subjects as known before the call is forwarded.
     pub fn concerned(&self, manifest: &Manifest) -> Vec<Subject> {
         self.request.asks().concerned(manifest, &self.dependency)
     }
 
-    /// Whom it concerned now that it was answered; none if it had no effect, or handed
-    /// nothing over.
+    /// Returns the subjects after the reply, or `None` if the call had no effect or returned no
+    /// messages.
     pub fn concerned_after(&self, manifest: &Manifest, reply: &Reply) -> Option<Vec<Subject>> {
         let concerns = self.request.asks();
         let concerned = concerns.concerned_after(manifest, &self.dependency, reply);
         concerned.filter(|_| reply.took_place())
     }
 
-    /// The ids of all that it made durable: a COMMIT stands for its whole transaction.
+    /// Returns the IDs in everything that the call made durable. For a `COMMIT`, that is the whole
+    /// transaction.
     pub fn durable_ids(&self, manifest: &Manifest, reply: &Reply) -> Vec<IdCandidate> {
         let concerns = self.request.asks();
         concerns.durable_ids(manifest, &self.dependency, reply)
     }
 
-    /// Whether a pattern of the manifest means it.
+    /// Returns whether the call matches a manifest pattern.
     pub fn is_meant(&self, pattern: &Pattern, manifest: &Manifest, queues: QueueNames<'_>) -> bool {
         self.request
             .asks()
@@ -91,7 +91,8 @@ impl Call {
         }
     }
 
-    /// What stays the same when the same line of a program makes it again.
+    /// Returns the normalized call, which is the same each time the same line of code makes the
+    /// call.
     pub fn shape(&self, manifest: &Manifest, queues: QueueNames<'_>) -> Shape {
         Shape {
             dependency: self.dependency.clone(),
@@ -99,14 +100,14 @@ impl Call {
         }
     }
 
-    /// What its reply proves of queues.
+    /// Returns the queue effects that the reply confirms.
     pub fn proves(&self, manifest: &Manifest, reply: &Reply) -> Vec<ProvenEffect> {
         self.request
             .asks()
             .proves(manifest, &self.dependency, reply)
     }
 
-    /// What an effect proves that its tap saw apart from its reply.
+    /// Adds candidate IDs to a queue effect that the proxy observed outside the reply.
     pub fn proven(&self, manifest: &Manifest, effect: &QueueEffect) -> ProvenEffect {
         let request = self.request.asks();
         ProvenEffect::of(effect, |item| {

@@ -1,11 +1,11 @@
-//! What a reply proves of a queue: a message was sent, delivered, deleted, or hidden for another
-//! time.
+//! Queue effects that a reply confirms, in the form that the engine records.
 
 use serde_json::Value;
 
 use super::{IdCandidate, Item, QueueEffect};
 
-/// See the module. An `item` is the message as SQS writes it, whatever the protocol.
+/// A confirmed change to a queue. For every protocol, `item` uses the JSON format of an SQS
+/// message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProvenEffect {
     Sent {
@@ -14,7 +14,7 @@ pub enum ProvenEffect {
         ids: Vec<IdCandidate>,
         item: Value,
     },
-    /// What was sent has this place in a group of its FIFO queue.
+    /// The position of a sent message in its FIFO message group.
     Placed {
         queue: String,
         message_id: String,
@@ -30,12 +30,12 @@ pub enum ProvenEffect {
     },
     Deleted {
         receipt: String,
-        /// The copy, where the reply tells it.
+        /// The ID of the queue message, if the reply includes it.
         message_id: Option<String>,
-        /// Whether the queue kept it all the same, where it tells.
+        /// Whether the queue kept the message despite the delete, if the server reports that.
         kept: Option<bool>,
     },
-    /// Something was done to a queue that no wire tells.
+    /// A command changed the queue in a way that the proxy cannot observe.
     Unseen {
         queue: String,
         command: String,
@@ -47,7 +47,7 @@ pub enum ProvenEffect {
 }
 
 impl ProvenEffect {
-    /// `ids` tells the ids in an element.
+    /// Converts a queue effect. `ids` extracts the candidate IDs from an item.
     pub(super) fn of(effect: &QueueEffect, ids: impl Fn(&Item) -> Vec<IdCandidate>) -> Self {
         match effect {
             QueueEffect::Sent(item) => Self::Sent {

@@ -1,21 +1,21 @@
-//! What calls do to queues that tell nothing of receipts: lists, streams, sorted sets, tables.
+//! Effects on queues that have no native receipts: lists, streams, sorted sets and tables.
 
 use bytes::Bytes;
 
-/// What a call did to a queue.
+/// The effect of a call on a queue.
 #[derive(Clone, Debug, PartialEq)]
 pub enum QueueEffect {
-    /// It took an element.
+    /// The item was enqueued.
     Sent(Item),
-    /// It handed an element over, by this receipt.
+    /// The item was delivered with this receipt.
     Delivered(Item, String),
-    /// An element is done with: the receipt of its latest delivery, if it had one.
+    /// The item was deleted. The receipt is from its latest delivery, if it had one.
     Deleted(Item, String),
-    /// An element was given back.
+    /// The delivery with this receipt was returned to the queue.
     Released(String),
-    /// Something was done to a queue of which no wire tells what.
+    /// A command changed the queue in a way that the proxy cannot observe.
     Unseen {
-        /// The queue as the manifest names it.
+        /// The queue's name in the manifest.
         queue: String,
         command: String,
     },
@@ -24,20 +24,19 @@ pub enum QueueEffect {
 /// An element of a queue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Item {
-    /// The queue's name at its dependency.
+    /// The queue's name on the server.
     pub queue: String,
-    /// What it is called.
+    /// The ID of the queue message.
     pub copy: String,
-    /// What it holds.
     pub text: Bytes,
-    /// Its fields, in a stream.
+    /// The fields of a stream entry.
     pub fields: Vec<(Bytes, Bytes)>,
-    /// Its own id in its stream.
+    /// The ID of a stream entry.
     pub entry: Option<Bytes>,
 }
 
 impl Item {
-    /// An element as a message: its content, and its fields as attributes.
+    /// Converts the item to the JSON format of an SQS message. Its fields become attributes.
     pub(crate) fn as_message(&self) -> serde_json::Value {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let attributes: serde_json::Map<String, serde_json::Value> = self

@@ -1,4 +1,4 @@
-//! What a dependency answered.
+//! The protocol-independent reply to a call.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -8,13 +8,12 @@ use rehearsal_core::sql::Sql;
 
 use super::{QueueEffect, Request};
 
-/// A reply of any protocol, or its absence.
+/// A reply in any protocol, or the reason that none arrived.
 #[derive(Clone, Debug)]
 pub enum Reply {
     Answered(Arc<dyn Answers>),
-    /// The connection ended before a whole answer came.
+    /// The connection ended before a complete reply arrived.
     Broken {
-        /// What was seen instead.
         reason: String,
     },
 }
@@ -24,7 +23,7 @@ impl Reply {
         Self::Answered(Arc::new(reply))
     }
 
-    /// The reply as its protocol parsed it, if it is a `T`.
+    /// Returns the parsed response, if it is a `T`.
     pub fn get<T: Answers>(&self) -> Option<&T> {
         (self.answers()? as &dyn Any).downcast_ref()
     }
@@ -36,7 +35,7 @@ impl Reply {
         }
     }
 
-    /// The outcome in a line, for people.
+    /// Returns a one-line description of the outcome.
     pub fn describe(&self) -> String {
         match self {
             Self::Answered(reply) => reply.describe(),
@@ -44,7 +43,7 @@ impl Reply {
         }
     }
 
-    /// Whether it tells that its call took effect.
+    /// Returns whether the reply shows that the call took effect.
     pub fn took_place(&self) -> bool {
         self.answers().is_some_and(Answers::took_place)
     }
@@ -53,71 +52,70 @@ impl Reply {
         self.answers().is_some_and(Answers::is_success)
     }
 
-    /// Returns the SQL statements that its call made durable, in order.
+    /// Returns the SQL statements that the call made durable, in order.
     pub fn durable_statements(&self) -> impl Iterator<Item = &dyn DurableStatement> {
         (0..).map_while(|index| self.answers()?.durable_statement(index))
     }
 
-    /// What its call did to queues.
     pub(crate) fn effects(&self) -> &[QueueEffect] {
         self.answers().map_or(&[], Answers::effects)
     }
 }
 
-/// What a reply tells, whatever its protocol.
+/// The parsed response of a protocol.
 pub trait Answers: Any + Debug + Send + Sync {
-    /// The outcome, in a line for people.
+    /// Returns a one-line description of the outcome.
     fn describe(&self) -> String;
 
-    /// The status code, where the protocol has one.
+    /// Returns the status code, if the protocol has one.
     fn status(&self) -> Option<u16> {
         None
     }
 
-    /// What it says, unless the facts that follow it tell all of it.
+    /// Returns the content to record. It is empty if the queue effects already cover all of it.
     fn content(&self) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Whether it reports success.
     fn is_success(&self) -> bool;
 
-    /// Whether it tells that its call took effect.
+    /// Returns whether the response shows that the call took effect.
     fn took_place(&self) -> bool {
         self.is_success()
     }
 
-    /// Whether the call changed something at its dependency for good.
+    /// Returns whether the call made a durable write.
     fn wrote(&self, _request: &Request) -> bool {
         false
     }
 
-    /// Whether it left a transaction open.
+    /// Returns whether a transaction is open after the call.
     fn is_in_transaction(&self) -> Option<bool> {
         None
     }
 
-    /// Whether something was written in a transaction that is still open.
+    /// Returns whether the open transaction has written anything.
     fn writes_on(&self) -> Option<bool> {
         None
     }
 
-    /// What its call did to queues.
+    /// Returns the call's effects on queues.
     fn effects(&self) -> &[QueueEffect] {
         &[]
     }
 
-    /// Whether its call visibly asked for a change whose extent it does not tell.
+    /// Returns whether the call requested a write without the response showing how much was
+    /// written.
     fn may_have_written(&self) -> bool {
         false
     }
 
-    /// Whether its call ran code at the dependency that may have written unseen.
+    /// Returns whether the call ran server-side code, which may write without the proxy seeing it.
     fn ran_code(&self) -> bool {
         false
     }
 
-    /// Returns one of the SQL statements that its call made durable, or `None` after the last.
+    /// Returns one of the SQL statements that the call made durable, or `None` after the last.
     /// Access by index avoids an allocation for each call.
     fn durable_statement(&self, _index: usize) -> Option<&dyn DurableStatement> {
         None

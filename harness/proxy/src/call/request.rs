@@ -1,4 +1,4 @@
-//! What a call asks for.
+//! The protocol-independent request of a call.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -12,7 +12,7 @@ use rehearsal_core::redact::Redactor;
 
 use super::{Announcement, Batch, Concerns, Reply};
 
-/// A request of any protocol.
+/// A request in any protocol.
 #[derive(Clone, Debug)]
 pub struct Request(Arc<dyn Asks>);
 
@@ -21,7 +21,7 @@ impl Request {
         Self(Arc::new(request))
     }
 
-    /// The request as its protocol parsed it, if it is a `T`.
+    /// Returns the parsed request, if it is a `T`.
     pub fn get<T: Asks>(&self) -> Option<&T> {
         (&*self.0 as &dyn Any).downcast_ref()
     }
@@ -31,112 +31,114 @@ impl Request {
     }
 }
 
-/// What a request tells, whatever its protocol.
+/// The parsed request of a protocol.
 pub trait Asks: Concerns + Any + Debug + Send + Sync {
-    /// What it asks for, in a line for people.
+    /// Returns a one-line description of the request.
     fn describe(&self) -> String;
 
-    /// What it does, as facts: the action of a queue, the method of a request, the first words
-    /// of each statement, the commands of Redis with their keys.
+    /// Returns the operations in the request: a queue action, an HTTP method, the leading keywords
+    /// of each SQL statement, or Redis commands with their keys.
     fn actions(&self) -> Vec<String>;
 
-    /// Its body, parameters, or statements with their values.
+    /// Returns the body, the parameters, or the statements with their values.
     fn said(&self) -> Said;
 
-    /// Registers the values of its sensitive headers and columns.
+    /// Registers the values of sensitive headers and columns for masking.
     fn register_sensitive(&self, _redactor: &Redactor) {}
 
-    /// The deliveries that it names.
+    /// Returns the receipts of the deliveries that the request refers to.
     fn receipts(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether `only` of an outage describes it.
+    /// Returns whether the request matches the `only` filter of an outage.
     fn is_only(&self, only: &str) -> bool;
 
-    /// Whether a server that only reads would refuse it.
+    /// Returns whether a read-only server would reject the request.
     fn needs_writing(&self) -> bool {
         false
     }
 
-    /// An error as its dependency would report it: a status code, an error code, a SQLSTATE.
+    /// Builds the error reply that the dependency would send for a status code, error code or
+    /// SQLSTATE.
     ///
     /// # Errors
-    /// When the protocol has no such code.
+    /// Fails if the protocol has no such code.
     fn refusal(&self, code: &str) -> Result<Reply, String>;
 
-    /// The texts in it, in which `rehearse record` looks for ids.
+    /// Returns the strings that `rehearse record` searches for IDs.
     fn texts(&self) -> Vec<Bytes>;
 
-    /// What all wire attempts of one call have in common, where a client says so.
+    /// Returns the ID that all retries of one SDK call share, if the client sends one.
     fn invocation(&self) -> Option<&str> {
         None
     }
 
-    /// A reply that says that all is done, though the dependency never got the request.
+    /// Builds a success reply for a request that never reaches the dependency.
     ///
     /// # Errors
-    /// When only the dependency can give that reply.
+    /// Fails if only the dependency can produce that reply.
     fn pretended(&self) -> Result<Reply, String> {
-        Err(format!("{} cannot be pretended", self.describe()))
+        Err(format!("cannot fake a success reply to {}", self.describe()))
     }
 
-    /// For how many seconds it hides the messages that it wants, where it says so.
+    /// Returns the visibility timeout in seconds, if the request sets one.
     fn hides(&self) -> Option<u64> {
         None
     }
 
-    /// Whether it may change something, whatever its reply tells.
+    /// Returns whether the request may change state, regardless of its reply.
     fn may_change(&self) -> bool {
         false
     }
 
-    /// Whether its tap can pass it on twice.
+    /// Checks that the proxy can forward the request twice.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason if it cannot.
     fn check_repetition(&self) -> Result<(), &'static str> {
         Ok(())
     }
 
-    /// Its body with one letter changed, or why it has none such. None: its protocol has no such thing.
+    /// Returns the body with one letter changed, or the reason that it cannot be corrupted. Returns
+    /// `None` if the protocol does not support corruption.
     fn spoilt(&self) -> Option<Result<Bytes, String>> {
         None
     }
 
-    /// Returns its body with a visibility timeout of `seconds`, or why it has no such timeout.
-    /// Returns `None` if its protocol has none.
+    /// Returns the body with a visibility timeout of `seconds`, or the reason that this request has
+    /// no such timeout. Returns `None` if the protocol has no visibility timeouts.
     fn lengthened(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
         None
     }
 
-    /// Whether its proxy fakes or corrupts it, because that depends on the state of the session.
-    /// If so, [`Self::pretended`] and [`Self::spoilt`] are not used.
+    /// Returns whether faking or corrupting the request depends on session state, so that the proxy
+    /// must do it. If so, [`Self::fake_success`] and [`Self::corrupted_body`] are not used.
     fn is_altered_by_proxy(&self) -> bool {
         false
     }
 
-    /// Returns which part of the harness can send it again later.
+    /// Returns which part of the harness can replay the request later.
     fn repeater(&self) -> Option<Repeater> {
         None
     }
 
-    /// Sends it directly to `address` and ignores the outcome. See [`Repeater::Engine`].
+    /// Sends the request directly to `address` and ignores the outcome. See [`Repeater::Engine`].
     fn resend(&self, _address: SocketAddr) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 
-    /// Whether a proxy sent it as a repetition. See [`Repeater::Proxy`].
+    /// Returns whether a proxy sent this request as a replay. See [`Repeater::Proxy`].
     fn is_repetition(&self) -> bool {
         false
     }
 
-    /// Returns it as a batch, if its protocol reports failures for single entries.
+    /// Returns the request as a batch, if its protocol reports failures for single entries.
     fn batch(&self) -> Option<&dyn Batch> {
         None
     }
 
-    /// Whether it is a request to a service, which has routes, headers and a body.
+    /// Returns whether this is a request to an HTTP service, with a route, headers and a body.
     fn is_service_request(&self) -> bool {
         false
     }
@@ -146,12 +148,12 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
         &[]
     }
 
-    /// Reads it as an announcement. Call this only for calls to the checkpoint dependency.
+    /// Parses the request as an announcement. Use this only for calls to the checkpoint dependency.
     fn announcement(&self) -> Option<Announcement> {
         None
     }
 
-    /// Returns its SQL without transaction control statements, or `None` if nothing remains.
+    /// Returns the SQL without transaction control statements, or `None` if nothing remains.
     fn query_text(&self) -> Option<String> {
         None
     }
@@ -160,7 +162,7 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
 /// The part of the harness that sends a request again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeater {
-    /// The proxy repeats it on behalf of its process, and it is recorded as a new call.
+    /// The proxy replays the request on behalf of its process, and it is recorded as a new call.
     Proxy,
     /// The engine calls [`Asks::resend`], even if the process has died.
     Engine,

@@ -1,42 +1,40 @@
-//! Whom a part of a call is about, as far as the ids in it tell.
+//! Subjects: the parts of a call that can each belong to a different message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What one part of a call says about whom it concerns.
+/// One part of a call, such as a row or a batch entry, with the IDs that link it to a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
-    /// Ids that may name a message: job ids, message ids, receipts.
+    /// Values that may identify a message: job IDs, queue message IDs and receipts.
     pub ids: Vec<IdCandidate>,
-    /// Ids in the rest of the transaction, which count where `ids` name no message.
+    /// IDs from the rest of the transaction. They are used if `ids` identifies no message.
     pub inherited: Arc<[IdCandidate]>,
-    /// Values picked for the stage.
+    /// The values that the stage captures.
     pub captured: BTreeMap<String, String>,
-    /// What the dependency told of the effect.
     pub effect: Effect,
-    /// What it made of something, whatever that was before: doing the same again changes
-    /// nothing.
+    /// The resulting state, if this is an idempotent write. A repeated write has the same value.
     pub settles: Option<Arc<str>>,
-    /// Whether it is a row that its statement wrote before, too: a further passage of whom its
-    /// own ids name, and else none.
+    /// Whether the statement already wrote this row. If so, it counts as another stage hit only for
+    /// a message that `ids` identifies.
     pub repeats_row: bool,
 }
 
-/// What a dependency told of the effect of a call.
+/// The effect of a call, as reported by the dependency.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Effect {
-    /// It took place, as far as its protocol tells.
+    /// The call took effect, as far as the protocol shows.
     #[default]
     Whole,
-    /// So many rows were written.
+    /// The number of rows written.
     Rows(u64),
-    /// A transaction with this statement is durable, and nothing tells whether it wrote, or
-    /// which of its rows.
+    /// This statement was committed, but the reply does not show which rows it wrote, if any.
     Untold(Arc<str>),
 }
 
 impl Subject {
-    /// What a passage without a message keeps of what it might have been about.
+    /// Returns the subject for a stage hit that belongs to no message. It keeps only the values
+    /// captured for the first subject.
     pub fn of_nobody(subjects: Vec<Self>) -> Self {
         let captured = subjects.into_iter().next().map(|subject| subject.captured);
         Self {
@@ -86,7 +84,7 @@ impl IdCandidate {
     }
 }
 
-/// Whether a value that is a known id is so hardly by chance: it is no small number.
+/// Returns whether a value is unlikely to equal an ID by chance, which rules out small numbers.
 pub fn is_telling(value: &str) -> bool {
     value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
 }

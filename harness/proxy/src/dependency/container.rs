@@ -1,4 +1,4 @@
-//! Servers in containers.
+//! Runs dependency servers in containers.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,38 +7,38 @@ use super::error::ProvideError;
 use super::provider::Site;
 use super::server::{Login, ManagedServer};
 
-/// What the container of a dependency is started with, beyond what the manifest says.
+/// Container settings that a provider adds to those in the manifest.
 #[derive(Default)]
 pub struct ContainerSpec {
-    /// The image, if the manifest names none.
+    /// The image to use if the manifest specifies none.
     pub image: OwnImage,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
     /// Files to copy into the container before it starts, as path and content.
     pub files: Vec<(String, String)>,
     pub variables: Vec<(String, String)>,
-    /// The account that these variables make.
+    /// The credentials that these variables set up.
     pub login: Login,
 }
 
-/// The images of servers that the harness builds.
+/// A server image that the harness builds itself.
 #[derive(Default)]
 pub enum OwnImage {
     #[default]
     None,
     Postgres,
-    /// The embedded queue, served by this program.
+    /// The embedded queue server, run from the executable at this path.
     Queue(PathBuf),
 }
 
-/// Starts the container of a dependency that the manifest provides in one.
+/// Starts the container for a dependency with `provide: container`.
 #[cfg(feature = "containers")]
 pub async fn start(
     site: &Site<'_>,
     spec: ContainerSpec,
 ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
     let engine = site.means.engine.as_ref();
-    let engine = engine.expect("a run with containers has an engine");
+    let engine = engine.expect("a run that uses containers has a container engine");
     Ok(Arc::new(
         server::Contained::start(engine, site, spec).await?,
     ))
@@ -85,7 +85,7 @@ mod server {
                 environment,
             } = site.provide()
             else {
-                unreachable!("only what is provided in a container is started in one");
+                unreachable!("only dependencies with `provide: container` are started in a container");
             };
             let image = match (image, spec.image) {
                 (Some(name), _) => Image::Named(name.clone()),
@@ -138,10 +138,10 @@ mod server {
 
     impl ManagedServer for Contained {
         fn title(&self) -> &'static str {
-            "the server in its container"
+            "the containerized server"
         }
 
-        /// None: the engine freezes and thaws them.
+        /// Returns no processes, because the container engine suspends and resumes them.
         fn processes(&self) -> Vec<Pid> {
             Vec::new()
         }
@@ -150,7 +150,7 @@ mod server {
             Box::pin(async {
                 let paused = self.container.pause().await;
                 paused.map_err(|error| error.to_string())?;
-                Ok("the container stands still".to_owned())
+                Ok("the container is suspended".to_owned())
             })
         }
 
@@ -162,7 +162,7 @@ mod server {
             Box::pin(async {
                 let killed = self.container.kill().await;
                 killed.map_err(|error| error.to_string())?;
-                Ok("the server was killed in its container".to_owned())
+                Ok("the server's container was killed".to_owned())
             })
         }
 

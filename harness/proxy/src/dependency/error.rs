@@ -1,4 +1,4 @@
-//! Why a dependency cannot be had.
+//! Errors from setting up a dependency.
 
 use std::net::SocketAddr;
 
@@ -9,10 +9,10 @@ use rehearsal_process::readiness::NotReady;
 
 use crate::tls::Remote;
 
-/// A server, or a rehearsal's part of it, cannot be had.
+/// An error while starting a server or leasing a part of it.
 #[derive(Debug, thiserror::Error)]
 pub enum ProvideError {
-    /// A provider's own error.
+    /// A provider-specific error.
     #[error("`{dependency}`: {source}")]
     Server {
         dependency: DependencyName,
@@ -20,53 +20,54 @@ pub enum ProvideError {
     },
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// No database of an external Redis.
+    /// No database could be claimed on an external Redis server.
     #[error(
-        "`{dependency}` at {address}: no database can be had: {source}; start the server, or mend `url` of `{dependency}` in the manifest"
+        "cannot claim a database on `{dependency}` at {address}: {source}; start the server, or \
+         fix the dependency's `url` in the manifest"
     )]
     Claim {
         dependency: DependencyName,
         address: SocketAddr,
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// No Postgres.
+    /// The embedded PostgreSQL server failed.
     #[error(transparent)]
     Database(Box<dyn std::error::Error + Send + Sync>),
-    /// The embedded queue server did not start.
     #[error("cannot start the embedded queue server: {0}")]
     QueueServer(#[source] StartError),
     /// The embedded queue server did not become ready.
     #[error(transparent)]
     QueueNotReady(Box<NotReady>),
-    /// An address leads nowhere.
-    #[error("`{dependency}`: {url} cannot be reached: {reason}")]
+    /// A URL is invalid or does not resolve.
+    #[error("cannot reach `{dependency}` at {url}: {reason}")]
     Address {
         dependency: DependencyName,
-        /// Without a password.
+        /// The URL without its password.
         url: String,
         reason: String,
     },
-    /// A dependency could not be verified.
-    #[error("`{dependency}` at {address}: no TLS connection: {cause}; {}", Remote::mending(.cause))]
+    #[error("cannot connect to `{dependency}` at {address} over TLS: {cause}; {}", Remote::mending(.cause))]
     Tls {
         dependency: DependencyName,
         address: SocketAddr,
         cause: std::io::Error,
     },
-    /// The run's certificate authority or a relay could not be made.
+    /// The run's certificate authority or a TLS relay could not be created.
     #[error("cannot set up TLS for this run: {0}")]
     Encryption(std::io::Error),
-    /// There is nothing to sign requests to AWS with.
+    /// AWS credentials are missing.
     #[error(
-        "`{dependency}`: its requests are signed, and {variable} holds no credential; export it, for example with `aws configure export-credentials --format env`"
+        "cannot sign requests to `{dependency}`: {variable} is not set; export it, for example \
+         with `aws configure export-credentials --format env`"
     )]
     Credentials {
         dependency: DependencyName,
         variable: &'static str,
     },
-    /// A database could not be made.
+    /// An administrative SQL statement failed.
     #[error(
-        "`{dependency}` at {address} (is the server up, and are its address, user and password right in the manifest?): cannot {what}: {reason}"
+        "cannot {what} for `{dependency}` at {address}: {reason}; check that the server is \
+         running and that its address, user and password in the manifest are correct"
     )]
     Sql {
         dependency: DependencyName,
@@ -74,9 +75,9 @@ pub enum ProvideError {
         what: String,
         reason: String,
     },
-    /// A queue could not be made.
     #[error(
-        "`{dependency}` at {address}: cannot make the queue `{queue}`: {reason}; start the server, or mend `url` of `{dependency}` in the manifest"
+        "cannot create queue `{queue}` on `{dependency}` at {address}: {reason}; start the \
+         server, or fix the dependency's `url` in the manifest"
     )]
     Queue {
         dependency: DependencyName,

@@ -1,5 +1,5 @@
-//! Servers that the harness neither starts nor ends: somebody else's, and processes of the
-//! system.
+//! Servers that a provider does not start or stop: external servers, and processes of the system
+//! under test.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -21,7 +21,7 @@ impl External {
         Self { address, login }
     }
 
-    /// One that is logged in to as its URL says.
+    /// Creates a server whose credentials come from its URL.
     pub fn of_url(address: SocketAddr, url: &str) -> Self {
         let given = |part: &&str| !part.is_empty();
         let login = reqwest::Url::parse(url).map(|url| Login {
@@ -70,5 +70,5 @@ pub fn address_of(dependency: &DependencyName, url: &str) -> Result<SocketAddr, 
         .to_socket_addrs()
         .map_err(|error| failed(error.to_string()))?
         .find(SocketAddr::is_ipv4)
-        .ok_or_else(|| failed("it has no IPv4 address".to_owned()))
+        .ok_or_else(|| failed("the host has no IPv4 address".to_owned()))
 }

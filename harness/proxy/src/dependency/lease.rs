@@ -1,4 +1,4 @@
-//! What one rehearsal has of a server.
+//! Leases: the resources that one rehearsal uses on a server.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -13,16 +13,17 @@ use super::runtime::ProtocolRuntime;
 use super::server::{Server, VisitorLog};
 use crate::tap::{Tap, TapContext};
 
-/// The ports from which others than the harness came; none if no record of them can be read.
+/// The source ports of all clients except the harness, or `None` if the server has no readable
+/// connection log.
 pub type Visitors = Result<Option<BTreeSet<u16>>, String>;
 
-/// A rehearsal's part of a server. What the harness does there itself goes around the taps.
+/// One rehearsal's part of a server. The harness's own requests to it bypass the proxies.
 pub trait Lease: Send + Sync {
-    /// Values of the dependency's placeholders (`url`, `user`, …) for one who reaches it at
-    /// `at`, but for `host` and `port`.
+    /// Returns the placeholder values (`url`, `user`, …) for a client that connects to `address`.
+    /// `host` and `port` are not included.
     fn values(&self, at: SocketAddr) -> Vec<(String, String)>;
 
-    /// Who came to this part of the server.
+    /// Returns the source ports of the clients that connected to this part of the server.
     fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
         Box::pin(async {
             Ok(match server.visitor_log() {
@@ -40,12 +41,13 @@ pub trait Lease: Send + Sync {
         None
     }
 
-    /// Removes what was made for it, and nothing else; tells what could not be removed.
+    /// Removes the resources created for this lease, and nothing else. Returns an error message for
+    /// each failure.
     fn release<'a>(&'a self, _dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async { Vec::new() })
     }
 
-    /// Opens a tap before it. A lease overrides this where all its taps share something.
+    /// Opens a proxy in front of the server. Override this if the proxies of a lease share state.
     fn open_tap<'a>(
         &'a self,
         protocol: &dyn ProtocolRuntime,
@@ -55,16 +57,16 @@ pub trait Lease: Send + Sync {
     }
 }
 
-/// The queues of a lease, by their names in the manifest.
+/// The queues of a lease, addressed by their names in the manifest.
 pub trait Queues: Send + Sync {
-    /// What a queue is called at the server, and so in the history.
+    /// Returns the queue's name on the server, which the history also uses.
     fn name_at_server(&self, queue: &str) -> String {
         queue.to_owned()
     }
 
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>>;
 
-    /// Puts a message on a queue; gives the id of the copy.
+    /// Enqueues a message and returns its ID.
     fn put<'a>(
         &'a self,
         queue: &'a str,
@@ -81,13 +83,13 @@ pub trait Queues: Send + Sync {
         self.put(queue, body)
     }
 
-    /// The copies that other queues got with one that was put: the name of each at the server,
-    /// and the id of its copy.
+    /// Returns the queue messages that a `put` also routed to other queues, as pairs of server-side
+    /// queue name and message ID.
     fn copies_beside(&self, _queue: &str, _copy: &str) -> Vec<(String, String)> {
         Vec::new()
     }
 
-    /// Ends a delivery at once, as its time-out would.
+    /// Ends a delivery immediately, as if it had timed out.
     fn expire<'a>(
         &'a self,
         name_at_server: &'a str,
@@ -107,11 +109,12 @@ pub trait Queues: Send + Sync {
         _report: &'a (dyn Fn(RedriveStep<'_>) + Sync),
     ) -> BoxFuture<'a, Result<usize, QueueFailure>> {
         let failure =
-            QueueFailure::of("a redrive")("only SQS has one; let the system move its elements");
+            QueueFailure::of("a redrive")("only SQS supports redrives; have your system move the messages back");
         Box::pin(async { Err(failure) })
     }
 
-    /// Ends a timer of a copy now. Returns whether these queues have that copy and timer.
+    /// Ends a timer of a queue message immediately. Returns whether the message and the timer
+    /// exist.
     fn end_timer<'a>(
         &'a self,
         _name_at_server: &'a str,
@@ -126,27 +129,27 @@ pub trait Queues: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// How many messages were sent and not seen to be taken: an answer that takes one may be
-    /// on its way. Queues that count what is in flight need none of this.
+    /// Returns the number of messages that were sent but not yet seen in a delivery, whose reply
+    /// may still be in transit. Not needed for queues that count in-flight messages.
     fn seen_waiting(&self, _queue: &str) -> i64 {
         0
     }
 
-    /// Queues that the system used and the manifest lacks.
+    /// Returns the queues that the system used but the manifest does not declare.
     fn unlisted(&self, _dependency: &DependencyName) -> Vec<Unlisted> {
         Vec::new()
     }
 }
 
-/// The progress of one message in a redrive. `from` and `to` are the IDs of its old and new copy.
+/// The progress of one message in a redrive. `from` and `to` are its old and new message IDs.
 pub enum RedriveStep<'a> {
-    /// The new copy is on its source queue, which is given by its name at the server.
+    /// The new queue message was sent to the source queue. `queue` is the name on the server.
     Sent {
         queue: &'a str,
         from: &'a str,
         to: &'a str,
     },
-    /// The old copy was deleted with this receipt.
+    /// The old queue message was deleted with this receipt.
     Deleted {
         from: &'a str,
         to: &'a str,
@@ -154,12 +157,12 @@ pub enum RedriveStep<'a> {
     },
 }
 
-/// A period that a queue server measures for one copy of a message.
+/// A timer that a queue server runs for one queue message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyTimer {
-    /// The time until the copy becomes visible.
+    /// The time until the message becomes visible.
     Delay,
-    /// The time in which the server drops duplicates of the copy.
+    /// The window in which the server drops duplicates of the message.
     Deduplication,
 }
 
@@ -194,7 +197,7 @@ pub struct QueryFailure {
     pub reason: String,
 }
 
-/// What a queue holds, by the server's own count.
+/// The number of messages in a queue, as reported by the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueCounts {
     pub visible: i64,
@@ -218,7 +221,7 @@ impl From<(i64, i64, i64)> for QueueCounts {
     }
 }
 
-/// A queue did not do what the harness asked.
+/// A queue operation of the harness failed.
 #[derive(Debug)]
 pub struct QueueFailure {
     pub action: &'static str,
@@ -234,21 +237,21 @@ impl QueueFailure {
     }
 }
 
-/// A queue that the manifest lacks.
+/// A queue that the manifest does not declare.
 pub struct Unlisted {
-    /// Whether messages were taken from it, whose fate was then not judged.
+    /// Whether messages were received from it. Such messages are not checked.
     pub taken: bool,
-    /// What to tell, and how to mend it.
+    /// The message for the user, including how to fix the problem.
     pub told: String,
 }
 
-/// What became of a delivery whose owner is gone.
+/// The state of a queue message after its consumer has died and its delivery was expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// It is where the system itself finds it.
+    /// The message is unchanged, and the system must recover it itself.
     Stays,
-    /// It is visible again.
+    /// The message is visible again.
     Visible,
-    /// It is nowhere: this call took it.
+    /// The message is lost, because this call removed it from the queue.
     Lost(CallId),
 }

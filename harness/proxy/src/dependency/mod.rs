@@ -1,13 +1,13 @@
-//! What the processes of a system talk to, and how the harness provides it.
+//! Provides the dependencies of the system under test.
 //!
 //! ```text
-//! Supply ── one for the run: asks `provide:` where a server comes from
+//! engine ── reads `provide:` to decide where each server comes from
 //!   │
 //!   ├─ Server: embedded, container, external, stub or process
-//!   │     └─ ManagedServer: one that the run started; only such are frozen or killed
+//!   │     └─ ManagedServer: started by this run, so it can be suspended or killed
 //!   │
-//!   └─ Provider: what a protocol knows of its servers
-//!         └─ Lease: a rehearsal's part of a server (database, queues, virtual host)
+//!   └─ Provider: protocol-specific server setup
+//!         └─ Lease: one rehearsal's part of a server (database, queues, virtual host)
 //! ```
 
 pub mod container;

@@ -1,4 +1,4 @@
-//! What a protocol knows of its servers.
+//! The `Provider` trait, through which a protocol starts servers and leases parts of them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -17,26 +17,26 @@ use super::error::ProvideError;
 use super::lease::Lease;
 use super::server::{ManagedServer, Server};
 
-/// Starts the servers of one dependency, and gives each rehearsal its part of one.
+/// Starts the servers of one dependency and gives each rehearsal a lease.
 pub trait Provider: Send + Sync {
-    /// Whether one embedded server, or one container, serves all rehearsals. Otherwise each
-    /// gets its own. An external server is always shared.
+    /// Returns whether all rehearsals share one embedded server or container. Otherwise each
+    /// rehearsal gets its own. An external server is always shared.
     fn shares(&self, provide: &Provide) -> bool;
 
-    /// Starts a server on this machine, and returns when it serves.
+    /// Starts a server on this machine and waits until it is ready.
     fn embedded<'a>(
         &'a self,
         site: &'a Site<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
-        Box::pin(async { Err(site.failed("the harness has no server of its own for it")) })
+        Box::pin(async { Err(site.failed("this protocol has no embedded server")) })
     }
 
-    /// What its container is started with. `password` is this run's.
+    /// Returns the settings for the server's container. `password` is generated for each run.
     fn container(&self, _site: &Site<'_>, _password: &str) -> ContainerSpec {
         ContainerSpec::default()
     }
 
-    /// The database on a server that the commands of `prepare` fill, and that leases copy.
+    /// Returns the database that the `prepare` commands fill and that each lease copies.
     fn template(
         &self,
         _site: &Site<'_>,
@@ -45,7 +45,7 @@ pub trait Provider: Send + Sync {
         None
     }
 
-    /// Makes a rehearsal's part of a server. Leaves nothing there when it fails.
+    /// Creates a rehearsal's resources on a server. Leaves nothing behind on failure.
     fn lease<'a>(
         &'a self,
         site: &'a Site<'a>,
@@ -53,21 +53,21 @@ pub trait Provider: Send + Sync {
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>>;
 }
 
-/// What the servers of a run are started with.
+/// The run-wide resources needed to start servers.
 pub struct Means {
     pub manifest: Arc<Manifest>,
-    /// Whatever is started or made is registered here, so that it goes with the run.
+    /// Tracks everything that is started or created, so that it is cleaned up after the run.
     pub registry: Registry,
-    /// The harness's own program, which also serves queues.
+    /// The harness's own executable, which also contains the embedded queue server.
     pub program: PathBuf,
-    /// The directory of the run's logs.
+    /// The run's log directory.
     pub logs: PathBuf,
     pub engine: Option<Engine>,
     pub relays: Relays,
 }
 
 impl Means {
-    /// The value of `PATH`, where server programs are looked for.
+    /// Returns the value of `PATH`, which is searched for server executables.
     pub fn path(&self) -> Option<&OsStr> {
         let path = self.registry.ambient().get(OsStr::new("PATH"))?;
         (!path.is_empty()).then_some(path.as_os_str())
@@ -94,10 +94,11 @@ impl Relays {
 pub trait DatabaseTemplate: Send + Sync {
     fn dependency(&self) -> &DependencyName;
 
-    /// The address at which the harness reaches its server.
+    /// Returns the address at which the harness reaches the server.
     fn address(&self) -> SocketAddr;
 
-    /// The placeholder values for a command that connects at `at`, without `host` and `port`.
+    /// Returns the placeholder values for a command that connects to `address`, without `host` and
+    /// `port`.
     fn values(&self, at: SocketAddr) -> Vec<(String, String)>;
 
     /// Creates the empty database.
@@ -112,16 +113,15 @@ pub trait DatabaseTemplate: Send + Sync {
     ) -> BoxFuture<'a, Result<Vec<(usize, Refusal)>, ProvideError>>;
 }
 
-/// Gets a line for the terminal when something happens that takes long.
+/// A callback that prints a progress line during a slow operation.
 pub type Tell = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 
-/// For whom a server is started or leased.
+/// Identifies the dependency and the rehearsal that a server is started or leased for.
 pub struct Site<'a> {
     pub means: &'a Means,
     pub name: &'a DependencyName,
-    /// The number of the rehearsal; none for what all of them share.
+    /// The rehearsal's number, or `None` for a server that all rehearsals share.
     pub rehearsal: Option<u32>,
-    /// Gets what is happening now.
     pub tell: Tell,
 }
 
@@ -130,7 +130,7 @@ impl Site<'_> {
         &self.means.manifest.dependencies[self.name].provide
     }
 
-    /// Tells the servers of one dependency apart, in names of files and containers.
+    /// Returns a label that distinguishes this server in file and container names.
     pub fn label(&self) -> String {
         match self.rehearsal {
             Some(number) => format!("{}-{number}", self.name),
@@ -138,14 +138,15 @@ impl Site<'_> {
         }
     }
 
-    /// The log of its server; `shared` is its name where all rehearsals use it.
+    /// Returns the path of the server's log. A server that all rehearsals share uses the name
+    /// `shared`.
     pub fn log(&self, shared: &str) -> PathBuf {
         let own = self.rehearsal.map(|_| self.label());
         let name = own.as_deref().unwrap_or(shared);
         self.means.logs.join(format!("{name}.log"))
     }
 
-    /// An error that names the dependency.
+    /// Wraps an error with the name of the dependency.
     pub fn failed(&self, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ProvideError {
         ProvideError::Server {
             dependency: self.name.clone(),
@@ -154,22 +155,22 @@ impl Site<'_> {
     }
 }
 
-/// What a lease is made of.
+/// The parameters of a new lease.
 pub struct Tenancy<'a> {
     pub server: &'a dyn Server,
-    /// Whether others use the server too. Otherwise it ends with the rehearsal.
+    /// Whether others use the server too. If not, it stops when the rehearsal ends.
     pub shared: bool,
-    /// The run and the rehearsal's number. The name of all that is made on a shared server
-    /// holds it.
+    /// Identifies the run and the rehearsal. Everything created on a shared server must have this
+    /// tag in its name.
     pub tag: String,
     /// Values for `${setting.…}`.
     pub settings: &'a BTreeMap<String, String>,
 }
 
-/// The provider of a protocol that needs nothing but an address, and its lease.
+/// The provider and lease for a protocol that needs only an address.
 #[derive(Clone, Copy)]
 pub struct AddressOnly {
-    /// What the dependency's `url` begins with.
+    /// The scheme of the dependency's `url`.
     pub scheme: &'static str,
 }
 

@@ -13,7 +13,7 @@ use crate::tap::{Tap, TapContext};
 /// Runs a [`Protocol`]. The calls that its proxy parses implement [`Asks`](crate::call::Asks),
 /// [`Concerns`](crate::call::Concerns) and [`Answers`](crate::call::Answers).
 pub trait ProtocolRuntime: Sync {
-    /// The description that manifests are read with.
+    /// Returns the protocol description used to parse manifests.
     fn protocol(&self) -> &'static dyn Protocol;
 
     /// Returns the provider for one dependency. `config` is the result of [`Protocol::read`].
@@ -30,7 +30,7 @@ pub trait ProtocolRuntime: Sync {
     /// Checks the credentials for a dependency that requires TLS.
     ///
     /// # Errors
-    /// The name of an environment variable that is missing.
+    /// Returns the name of a missing environment variable.
     fn check_credentials(&self, _: &Dependency, _: &Registry) -> Result<(), &'static str> {
         Ok(())
     }
@@ -45,7 +45,7 @@ pub trait ProtocolRuntime: Sync {
         self.open(context)
     }
 
-    /// Returns the port of the HTTPS management API of such a dependency, if it has one.
+    /// Returns the port of the HTTPS management API of a TLS dependency, if it has one.
     fn tls_management_port(&self, _config: &dyn Config) -> Option<u16> {
         None
     }

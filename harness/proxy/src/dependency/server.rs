@@ -1,4 +1,4 @@
-//! A server, wherever it comes from.
+//! Traits for the servers behind dependencies.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -11,86 +11,87 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_process::{Child, Logs, flush_log, procfs};
 
-/// How long a server in a container may take to start.
+/// The time allowed for a containerized server to start.
 pub const CONTAINER_START: Duration = Duration::from_mins(1);
-/// Between two looks at whether a process is stopped, which tells nobody.
+/// The interval between checks that a process has stopped.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Something that answers at an address.
+/// A server that listens at an address.
 pub trait Server: Any + Send + Sync {
-    /// Where the harness itself reaches it: the same through all its starts.
+    /// Returns the address at which the harness reaches the server. It stays the same across
+    /// restarts.
     fn address(&self) -> SocketAddr;
 
     fn login(&self) -> Login {
         Login::default()
     }
 
-    /// What it keeps of who came, independently of the taps.
+    /// Returns the server's own record of connections, which is independent of the proxies.
     fn visitor_log(&self) -> VisitorLog {
         VisitorLog::None
     }
 
-    /// Ends it and removes its data. Does nothing to a server that is somebody else's.
+    /// Stops the server and removes its data. Does nothing for an external server.
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }
 }
 
-/// A server that this run started. No other can be made to fail for real.
+/// A server that this run started. Only these servers can be suspended or killed.
 pub trait ManagedServer: Server {
-    /// What histories call it: "the database server".
+    /// Returns the name used in histories, such as "the database server".
     fn title(&self) -> &'static str;
 
-    /// Its program and that program's version, for histories.
+    /// Returns the program's name and version, for the history.
     fn version(&self) -> Option<(String, String)> {
         None
     }
 
-    /// Its processes on this machine, parents first.
+    /// Returns the server's processes on this machine, parents first.
     fn processes(&self) -> Vec<Pid>;
 
-    /// Stops all its processes; gives what was seen.
+    /// Suspends all of the server's processes and returns a description of the result.
     fn freeze(&self) -> BoxFuture<'_, Result<String, String>> {
         let moves =
             |pid: &Pid| procfs::stat(*pid).is_some_and(|stat| !stat.is_dead() && stat.state != 'T');
         Box::pin(async move {
-            // A server that is not stopped yet may begin further processes.
+            // The server can spawn more processes until it is stopped.
             loop {
                 let moving: Vec<Pid> = self.processes().into_iter().filter(moves).collect();
                 if moving.is_empty() {
                     break;
                 }
                 for pid in moving {
-                    // One that is gone has nothing left to stop.
+                    // The process may have exited already.
                     let _ = kill(pid, Signal::SIGSTOP);
                 }
                 tokio::time::sleep(TICK).await;
             }
             let count = self.processes().len();
-            Ok(format!("{count} processes of {} stand still", self.title()))
+            Ok(format!("{} is suspended ({count} processes)", self.title()))
         })
     }
 
-    /// Lets them go on. Harmless if it is not frozen.
+    /// Resumes the server's processes. Does nothing if they are not suspended.
     fn thaw(&self) {
         for pid in self.processes().into_iter().rev() {
             let _ = kill(pid, Signal::SIGCONT);
         }
     }
 
-    /// Kills it; gives what was seen.
+    /// Kills the server and returns a description of the result.
     fn kill(&self) -> BoxFuture<'_, Result<String, String>>;
 
-    /// Starts it again at the same address, with all that it had acknowledged.
+    /// Restarts the server at the same address, with all the data that it had acknowledged.
     fn restart(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
-/// How one logs in. For what is absent each protocol has its default.
+/// Credentials for a server. Each protocol has its own defaults for missing values.
 #[derive(Clone, Default)]
 pub struct Login {
     pub user: Option<String>,
     pub password: Option<String>,
-    /// The path of its URL, without the first slash.
+    /// The URL's path, without the leading slash.
     pub path: Option<String>,
 }
 
@@ -104,26 +105,26 @@ impl Login {
     }
 }
 
-/// What a server keeps of who came.
+/// A server's own record of client connections.
 pub enum VisitorLog {
-    /// Nothing that the harness could read.
+    /// The server has no record that the harness can read.
     None,
-    /// The ports that connections came from.
+    /// The source ports of the connections.
     Ports(BTreeSet<u16>),
-    /// A log in which a connection stands before it is served.
+    /// A log file. The server logs each connection before serving it.
     File(PathBuf),
-    /// Output that an engine hands on, later than it was written.
+    /// Output relayed by a container engine, which arrives with a delay.
     Relayed(Logs),
 }
 
-/// The whole text of a server's log.
+/// Flushes a server's log and returns its contents.
 pub fn read_log(path: &Path) -> Result<String, String> {
     flush_log(path);
     let log = std::fs::read(path).map_err(|error| error.to_string())?;
     Ok(String::from_utf8_lossy(&log).into_owned())
 }
 
-/// The pid of a child while it lives. After its end the number may be somebody else's.
+/// Returns a child's PID while it is running. After it exits, the PID may be reused.
 pub fn living(child: &Child) -> Option<Pid> {
     child.outcome().is_none().then(|| child.pid())
 }

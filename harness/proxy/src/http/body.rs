@@ -1,4 +1,4 @@
-//! Bodies that are not whole yet: so much of them as is held, and what comes after it.
+//! Partly read bodies: a buffered prefix, and the state needed to stream the rest.
 
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
@@ -6,10 +6,10 @@ use sha2::{Digest, Sha256};
 use super::chunked::Chunked;
 use super::reader::{Framing, MalformedHttp};
 
-/// A body as far as it was read.
+/// The part of a body that has been read so far.
 pub(crate) struct Begun {
     pub(crate) body: Bytes,
-    /// What is to come, if it is not whole.
+    /// The unread remainder, or `None` if the body is complete.
     pub(crate) rest: Option<Rest>,
 }
 
@@ -26,10 +26,10 @@ impl Begun {
     }
 }
 
-/// A body on its way.
+/// The decoder for a body that is still arriving.
 #[derive(Debug)]
 pub(crate) struct Rest {
-    /// What was taken from the wire and not given away.
+    /// Bytes that were decoded but not yet returned.
     taken: BytesMut,
     framing: BodyLength,
     whole: bool,
@@ -38,7 +38,7 @@ pub(crate) struct Rest {
 
 #[derive(Debug)]
 enum BodyLength {
-    /// So many bytes are still to come.
+    /// The number of bytes remaining.
     Length(usize),
     Chunked(Chunked),
     UntilEnd,
@@ -60,7 +60,7 @@ impl Rest {
         }
     }
 
-    /// Takes what it can of a buffer; true once the body is whole.
+    /// Consumes body bytes from `buffer`. Returns `true` once the body is complete.
     pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
         self.whole = match &mut self.framing {
             BodyLength::Length(left) => {
@@ -80,7 +80,7 @@ impl Rest {
         Ok(self.whole)
     }
 
-    /// What was taken since this was asked last.
+    /// Returns the bytes decoded since the last call.
     pub(super) fn give(&mut self) -> Bytes {
         match &mut self.framing {
             BodyLength::Chunked(chunked) => chunked.give(),
@@ -95,7 +95,7 @@ impl Rest {
         }
     }
 
-    /// Whether it is known already that there is more than this.
+    /// Returns whether the body is already known to be longer than `limit`.
     pub(super) fn knows_more_than(&self, held: usize) -> bool {
         match &self.framing {
             BodyLength::Length(left) => left + self.taken.len() > held,
@@ -112,20 +112,20 @@ impl Rest {
         matches!(self.framing, BodyLength::UntilEnd)
     }
 
-    /// The length of the whole body, where it was told.
+    /// Returns the total length of the body, if the headers declared it.
     pub(crate) fn length(&self) -> Option<usize> {
         self.length
     }
 }
 
-/// How much passed, and its digest.
+/// The running length and digest of a streamed body.
 pub(crate) struct Passed {
     len: u64,
     digest: Sha256,
 }
 
 impl Passed {
-    /// It begins with what was held.
+    /// Starts with the buffered prefix.
     pub(crate) fn from(held: &Bytes) -> Self {
         let mut passed = Self {
             len: 0,
@@ -140,7 +140,7 @@ impl Passed {
         self.digest.update(piece);
     }
 
-    /// Its length, and its SHA-256.
+    /// Returns the length and the SHA-256 digest.
     pub(crate) fn told(self) -> (u64, Vec<u8>) {
         (self.len, self.digest.finalize().to_vec())
     }

@@ -1,4 +1,4 @@
-//! What a tap saw of one request and of its response, as plain values.
+//! The recorded form of an HTTP request and its response.
 
 use std::net::SocketAddr;
 
@@ -13,29 +13,26 @@ use crate::call::{Announcement, Answers, Asks, Repeater};
 use crate::protocol::ORDERED;
 use crate::tap::{Reply, Request};
 
-/// An HTTP request, whole or as far as it is held.
+/// An HTTP request. A streamed body is truncated to its buffered prefix.
 #[derive(Clone, Debug)]
 pub struct HttpRequest {
-    /// `GET`, `POST`, …
     pub method: String,
     /// The path without the query, as sent.
     pub path: String,
     /// The query without its `?`.
     pub query: Option<String>,
-    /// Header names in lower case, in the order sent.
+    /// The headers in their original order, with names in lower case.
     pub headers: HeaderList,
-    /// The body, or its beginning.
     pub body: Bytes,
-    /// Whether there is more of the body than is held: it is passed on as it comes.
+    /// Whether `body` is only a prefix and the rest is streamed.
     pub is_cut: bool,
 }
 
-/// An HTTP response, whole or as far as it is held.
+/// An HTTP response. A streamed body is truncated to its buffered prefix.
 #[derive(Clone, Debug)]
 pub struct HttpReply {
-    /// The status code.
     pub status: u16,
-    /// Header names in lower case, in the order sent.
+    /// The headers in their original order, with names in lower case.
     pub headers: HeaderList,
     pub body: Bytes,
 }
@@ -71,7 +68,7 @@ impl Asks for HttpRequest {
         Ok(Reply::new(HttpReply {
             status: code
                 .parse()
-                .map_err(|_| format!("`{code}` is no status code"))?,
+                .map_err(|_| format!("invalid HTTP status code `{code}`"))?,
             headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
             body: Bytes::from(format!("{ORDERED} {code}\n")),
         }))
@@ -92,7 +89,7 @@ impl Asks for HttpRequest {
     fn check_repetition(&self) -> Result<(), &'static str> {
         if self.is_cut {
             return Err(
-                "its body is passed on as it comes: of what is not held whole there is no second copy",
+                "cannot send the request twice because its body is streamed",
             );
         }
         Ok(())
@@ -100,10 +97,10 @@ impl Asks for HttpRequest {
 
     fn spoilt(&self) -> Option<Result<Bytes, String>> {
         if self.is_cut {
-            return Some(Err("its body is passed on as it comes".to_owned()));
+            return Some(Err("cannot corrupt the request because its body is streamed".to_owned()));
         }
         let body = crate::protocol::spoilt(&self.body).map(Bytes::from);
-        Some(body.ok_or_else(|| "its body holds no text of any length".to_owned()))
+        Some(body.ok_or_else(|| "the request body has no text that is long enough to corrupt".to_owned()))
     }
 
     fn repeater(&self) -> Option<Repeater> {

@@ -1,14 +1,14 @@
-//! Bodies in chunks: taken apart, and put into chunks again.
+//! Decodes and encodes chunked bodies.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::reader::MalformedHttp;
 
-/// The longest line of a chunk's size with its extensions, or of a trailer.
+/// The maximum length of a trailer, or of a chunk size line with its extensions.
 const LINE_LIMIT: usize = 16 * 1024;
 const TRAILERS_LIMIT: usize = 256;
 
-/// A chunked body on its way. Trailers are read and left out.
+/// The decoder for a chunked body. Trailers are discarded.
 #[derive(Debug, Default)]
 pub(crate) struct Chunked {
     state: ChunkState,
@@ -26,7 +26,7 @@ enum ChunkState {
 }
 
 impl Chunked {
-    /// Uses up what it can of `buffer`; true once the body is whole.
+    /// Consumes body bytes from `buffer`. Returns `true` once the body is complete.
     pub(crate) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
         loop {
             match self.state {
@@ -82,12 +82,12 @@ impl Chunked {
         }
     }
 
-    /// How much of the body was taken and not given away.
+    /// Returns the number of bytes that were decoded but not yet returned.
     pub(crate) fn len(&self) -> usize {
         self.body.len()
     }
 
-    /// Whether a chunk was announced whose bytes are still to come.
+    /// Returns the number of bytes still missing from the current chunk.
     pub(crate) fn announced(&self) -> usize {
         match self.state {
             ChunkState::Data(left) => left,
@@ -95,13 +95,13 @@ impl Chunked {
         }
     }
 
-    /// What was taken of the body since this was asked last.
+    /// Returns the bytes decoded since the last call.
     pub(crate) fn give(&mut self) -> Bytes {
         self.body.split().freeze()
     }
 }
 
-/// A piece of a body as one chunk.
+/// Encodes a piece of a body as one chunk.
 pub(crate) fn chunk(piece: &Bytes) -> Bytes {
     let mut wire = BytesMut::with_capacity(piece.len() + 20);
     wire.extend_from_slice(format!("{:x}\r\n", piece.len()).as_bytes());
@@ -110,7 +110,7 @@ pub(crate) fn chunk(piece: &Bytes) -> Bytes {
     wire.freeze()
 }
 
-/// The end of a body in chunks.
+/// The terminating chunk.
 pub(crate) const LAST: &[u8] = b"0\r\n\r\n";
 
 fn within_line(buffer: &BytesMut) -> Result<bool, MalformedHttp> {

@@ -1,4 +1,5 @@
-//! The client's side of a connection: its requests, its absence, and what it gets.
+//! The client side of a proxied connection: reads requests, sends responses and detects
+//! disconnects.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -14,52 +15,53 @@ use super::reader::{BODY_LIMIT, End, MalformedHttp, NoMessage, Reader, RequestHe
 use crate::tap::Discard;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// How much a client may send ahead while its call is held. Beyond it nothing is read
-/// until the call ends, so its leaving is seen only then.
+/// The maximum number of bytes to read ahead while a call is held. Beyond this, a disconnect is
+/// only noticed after the call ends.
 const AHEAD_LIMIT: usize = BODY_LIMIT;
-/// The same while a body is passed on as it comes.
+/// The read-ahead limit while a body is streamed.
 pub(super) const AHEAD_OF_STREAM: usize = 256 * 1024;
-/// How much of what a refused client still sends is taken before it is reset.
+/// The maximum number of bytes to discard from a rejected client before resetting its connection.
 const LINGER_LIMIT: usize = BODY_LIMIT;
 
-/// What a client did next.
+/// The result of reading the next request.
 #[expect(
     clippy::large_enum_variant,
-    reason = "it is read at once and kept nowhere"
+    reason = "values are consumed immediately and never stored"
 )]
 pub(crate) enum Incoming {
-    /// It sent a request, whole or as much of it as is held.
+    /// A request, with a decoder for the rest of its body if it is incomplete.
     Request(RequestMessage, Option<Rest>),
-    /// It left, in order or not, perhaps within a request.
+    /// The client disconnected, possibly in the middle of a request.
     Left,
-    /// It sent what can't be a request.
+    /// The client sent something that is not a valid request.
     Refused(MalformedHttp),
 }
 
-/// How the harness parts with a client.
+/// The way to close a client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Parting {
-    /// It left already.
+    /// The client has already disconnected.
     Left,
-    /// Its incarnation's gate is closed: it must not notice anything before it dies.
+    /// Leave the connection open until the process dies. Its gate is closed, and it must not
+    /// notice.
     AwaitDeath,
-    /// It loses its connection.
+    /// Close or reset the connection.
     Discard(Discard),
 }
 
-/// One accepted connection.
+/// An accepted connection.
 pub(crate) struct Client {
     reader: Reader<ReadHalf>,
     writer: WriteHalf,
-    /// One wait for all calls. Once it has resolved, it does so whenever it is asked.
+    /// Reused for all calls. It stays ready once it has resolved.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Whether it went away while a call of its own goes on.
+    /// Whether the client disconnected while its call is still in progress.
     left: bool,
 }
 
 impl Client {
-    /// Takes over an accepted connection. Once `closing` is cancelled the client counts
-    /// as gone.
+    /// Wraps an accepted connection. Once `closing` is cancelled, the client counts as
+    /// disconnected.
     pub(crate) fn new(stream: Stream, closing: CancellationToken) -> Self {
         let (reader, writer) = stream.into_split();
         Self {
@@ -70,17 +72,17 @@ impl Client {
         }
     }
 
-    /// It went away, and a call of its own goes on: from now on nothing waits for it.
+    /// Records that the client disconnected while its call continues. Later waits ignore the
+    /// disconnect.
     pub(crate) fn outlive(&mut self) {
         self.left = true;
     }
 
-    /// Whether it went away while a call of its own goes on.
     pub(crate) fn is_outlived(&self) -> bool {
         self.left
     }
 
-    /// Reads the next request, whole.
+    /// Reads the next request with its complete body.
     pub(crate) async fn request(&mut self) -> Incoming {
         match self.next(BODY_LIMIT).await {
             Incoming::Request(_, Some(_)) => Incoming::Refused(MalformedHttp::BodyTooLong),
@@ -88,7 +90,7 @@ impl Client {
         }
     }
 
-    /// Reads the next request, of its body so much as is to be held.
+    /// Reads the next request, buffering up to `max_buffered` bytes of its body.
     pub(crate) async fn next(&mut self, held: usize) -> Incoming {
         let reading = pin!(Self::read_request(&mut self.reader, &mut self.writer, held));
         tokio::select! {
@@ -109,7 +111,7 @@ impl Client {
     ) -> Result<(RequestMessage, Option<Rest>), NoMessage> {
         let head: RequestHead = reader.request_head().await?;
         if head.expects_continue() && reader.lacks_body(&head) {
-            // A client that is gone is noticed by the next read.
+            // If the client has disconnected, the next read reports it.
             let _ = writer
                 .write_all_buf(&mut &b"HTTP/1.1 100 Continue\r\n\r\n"[..])
                 .await;
@@ -117,8 +119,7 @@ impl Client {
         reader.request_body(head, at_most).await
     }
 
-    /// The next piece of a request's body; nothing once it is whole. May be dropped at any
-    /// time without loss.
+    /// Returns the next piece of a request body, or `None` at its end. Cancel safe.
     pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
         tokio::select! {
             biased;
@@ -127,12 +128,12 @@ impl Client {
         }
     }
 
-    /// Resolves once the client has left. What it sends meanwhile is kept.
+    /// Waits until the client disconnects, buffering any data that it sends.
     pub(crate) fn gone(&mut self) -> impl Future<Output = ()> {
         self.gone_within(AHEAD_LIMIT)
     }
 
-    /// The same, and keeps no more than so many bytes of what it sends meanwhile.
+    /// Like [`Self::wait_closed`], but stops reading once `read_ahead` bytes are buffered.
     pub(crate) fn gone_within(&mut self, ahead: usize) -> impl Future<Output = ()> {
         poll_fn(move |cx| {
             while !self.left && self.reader.buffered() < ahead {
@@ -146,7 +147,7 @@ impl Client {
         })
     }
 
-    /// Awaits what a call is held for; nothing if the client leaves first.
+    /// Awaits `future`, or returns `None` if the client disconnects first.
     pub(crate) async fn hold<F: Future>(&mut self, held: F) -> Option<F::Output> {
         tokio::select! {
             biased;
@@ -155,7 +156,7 @@ impl Client {
         }
     }
 
-    /// Sends a response; false if the client could not get all of it.
+    /// Sends a response. Returns `false` if it could not be sent completely.
     pub(crate) async fn send(
         &mut self,
         response: &ResponseMessage,
@@ -166,8 +167,7 @@ impl Client {
         self.write(head, body).await
     }
 
-    /// Sends the head of a response and what was held of its body; false if the client could
-    /// not get it.
+    /// Sends a response head and the buffered prefix of its body. Returns `false` on failure.
     pub(crate) async fn send_begun(&mut self, head: Vec<u8>, body: Bytes, chunks: bool) -> bool {
         let first = if chunks && !body.is_empty() {
             chunked::chunk(&body)
@@ -177,7 +177,7 @@ impl Client {
         self.write(head, first).await
     }
 
-    /// Sends a piece of a response's body, or tells that it is whole.
+    /// Sends a piece of a response body, or ends the body if `piece` is `None`.
     pub(crate) async fn send_piece(&mut self, piece: Option<&Bytes>, chunks: bool) -> bool {
         let wire = match (piece, chunks) {
             (Some(piece), true) => chunked::chunk(piece),
@@ -188,9 +188,9 @@ impl Client {
         self.write(Vec::new(), wire).await
     }
 
-    /// Tells a client whose request could not even be read why.
+    /// Sends an error response for a request that could not be parsed.
     pub(crate) async fn refuse(&mut self, malformed: &MalformedHttp) {
-        let text = format!("this request was not passed on: {malformed}");
+        let text = format!("the proxy rejected this request: {malformed}");
         let response = ResponseMessage::refusal(malformed.status(), &text);
         let nothing = RequestMessage::default();
         self.send(&response, &nothing, false).await;
@@ -206,15 +206,15 @@ impl Client {
         }
     }
 
-    /// Ends the client's side and returns when it has ended.
+    /// Closes the connection and waits until it has ended.
     pub(crate) async fn part(mut self, parting: Parting) {
         match parting {
             Parting::Left => {}
             Parting::AwaitDeath => self.gone().await,
             Parting::Discard(Discard::Close) => {
                 let _ = self.writer.shutdown().await;
-                // Closing with bytes unread would reset the connection and could take
-                // the last reply from the client.
+                // Closing with unread data would reset the connection, and the client could lose
+                // the last response.
                 let mut taken = 0;
                 loop {
                     taken += self.reader.buffered();

@@ -1,9 +1,9 @@
-//! One connection: request by request, across both boundaries.
+//! Serves one proxied HTTP connection, one request at a time.
 //!
 //! ```text
-//! client ──request──▶ whole ──before──▶ gate ──bytes──▶ dependency
-//!                                        │ forwarded
-//! client ◀──bytes── after ◀── whole ◀────┴──reply────── dependency
+//! client ──request──▶ buffer ──before──▶ gate ──bytes──▶ dependency
+//!                                         │ on_forwarded
+//! client ◀──bytes── after ◀── buffer ◀────┴──reply────── dependency
 //! ```
 
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use super::{HttpRequest, chunked};
 use crate::tap::{After, Before, Call, ConnectionContext, Director, Discard, Gate, Reply, Request};
 use crate::tls::Stream;
 
-/// Serves one connection to its end on both sides; returns the reason of the end.
+/// Serves a connection until both sides have closed. Returns the reason that it ended.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
     let stream_address = stream.local_addr().ok();
     let mut client = Client::new(stream, context.closing.clone());
@@ -40,19 +40,19 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
     }
     .run(&mut client, &mut upstream)
     .await;
-    // Whoever is about to be killed must not learn before that a call of its was dropped.
+    // A process that is about to be killed must not notice that its call was dropped.
     if gate.is_closed() && matches!(ending.parting, Parting::Discard(_)) {
         ending.parting = Parting::AwaitDeath;
     }
     if cut.is_cancelled() {
-        ending = HttpEnding::new(Parting::Discard(Discard::Reset), "cut by a fault");
+        ending = HttpEnding::new(Parting::Discard(Discard::Reset), "a fault reset the connection");
     }
     tokio::join!(upstream.part(), client.part(ending.parting));
     if cut.is_cancelled() {
         return ending.reason;
     }
     if closing.is_cancelled() {
-        return "the tap was closed".to_owned();
+        return "the proxy was closed".to_owned();
     }
     ending.reason
 }
@@ -60,11 +60,11 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
 pub(super) struct Exchanges<D> {
     pub(super) context: ConnectionContext,
     dialect: D,
-    /// Where the tap listens.
+    /// The address that the proxy listens on.
     near: Option<SocketAddr>,
 }
 
-/// How much of a body is held where nothing that is looked for stands in it.
+/// The number of body bytes to buffer when the interceptor does not need the body.
 const HELD: usize = 1024 * 1024;
 
 impl<D: Dialect> Exchanges<D> {
@@ -76,7 +76,7 @@ impl<D: Dialect> Exchanges<D> {
         &self.context.tap.gate
     }
 
-    /// How much of a request is held before it is passed on.
+    /// Returns how many bytes of a request body to buffer before forwarding it.
     fn held(&self) -> usize {
         let tap = &self.context.tap;
         if self.dialect.may_stream() && !tap.director.reads_bodies(&tap.dependency) {
@@ -86,7 +86,7 @@ impl<D: Dialect> Exchanges<D> {
         }
     }
 
-    /// How much of a reply is.
+    /// Returns how much of a reply to buffer before delivering it.
     fn hold(&self) -> Hold {
         let tap = &self.context.tap;
         if self.dialect.may_stream() && !tap.director.reads_replies(&tap.dependency) {
@@ -106,7 +106,7 @@ impl<D: Dialect> Exchanges<D> {
         let held = self.held();
         loop {
             let incoming = {
-                // `select!` would copy it twice.
+                // Pinned here because `select!` would copy the future twice.
                 let next = pin!(client.next(held));
                 tokio::select! {
                     biased;
@@ -122,18 +122,18 @@ impl<D: Dialect> Exchanges<D> {
                     let malformed = MalformedHttp::BodyTooLong;
                     client.refuse(&malformed).await;
                     return HttpEnding::close(format!(
-                        "the request was not passed on: {malformed}"
+                        "the proxy rejected the request: {malformed}"
                     ));
                 }
                 Incoming::Left => return HttpEnding::left(),
                 Incoming::Refused(malformed) => {
                     client.refuse(&malformed).await;
                     return HttpEnding::close(format!(
-                        "the request was not passed on: {malformed}"
+                        "the proxy rejected the request: {malformed}"
                     ));
                 }
             };
-            // What a dead process left in its socket is not a call any more.
+            // Data that a dead process left in its socket does not count as a call.
             if self.gate().is_closed() {
                 return HttpEnding::gate_closed();
             }
@@ -163,12 +163,13 @@ impl<D: Dialect> Exchanges<D> {
                 return ending;
             }
             if rest.is_some() {
-                return HttpEnding::close("its request was answered before it was whole");
+                return HttpEnding::close("the reply arrived before the request was complete");
             }
         }
     }
 
-    /// A request as a dependency behind TLS gets it: under the name that its certificate bears.
+    /// Returns the request for a TLS dependency, with `Host` set to the name on its certificate.
+    /// Returns `None` without TLS.
     fn addressed(&self, request: &RequestMessage) -> Option<RequestMessage> {
         let remote = self.context.tap.tls.remote.as_ref()?;
         let mut request = request.clone();
@@ -196,15 +197,16 @@ impl<D: Dialect> Exchanges<D> {
                 return Break(HttpEnding::left());
             }
             Some(Before::Forward) => {}
-            // What is passed on as it comes cannot be repeated.
+            // A streamed body cannot be sent twice.
             Some(Before::ForwardTwice) => twice = rest.is_none(),
             Some(Before::ForwardAgain(later)) => self.make_again(&call, request, later),
             Some(Before::TakeBack | Before::AnswerFirst(_) | Before::Spoil) => {
-                let reason = "only a call of a database misbehaves so";
+                let reason = "this fault only applies to database calls";
                 self.director().misbehaved(&call, Err(reason));
             }
             Some(Before::ForwardInstead(body)) => {
-                // What is told of its effect is told of the call that its dependency gets.
+                // Effects are reported for the altered call, which is the one that the dependency
+                // gets.
                 let request_instead = self.dialect.with_body(&call.request, &body);
                 call = Arc::new(Call {
                     request: request_instead,
@@ -233,7 +235,7 @@ impl<D: Dialect> Exchanges<D> {
         self.pass_on(call, request, rest, client, upstream).await
     }
 
-    /// Forwards a request whose reply nobody gets.
+    /// Forwards the first of two identical requests and discards its reply.
     async fn first_of_two(
         &self,
         call: &Arc<Call>,
@@ -253,7 +255,7 @@ impl<D: Dialect> Exchanges<D> {
         }
     }
 
-    /// Forwards a request and delivers what is answered.
+    /// Forwards a request and delivers its reply.
     async fn pass_on(
         &self,
         call: Arc<Call>,
@@ -320,8 +322,8 @@ impl<D: Dialect> Exchanges<D> {
         self.deliver(call, request, reply, client, upstream).await
     }
 
-    /// What is decided on a call before its dependency gets it. A client that goes away takes
-    /// a call along that is held, but none that is late.
+    /// Waits for the interceptor's decision on a call. Returns `None` if the client disconnects
+    /// first, unless the call is only delayed.
     async fn decided(&self, call: &Arc<Call>, client: &mut Client) -> Option<Before> {
         let mut decision = self.director().before(Arc::clone(call));
         let decided = client.hold(&mut decision).await;
@@ -332,12 +334,12 @@ impl<D: Dialect> Exchanges<D> {
         client.hold(&mut decision).await
     }
 
-    /// Makes a call again as the process would, on a connection of its own to this tap; what is
-    /// answered is heard by nobody.
+    /// Replays a call on a new connection to this proxy, as if the process had sent it. The reply
+    /// is discarded.
     fn make_again(&self, call: &Arc<Call>, request: &RequestMessage, later: Option<Duration>) {
         let (context, near) = (self.context.clone(), self.near);
         let (call, mut request) = (Arc::clone(call), request.clone());
-        // What the first one is decided to be does not hold for this one.
+        // A new invocation ID stops the decision on the original call from applying to the replay.
         request.headers.remove(INVOCATION);
         let invocation = format!("{AGAIN}{}", call.id);
         request.headers.push(INVOCATION, invocation.into_bytes());
@@ -357,14 +359,14 @@ impl<D: Dialect> Exchanges<D> {
                 () = context.closing.cancelled() => false,
             };
             if !its_time || context.tap.gate.is_closed() {
-                return director.misbehaved(&call, Err("its process was gone before its time"));
+                return director.misbehaved(&call, Err("the process exited before the call could be replayed"));
             }
             let made = async {
                 let near = near.ok_or(std::io::ErrorKind::NotConnected)?;
                 let mut stream = TcpStream::connect(near).await?;
                 stream.write_all(&request.head()).await?;
                 stream.write_all(&request.body).await?;
-                director.misbehaved(&call, Ok("was made again"));
+                director.misbehaved(&call, Ok("was replayed"));
                 let mut answer = Vec::new();
                 tokio::select! {
                     read = stream.read_buf(&mut answer) => read.map(|_| ()),
@@ -373,13 +375,13 @@ impl<D: Dialect> Exchanges<D> {
             };
             let made: std::io::Result<()> = made.await;
             if let Err(error) = made {
-                let reason = format!("it could not be made again: {error}");
+                let reason = format!("cannot replay the call: {error}");
                 director.misbehaved(&call, Err(&reason));
             }
         });
     }
 
-    /// Reports a reply that nobody will get.
+    /// Reports a reply that the client will not receive.
     async fn undelivered(&self, call: &Arc<Call>, reply: Result<Answer, Broken>) {
         let (reply, _) = self.read_reply(call, reply);
         self.director().after(Arc::clone(call), reply, false).await;
@@ -414,7 +416,7 @@ impl<D: Dialect> Exchanges<D> {
     ) -> ControlFlow<HttpEnding> {
         let (recorded, reply) = self.read_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
-        // What was recorded is kept, so that the client does not wait while it is freed.
+        // Keep a reference to the recorded reply, so that freeing it does not delay the client.
         let after = self
             .director()
             .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
@@ -462,7 +464,7 @@ impl<D: Dialect> Exchanges<D> {
         }
     }
 
-    /// Whether a reply was not read whole: nobody reads the rest of it.
+    /// Drops the upstream connection if the reply is incomplete, and returns whether it did.
     fn leave_stream(reply: &Result<Answer, Broken>, upstream: &mut Upstream) -> bool {
         let is_left = matches!(reply, Ok((_, Some(_))));
         if is_left {
@@ -471,7 +473,7 @@ impl<D: Dialect> Exchanges<D> {
         is_left
     }
 
-    /// Gives the client a response, unless it is as good as dead.
+    /// Sends a response to the client, unless its gate is closed.
     pub(in crate::http) async fn send(
         &self,
         call: &Call,
@@ -492,13 +494,13 @@ impl<D: Dialect> Exchanges<D> {
         match (is_wanted, response.keeps_alive) {
             (true, true) => Continue(()),
             (false, _) => Break(HttpEnding::close(
-                "the client asked to close after its request",
+                "the client sent `Connection: close`",
             )),
-            (true, false) => Break(HttpEnding::close("the dependency closes after its reply")),
+            (true, false) => Break(HttpEnding::close("the dependency closed the connection after its reply")),
         }
     }
 
-    /// Forwards a request whose body is not whole yet. Leaves `rest` empty once it is.
+    /// Forwards a request with a streamed body. Sets `rest` to `None` once the body is complete.
     async fn forward_stream(
         &self,
         call: &Call,
@@ -555,7 +557,7 @@ impl<D: Dialect> Exchanges<D> {
         forwarded
     }
 
-    /// Gives the client a response whose body is not whole yet.
+    /// Sends a response with a streamed body to the client.
     async fn send_stream(
         &self,
         call: &Call,
@@ -615,9 +617,9 @@ impl<D: Dialect> Exchanges<D> {
         match (request.keeps_alive(), keeps_alive) {
             (_, true) => Continue(()),
             (false, _) => Break(HttpEnding::close(
-                "the client asked to close after its request",
+                "the client sent `Connection: close`",
             )),
-            (true, false) => Break(HttpEnding::close("the dependency closes after its reply")),
+            (true, false) => Break(HttpEnding::close("the dependency closed the connection after its reply")),
         }
     }
 
@@ -627,32 +629,32 @@ impl<D: Dialect> Exchanges<D> {
     }
 }
 
-/// What all wire attempts of one call of an SDK have in common.
+/// The header that all retries of one AWS SDK call share.
 const INVOCATION: &str = "amz-sdk-invocation-id";
 
-/// How the invocation of a call begins that a tap makes again.
+/// The prefix of the invocation ID of a call that the proxy replays.
 pub const AGAIN: &str = "rehearsal-again-";
 
-/// A reply, and what of its body is still to come.
+/// A response, with a decoder for the rest of its body if it is incomplete.
 type Answer = (ResponseMessage, Option<Rest>);
 
-/// A body that breaks off must not look whole to anybody.
+/// Resets the client's connection, so that a truncated body does not look complete.
 fn broken_off(no: &NoMessage) -> HttpEnding {
     let reason = match no {
         NoMessage::Ended(End::Closed) => {
-            "the dependency closed the connection within its reply".to_owned()
+            "the dependency closed the connection in the middle of its reply".to_owned()
         }
         NoMessage::Ended(End::Lost(error)) => {
-            format!("the connection to the dependency broke within its reply: {error}")
+            format!("the connection to the dependency was lost in the middle of its reply: {error}")
         }
         NoMessage::Malformed(malformed) => {
-            format!("the rest of the dependency's reply could not be passed on: {malformed}")
+            format!("cannot forward the rest of the dependency's reply: {malformed}")
         }
     };
     HttpEnding::new(Parting::Discard(Discard::Reset), reason)
 }
 
-/// How a connection comes to its end.
+/// The reason that a connection ends, and the way to close it.
 pub(crate) struct HttpEnding {
     pub(crate) parting: Parting,
     pub(crate) reason: String,

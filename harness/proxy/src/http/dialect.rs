@@ -1,4 +1,4 @@
-//! What a protocol on top of HTTP makes of requests and replies.
+//! The interface for protocols that are layered on HTTP.
 
 use bytes::Bytes;
 
@@ -6,39 +6,39 @@ use super::HttpRequest;
 use super::message::{RequestMessage, ResponseMessage};
 use crate::tap::{Call, Reply, Request};
 
-/// A request that is not passed on.
+/// A request that the proxy rejects instead of forwarding.
 pub struct Refusal {
-    /// What the client gets.
+    /// The response for the client.
     pub response: Box<ResponseMessage>,
-    /// Why, for the record.
+    /// The reason to record in the history.
     pub reason: String,
 }
 
 /// A protocol on top of HTTP.
 pub trait Dialect: Send + Sync + 'static {
-    /// Whether a long body may be passed on as it comes.
+    /// Returns whether long bodies may be streamed.
     fn may_stream(&self) -> bool {
         false
     }
 
-    /// What a request asks for. May alter what the dependency gets.
+    /// Parses a request. May modify the message that the dependency receives.
     fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal>;
 
-    /// Signs a request to a dependency behind TLS, after it was held and perhaps altered.
+    /// Signs a request to a TLS dependency, after the interceptor has released and possibly altered
+    /// it.
     fn sign(&self, _message: &mut RequestMessage) {}
 
-    /// What a response says. May alter what the client gets.
+    /// Parses a response. May modify the message that the client receives.
     fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply;
 
-    /// A director's reply in the protocol's form; nothing if it is no reply but a
-    /// broken connection.
+    /// Encodes a reply from the interceptor. Returns `None` for a broken connection.
     fn answer(&self, reply: &Reply) -> Option<ResponseMessage>;
 
-    /// A request as it reads with another body.
+    /// Returns a copy of the parsed request with a different body.
     fn with_body(&self, request: &Request, body: &Bytes) -> Request;
 }
 
-/// HTTP and nothing on top.
+/// Plain HTTP.
 pub struct Plain;
 
 impl Dialect for Plain {

@@ -1,4 +1,4 @@
-//! The headers of a message, with their names as written, in their order.
+//! HTTP headers that preserve their original order and case.
 
 use std::fmt;
 use std::ops::{Deref, Range};
@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 const COLON: &[u8] = b": ";
 const LINE_END: &[u8] = b"\r\n";
 
-/// Headers that never pass from one connection to the other.
+/// Headers that are never forwarded to the other connection.
 const HOP_BY_HOP: [&str; 10] = [
     "connection",
     "keep-alive",
@@ -21,24 +21,24 @@ const HOP_BY_HOP: [&str; 10] = [
     "content-length",
 ];
 
-/// All stand in one buffer, as they are written to a wire: a message costs two allocations, not
-/// two a header.
+/// The headers of a message. They are stored in wire format in one buffer, which takes two
+/// allocations per message instead of two per header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers {
     text: Vec<u8>,
     places: Vec<(Range<usize>, Range<usize>)>,
-    /// The marks of all names that were added: most that are asked for are not there.
+    /// A Bloom filter of the header names. Most lookups are for absent headers.
     marks: u64,
 }
 
-/// One bit, the same for a name in any case.
+/// Returns the Bloom filter bit for a name, ignoring case.
 fn mark(name: &str) -> u64 {
     let first = name.bytes().next().unwrap_or_default().to_ascii_lowercase();
     1 << ((name.len() + 5 * usize::from(first)) % 64)
 }
 
 impl Headers {
-    /// Those of a head that is `length` bytes long.
+    /// Copies the headers of a message head that is `length` bytes long.
     pub(super) fn parsed(parsed: &[httparse::Header<'_>], length: usize) -> Self {
         let mut headers = Self {
             text: Vec::with_capacity(length),
@@ -68,7 +68,7 @@ impl Headers {
         self.marks & mark(name) != 0
     }
 
-    /// The values under a name, of any case.
+    /// Returns all values of a header, ignoring the case of its name.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
         let places: &[_] = if self.may_have(name) {
             &self.places
@@ -83,14 +83,14 @@ impl Headers {
             .map(|(_, value)| &self.text[value.clone()])
     }
 
-    /// The first value under a name, if it is text.
+    /// Returns the first value of a header, if it is valid UTF-8.
     pub fn get<'a>(&'a self, name: &'a str) -> Option<&'a str> {
         self.all(name)
             .next()
             .and_then(|value| std::str::from_utf8(value).ok())
     }
 
-    /// The comma-separated words under a name.
+    /// Returns the comma-separated tokens in all values of a header.
     pub fn words<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
         self.all(name)
             .flat_map(|value| value.split(|&byte| byte == b','))
@@ -98,19 +98,18 @@ impl Headers {
             .filter(|word| !word.is_empty())
     }
 
-    /// Whether a word stands under a name, both of any case.
+    /// Returns whether a header contains a token, ignoring case.
     pub(super) fn says(&self, name: &str, word: impl AsRef<[u8]>) -> bool {
         let is_it = |said: &[u8]| said.eq_ignore_ascii_case(word.as_ref());
         self.may_have(name) && self.words(name).any(is_it)
     }
 
-    /// Takes all under a name out.
+    /// Removes all headers with this name.
     pub fn remove(&mut self, name: &str) {
         let Self { text, places, .. } = self;
         places.retain(|(known, _)| !text[known.clone()].eq_ignore_ascii_case(name.as_bytes()));
     }
 
-    /// Adds one.
     pub fn push(&mut self, name: &str, value: impl AsRef<[u8]>) {
         let start = self.text.len();
         let colon = start + name.len();
@@ -120,7 +119,7 @@ impl Headers {
         self.marks |= mark(name);
     }
 
-    /// As calls record them.
+    /// Returns the headers as strings, with names in lower case.
     pub fn recorded(&self) -> Vec<(String, String)> {
         let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) => text.to_owned(),
@@ -134,10 +133,10 @@ impl Headers {
         self.iter().map(recorded).collect()
     }
 
-    /// Writes all that may pass on to the other connection.
+    /// Writes all headers except the hop-by-hop ones.
     pub(super) fn write_end_to_end(&self, wire: &mut Vec<u8>) {
         let named: Vec<&[u8]> = self.words("connection").collect();
-        // Lines that follow each other are copied at once.
+        // Copy consecutive lines in one operation.
         let mut lines = 0..0;
         for (name, value) in &self.places {
             let is = |other: &[u8]| other.eq_ignore_ascii_case(&self.text[name.clone()]);
@@ -154,8 +153,8 @@ impl Headers {
     }
 }
 
-/// The headers of a call or of its reply: names in lower case and values, in the order sent.
-/// Those of most calls nobody reads, so they become texts only when somebody does.
+/// The headers of a recorded call or reply, in their original order and with names in lower case.
+/// They are converted to strings lazily, because most are never read.
 #[derive(Clone, Default)]
 pub struct HeaderList {
     sent: Headers,

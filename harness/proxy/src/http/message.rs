@@ -1,8 +1,7 @@
-//! HTTP/1.1 messages, whole, and their form on the wire.
+//! HTTP/1.1 messages and their encoding.
 //!
-//! A message keeps every header as it was read. What concerns only one of the two
-//! connections (hop-by-hop headers, framing) is left out when the message is written
-//! to the other, and replaced by what holds there.
+//! A message keeps every header as it was read. Hop-by-hop and framing headers apply to only one
+//! connection, so they are replaced when the message is written to the other.
 
 use std::io::Cursor;
 
@@ -11,7 +10,7 @@ use bytes::{Buf, Bytes};
 use super::headers::{HeaderList, Headers, write_header};
 use super::{HttpReply, HttpRequest};
 
-/// Room for a usual head.
+/// Enough capacity for a typical message head.
 const HEAD: usize = 1024;
 
 fn write_length(wire: &mut Vec<u8>, length: usize) {
@@ -27,7 +26,7 @@ fn write_number(wire: &mut Vec<u8>, number: usize) {
     wire.push(b"0123456789"[number % 10]);
 }
 
-/// A head and its body, in one piece where they fit into the head's room.
+/// Joins a head and a body. The body is copied into the head's buffer if it fits.
 pub(super) fn joined(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
     if body.len() <= head.capacity() - head.len() {
         head.extend_from_slice(&std::mem::take(&mut body));
@@ -46,7 +45,7 @@ pub(crate) enum Version {
 }
 
 impl Version {
-    /// Whether a message of this version leaves its connection open.
+    /// Returns whether a message with this version and these headers leaves the connection open.
     pub(crate) fn keeps_alive(self, headers: &Headers) -> bool {
         let says = |word: &str| headers.says("connection", word);
         match self {
@@ -56,7 +55,6 @@ impl Version {
     }
 }
 
-/// A request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestMessage {
     pub method: String,
@@ -64,7 +62,7 @@ pub struct RequestMessage {
     pub(crate) version: Version,
     pub headers: Headers,
     pub body: Bytes,
-    /// Whether the request announced a body, be it an empty one.
+    /// Whether the request declared a body, even an empty one.
     pub(crate) announced_body: bool,
 }
 
@@ -73,13 +71,13 @@ impl RequestMessage {
         self.version.keeps_alive(&self.headers)
     }
 
-    /// Everything up to the body, as it goes to the dependency. Connections live as
-    /// long on that side as on this one, so the wish to close goes along.
+    /// Encodes the head for the dependency. The client's keep-alive choice is forwarded, so that
+    /// both connections last equally long.
     pub(crate) fn head(&self) -> Vec<u8> {
         self.head_with(Some(self.body.len()))
     }
 
-    /// The same for a body of this length, or in chunks if none was told.
+    /// Encodes the head for a body of this length, or for a chunked body if it is `None`.
     pub(crate) fn head_with(&self, length: Option<usize>) -> Vec<u8> {
         let mut wire = Vec::with_capacity(HEAD);
         wire.extend_from_slice(self.method.as_bytes());
@@ -107,7 +105,7 @@ impl RequestMessage {
         wire
     }
 
-    /// As calls record it.
+    /// Converts the message to its recorded form.
     pub(crate) fn recorded(&self) -> HttpRequest {
         let (path, query) = split_target(&self.target);
         HttpRequest {
@@ -121,7 +119,7 @@ impl RequestMessage {
     }
 }
 
-/// The path and the query of a request's target; an absolute target loses its origin.
+/// Splits a request target into path and query, dropping the origin of an absolute target.
 fn split_target(target: &str) -> (String, Option<String>) {
     let absolute = (!target.starts_with('/')).then(|| target.split_once("://"));
     let local = match absolute.flatten() {
@@ -136,19 +134,18 @@ fn split_target(target: &str) -> (String, Option<String>) {
     }
 }
 
-/// A response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResponseMessage {
     pub status: u16,
     pub reason: String,
     pub headers: Headers,
     pub body: Bytes,
-    /// Whether the connection it came on stays open after it.
+    /// Whether the connection stays open after this response.
     pub keeps_alive: bool,
 }
 
 impl ResponseMessage {
-    /// A response of the harness's own.
+    /// Creates a response that the harness itself sends.
     pub fn new(status: u16, media_type: &str, body: impl Into<Bytes>) -> Self {
         let mut headers = Headers::default();
         if !media_type.is_empty() {
@@ -163,7 +160,7 @@ impl ResponseMessage {
         }
     }
 
-    /// A response that says in plain words why something was refused, and closes.
+    /// Creates a plain-text error response that closes the connection.
     pub(crate) fn refusal(status: u16, text: &str) -> Self {
         let closing = Self::new(status, "text/plain; charset=utf-8", format!("{text}\n"));
         Self {
@@ -172,7 +169,7 @@ impl ResponseMessage {
         }
     }
 
-    /// What a director wants the client to get.
+    /// Converts a reply from the interceptor.
     pub(crate) fn from_recorded(reply: &HttpReply) -> Self {
         Self {
             status: reply.status,
@@ -183,7 +180,7 @@ impl ResponseMessage {
         }
     }
 
-    /// As calls record it.
+    /// Converts the message to its recorded form.
     pub(crate) fn recorded(&self) -> HttpReply {
         HttpReply {
             status: self.status,
@@ -192,7 +189,7 @@ impl ResponseMessage {
         }
     }
 
-    /// The status line, and the headers that pass on.
+    /// Encodes the status line and the end-to-end headers.
     fn opening(&self) -> Vec<u8> {
         let mut wire = Vec::with_capacity(HEAD);
         wire.extend_from_slice(b"HTTP/1.1 ");
@@ -204,11 +201,11 @@ impl ResponseMessage {
         wire
     }
 
-    /// The response as the client gets it: the head, and the body that follows it.
+    /// Encodes the response for the client. Returns the head and the body.
     pub(crate) fn wire(&self, request: &RequestMessage, keeps_alive: bool) -> (Vec<u8>, Bytes) {
         let mut wire = self.opening();
         let body = if has_no_body(self.status) || request.method == "HEAD" {
-            // These announce the length that the body would have had.
+            // These responses declare the length that the body would have had.
             if let (false, Some(length)) = (self.status == 204, self.headers.get("content-length"))
             {
                 write_header(&mut wire, "content-length", length.as_bytes());
@@ -228,19 +225,17 @@ impl ResponseMessage {
     }
 }
 
-/// How a body that is passed on as it comes is told from what follows it.
+/// The way that the end of a streamed body is signaled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delimited {
-    /// By its length.
     Length(usize),
-    /// By chunks.
     Chunks,
-    /// By the end of the connection.
+    /// By closing the connection.
     End,
 }
 
 impl ResponseMessage {
-    /// The head of a response whose body is passed on as it comes.
+    /// Encodes the head of a response with a streamed body.
     pub(crate) fn begun(
         &self,
         request: &RequestMessage,
@@ -265,7 +260,7 @@ impl ResponseMessage {
     }
 }
 
-/// Whether responses with this status end with their head.
+/// Returns whether responses with this status never have a body.
 pub(crate) fn has_no_body(status: u16) -> bool {
     status < 200 || status == 204 || status == 304
 }
@@ -301,7 +296,7 @@ mod tests {
         let message = request(
             Version::Eleven,
             &[
-                ("Host", "tap:1"),
+                ("Host", "proxy:1"),
                 ("Connection", "keep-alive, X-Secret"),
                 ("X-Secret", "1"),
                 ("TE", "trailers"),
@@ -314,7 +309,7 @@ mod tests {
         let head = String::from_utf8(message.head()).unwrap();
         assert_eq!(
             head,
-            "POST /a?b=c HTTP/1.1\r\nHost: tap:1\r\nX-Kept: yes\r\ncontent-length: 3\r\n\r\n"
+            "POST /a?b=c HTTP/1.1\r\nHost: proxy:1\r\nX-Kept: yes\r\ncontent-length: 3\r\n\r\n"
         );
     }
 

@@ -1,31 +1,30 @@
-//! The HTTP tap: HTTP/1.1 on both sides, each request one call.
+//! The HTTP/1.1 proxy. Each request is one call.
 //!
-//! Requests and replies are read whole before they are passed on, as far as they are to
-//! be held: 64 MiB of a request where something that is looked for stands in bodies, 1 MiB
-//! otherwise and of replies. What is longer is decided on by its head and its beginning,
-//! and passed on as it comes, at the pace of whoever takes it; so is a reply without a
-//! length that is not whole within 50 ms, and a stream of events at once. A fault that
-//! needs the whole body (one that repeats it) misses there and says so. What is whole
-//! arrives with a content-length, trailers and interim replies (1xx) are left out,
-//! `Expect: 100-continue` is answered here. Upgrades are not passed on. TLS that was not
-//! offered and HTTP/2 without a first HTTP/1.1 request are refused with a reply that says so.
+//! **Buffering.** Messages are read completely before they are forwarded, up to a limit. The limit
+//! is 64 MiB if the interceptor needs the body, and 1 MiB otherwise. A longer message is
+//! intercepted based on its head and buffered prefix, and the rest is streamed at the receiver's
+//! pace. A reply without a length is streamed if it is not complete within 50 ms, and an event
+//! stream is streamed immediately. A fault that needs the whole body, such as duplication, is
+//! reported as unconfirmed for a streamed request.
 //!
-//! **A client that closes its sending side counts as gone**: on loopback the two look
-//! the same. Its call is abandoned if held, and a reply that still comes is reported
-//! as one that nobody gets. Requests it sent ahead of a call that was abandoned are
-//! not calls.
+//! **Rewriting.** A fully buffered message is forwarded with a `Content-Length`. Trailers and
+//! interim (1xx) responses are dropped, and the proxy answers `Expect: 100-continue` itself.
+//! Upgrades are not forwarded. Unexpected TLS and prior-knowledge HTTP/2 get an error response.
 //!
-//! **A dependency that can't be reached**: the tap listens whether or not the dependency
-//! does, so the client can connect and send. Its call is then recorded with nothing
-//! forwarded and a broken reply, and its connection is reset: the client sees a reset
-//! where it would have seen a refusal.
+//! **Half-closed clients.** A client that closes its sending side counts as disconnected, because
+//! the two cases look the same on loopback. A held call is then abandoned, and a later reply is
+//! reported as undeliverable. Requests pipelined behind an abandoned call are ignored.
 //!
-//! **A dependency that ends an idle connection** ends the client's too. Only if it does so
-//! while a call is held, of which it got no byte, the call goes out on a new connection:
-//! a hold must not become a failure of the harness's own making.
+//! **Unreachable dependencies.** The proxy listens even if the dependency does not, so the client
+//! can still connect and send. The call is recorded with nothing forwarded and a broken reply. The
+//! client sees a reset instead of a refused connection.
 //!
-//! **After the gate has closed** no further request becomes a call, no reply is
-//! delivered, and the client's connection is left as it is until the process is gone.
+//! **Idle connections.** When the dependency closes an idle connection, the proxy closes the
+//! client's too. The exception is a held call that has not been forwarded yet. It is sent on a new
+//! connection, so that holding a call does not itself cause a failure.
+//!
+//! **Closed gate.** After the gate closes, the proxy accepts no more calls and delivers no replies.
+//! It leaves the client's connection open until the process exits.
 
 pub(crate) mod body;
 mod call;
@@ -52,10 +51,10 @@ pub use rehearsal_manifest::protocol::http::{
     HTTP, HttpConfig, ReplyBody, Route, RouteReply, reads,
 };
 
-/// Opens a tap in front of an HTTP service.
+/// Opens a proxy in front of an HTTP service.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port is available.
 pub async fn open(context: TapContext) -> io::Result<Tap> {
     Tap::open(context, |stream, connection| {
         connection::serve(stream, connection, dialect::Plain)

@@ -1,4 +1,4 @@
-//! What a request holds at a place of the manifest.
+//! Evaluates manifest selectors against HTTP requests.
 
 use bytes::Bytes;
 use rehearsal_core::url::match_path;
@@ -7,7 +7,7 @@ use rehearsal_manifest::lookup::decoding;
 
 use super::{HeaderList, HttpRequest};
 
-/// The first header with this name (in lower case, as calls record them).
+/// Returns the first header with this name, which must be in lower case.
 pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
     headers
         .iter()
@@ -15,11 +15,11 @@ pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<
         .map(|(_, value)| value.as_str())
 }
 
-/// What an HTTP request holds at a place; a list holds several values.
+/// Returns the values that a selector finds in a request. A list yields several values.
 ///
-/// A [`Place::Path`] is either a pattern of its own (`/files/{job}`), which then names
-/// one segment, or the name of a segment (`message`) in the first of `patterns` that
-/// takes the request's path and names it: the routes of the dependency, say.
+/// A [`Place::Path`] holds either a pattern that captures one segment (`/files/{job}`) or the name
+/// of a segment (`message`). A name is resolved with the first of `patterns` that matches the path
+/// and has that segment. `patterns` are usually the dependency's routes.
 pub fn lookup<'a>(
     place: &Place,
     request: &HttpRequest,

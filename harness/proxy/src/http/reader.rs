@@ -1,4 +1,4 @@
-//! Reads whole HTTP/1.1 messages from a stream of bytes, however they are cut.
+//! Parses HTTP/1.1 messages incrementally from a byte stream.
 
 use std::future::poll_fn;
 use std::mem::MaybeUninit;
@@ -14,45 +14,43 @@ use super::body::{Begun, Rest};
 use super::headers::Headers;
 use super::message::{RequestMessage, ResponseMessage, Version, has_no_body};
 
-/// The longest head that is read.
 const HEAD_LIMIT: usize = 256 * 1024;
-/// The longest body that is ever held in memory.
+/// The longest body that is buffered in memory.
 pub(crate) const BODY_LIMIT: usize = 64 * 1024 * 1024;
 const HEADERS_LIMIT: usize = 256;
 const READ: usize = 8 * 1024;
-/// How much of a body that is passed on as it comes is read at a time.
+/// The read size for a streamed body.
 const PIECE: usize = 64 * 1024;
-/// How long a reply of a length that nobody told may take to be whole before it is passed on
-/// as it comes.
+/// How long to buffer a reply of unknown length before streaming it.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// What is no HTTP/1.1 message.
+/// The reason that a message is not valid HTTP/1.1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MalformedHttp {
-    #[error("it is HTTP/2, which taps do not speak yet; let the client use HTTP/1.1")]
+    #[error("HTTP/2 is not supported; configure the client to use HTTP/1.1")]
     Http2,
-    #[error("it is TLS; use an http:// URL, or add `tls: true` to the dependency")]
+    #[error("unexpected TLS handshake; use an http:// URL, or add `tls: true` to the dependency")]
     Tls,
-    #[error("it is not HTTP/1.1: {0}")]
+    #[error("invalid HTTP/1.1: {0}")]
     Syntax(httparse::Error),
-    #[error("its head is longer than {HEAD_LIMIT} bytes")]
+    #[error("the headers are longer than {HEAD_LIMIT} bytes")]
     HeadTooLong,
-    #[error("its body is longer than {BODY_LIMIT} bytes, and the tap needs all of it")]
+    #[error("the body is longer than {BODY_LIMIT} bytes and cannot be streamed")]
     BodyTooLong,
-    #[error("its content-length is not one number")]
+    #[error("content-length is not a single number")]
     Length,
-    #[error("it has a content-length and a transfer-encoding")]
+    #[error("both content-length and transfer-encoding are set")]
     TwoLengths,
-    #[error("its transfer-encoding is not `chunked`")]
+    #[error("unsupported transfer-encoding; expected `chunked`")]
     Encoding,
-    #[error("its chunks are not well formed")]
+    #[error("invalid chunked encoding")]
     Chunk,
-    #[error("it answers 101, though no upgrade was asked for")]
+    #[error("unexpected status 101; no upgrade was requested")]
     Upgrade,
 }
 
 impl MalformedHttp {
-    /// The status that tells a client of it.
+    /// Returns the status code for the error response.
     pub(crate) fn status(&self) -> u16 {
         match self {
             Self::Http2 => 505,
@@ -69,16 +67,16 @@ impl MalformedHttp {
     }
 }
 
-/// How one direction of a connection ended.
+/// The way that one direction of a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// In order.
+    /// The peer closed it normally.
     Closed,
-    /// Otherwise.
+    /// It ended with this error.
     Lost(String),
 }
 
-/// Why no whole message was read.
+/// The reason that no complete message was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoMessage {
     Ended(End),
@@ -97,7 +95,7 @@ impl From<MalformedHttp> for NoMessage {
     }
 }
 
-/// How a body is delimited.
+/// The way that a body is delimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
     None,
@@ -106,14 +104,14 @@ pub(super) enum Framing {
     UntilEnd,
 }
 
-/// A request whose body is still to be read.
+/// A request whose body has not been read yet.
 pub(crate) struct RequestHead {
     message: RequestMessage,
     framing: Framing,
 }
 
 impl RequestHead {
-    /// Whether the client waits for `100 Continue` before it sends the body.
+    /// Returns whether the client waits for `100 Continue` before it sends the body.
     pub(crate) fn expects_continue(&self) -> bool {
         self.framing != Framing::None
             && self.message.version == Version::Eleven
@@ -121,7 +119,7 @@ impl RequestHead {
     }
 }
 
-/// The reading half of a connection with what was read and not yet used.
+/// The buffered read half of a connection.
 pub(crate) struct Reader<R> {
     half: R,
     buffer: BytesMut,
@@ -137,22 +135,21 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// The half itself.
     pub(crate) fn half(&self) -> &R {
         &self.half
     }
 
-    /// How many bytes are read and not yet used.
+    /// Returns the number of buffered bytes.
     pub(crate) fn buffered(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Forgets what was read and not used.
+    /// Discards the buffered bytes.
     pub(crate) fn discard(&mut self) {
         self.buffer.clear();
     }
 
-    /// Reads some more. May be dropped at any time without loss.
+    /// Reads more data into the buffer. Cancel safe.
     pub(crate) fn fill(&mut self) -> impl Future<Output = Result<(), End>> {
         poll_fn(|cx| self.poll_fill(cx))
     }
@@ -162,10 +159,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             return Poll::Ready(Err(end.clone()));
         }
         if self.buffer.is_empty() {
-            // Back to its beginning, which is still in the processor's cache.
+            // Reuse the start of the buffer, which is still in the CPU cache.
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
-        // A message that is still in use shares the buffer: asking for all the room would make a new one.
+        // A message that is still in use shares the buffer, so always reserving the full size would
+        // reallocate.
         if self.buffer.capacity() - self.buffer.len() < READ / 4 {
             self.buffer.reserve(READ);
         }
@@ -178,7 +176,6 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Poll::Ready(Err(end))
     }
 
-    /// Reads a request's head.
     pub(crate) async fn request_head(&mut self) -> Result<RequestHead, NoMessage> {
         loop {
             if let Some(head) = self.take_request_head()? {
@@ -188,7 +185,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads the body that belongs to a head, or so much of it as is to be held.
+    /// Reads the body for `head`, buffering up to `max_buffered` bytes.
     pub(crate) async fn request_body(
         &mut self,
         head: RequestHead,
@@ -203,7 +200,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Ok((message, begun.rest))
     }
 
-    /// Whether a body that belongs to `head` is still under way.
+    /// Returns whether the body for `head` has yet to arrive.
     pub(crate) fn lacks_body(&self, head: &RequestHead) -> bool {
         match head.framing {
             Framing::None => false,
@@ -212,8 +209,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads a response, or so much of it as is to be held: what has no length is passed on
-    /// as it comes where it `may_stream`. Interim ones (1xx) are passed over.
+    /// Reads a response, buffering up to `max_buffered` bytes of its body. If `may_stream` is set,
+    /// a slow body of unknown length is returned incomplete. Interim (1xx) responses are skipped.
     pub(crate) async fn response(
         &mut self,
         to_head: bool,
@@ -320,7 +317,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads a body until it is whole, or more than is to be held, or it takes too long.
+    /// Reads a body until it is complete, exceeds `max_buffered`, or the deadline passes.
     async fn body(
         &mut self,
         framing: Framing,
@@ -357,8 +354,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads some more of a body; false at the end of one that ends with its connection. May
-    /// be dropped at any time without loss.
+    /// Reads more of a body. Returns `false` at the end of a close-delimited body. Cancel safe.
     async fn more(&mut self, rest: &mut Rest) -> Result<bool, NoMessage> {
         match self.fill().await {
             Ok(()) => Ok(true),
@@ -367,8 +363,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// The next piece of a body that is passed on as it comes; nothing once it is whole. May
-    /// be dropped at any time without loss.
+    /// Returns the next piece of a streamed body, or `None` at its end. Cancel safe.
     pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
         loop {
             if !rest.is_whole() {
@@ -389,7 +384,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 }
 
-/// There is none with a stream of events, each of which its client awaits.
+/// Returns how long to buffer a reply. Event streams are not buffered, because the client waits for
+/// each event.
 fn patience(headers: &Headers) -> Duration {
     match headers.get("content-type") {
         Some(media_type) if media_type.starts_with("text/event-stream") => Duration::ZERO,
@@ -397,7 +393,7 @@ fn patience(headers: &Headers) -> Duration {
     }
 }
 
-/// Refuses what is known to be another protocol as soon as it can be told.
+/// Rejects TLS and HTTP/2 as soon as the first bytes identify them.
 fn foreign(buffer: &[u8]) -> Result<(), MalformedHttp> {
     if buffer.first() == Some(&0x16) {
         return Err(MalformedHttp::Tls);
@@ -423,7 +419,7 @@ fn is_chunked(headers: &Headers) -> bool {
 fn content_length(headers: &Headers) -> Result<Option<usize>, MalformedHttp> {
     let mut length = None;
     for word in headers.words("content-length") {
-        // A sign, which `parse` would take, is not allowed here.
+        // `parse` would accept a sign, which HTTP does not allow.
         if !word.iter().all(u8::is_ascii_digit) {
             return Err(MalformedHttp::Length);
         }

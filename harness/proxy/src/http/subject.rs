@@ -1,4 +1,4 @@
-//! Whom requests concern: ids in their bodies, headers and paths.
+//! Correlates HTTP requests with messages by the IDs in their bodies, headers and paths.
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::shape::Asked;
@@ -100,8 +100,8 @@ impl Concerns for HttpRequest {
     }
 }
 
-/// What a request makes of a resource, whatever that was before: PUT and DELETE are idempotent
-/// (RFC 9110, 9.2.2).
+/// Returns the state that an idempotent request leaves its resource in. `PUT` and `DELETE` are
+/// idempotent (RFC 9110, 9.2.2).
 fn settles(request: &HttpRequest) -> Option<String> {
     let HttpRequest {
         method, path, body, ..
@@ -112,7 +112,7 @@ fn settles(request: &HttpRequest) -> Option<String> {
     is_so.then(|| format!("{method} {path}?{query} {}", timeless(&body)))
 }
 
-/// A path segment is named by the routes of the dependency.
+/// Evaluates a selector, using the dependency's routes to resolve path segment names.
 fn at_place(
     manifest: &Manifest,
     dependency: &DependencyName,

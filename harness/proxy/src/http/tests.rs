@@ -1,4 +1,4 @@
-//! What a connection keeps from call to call: its buffers, and its wait for the tap's closing.
+//! Tests for the state that a connection reuses between calls: its buffers and its close signal.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -25,12 +25,13 @@ async fn hears(stream: &mut TcpStream, expected: &[u8]) {
 
 const LENGTHS: [usize; 9] = [0, 9, 10, 100, 5_000, 1, 20_000, 0, 999];
 
-/// A tap, its client and its dependency after a call of each length.
+/// Makes one call of each length. Returns the proxy, the client's socket and the dependency's
+/// socket.
 async fn after_calls(director: Arc<dyn Director>) -> (Tap, TcpStream, TcpStream) {
     let dependency = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let context = TapContext {
         author: Author::Client,
-        dependency: "outside".into(),
+        dependency: "external".into(),
         upstream: dependency.local_addr().unwrap(),
         near_side: Ipv4Addr::LOCALHOST.into(),
         director,

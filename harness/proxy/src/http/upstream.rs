@@ -1,4 +1,4 @@
-//! The dependency's side of a connection: one for each client connection.
+//! The dependency side of a proxied connection.
 
 use std::pin::pin;
 
@@ -13,10 +13,11 @@ use super::reader::{BODY_LIMIT, End, NoMessage, Reader};
 use crate::tap::{Discard, Gate, TapContext};
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// The dependency's side. Connected when the first call is passed on, so that a call
-/// that is held does not run into the dependency's own limits for idle connections;
-/// for the same reason connected anew if the dependency ended an idle connection
-/// while a call was held. Never for a call of which any byte was sent.
+/// The upstream connection for one client connection.
+///
+/// It connects when the first call is forwarded, so that a held call does not run into the
+/// dependency's idle timeout. It also reconnects if the dependency closed the connection while a
+/// call was held. It never reconnects once any byte of a call has been sent.
 pub(crate) struct Upstream {
     tap: TapContext,
     link: Option<Link>,
@@ -27,22 +28,22 @@ struct Link {
     writer: WriteHalf,
 }
 
-/// How much of a reply is held before it is passed on.
+/// Limits on buffering a reply before it is delivered.
 #[derive(Clone, Copy)]
 pub(crate) struct Hold {
-    /// So many bytes of its body.
+    /// The maximum number of body bytes.
     pub(crate) most: usize,
-    /// Whether the rest may be passed on as it comes.
+    /// Whether the rest may be streamed.
     pub(crate) may_stream: bool,
 }
 
-/// What became of forwarding a call.
+/// The result of forwarding a call.
 pub(crate) struct Forwarded {
-    /// How much the dependency got.
+    /// How much of the call the dependency received.
     pub(crate) extent: Extent,
-    /// Whether the client left meanwhile.
+    /// Whether the client disconnected in the meantime.
     pub(crate) left: bool,
-    /// Why no connection could be had.
+    /// The error, if connecting to the dependency failed.
     pub(crate) unreachable: Option<String>,
 }
 
@@ -56,19 +57,17 @@ impl Forwarded {
     }
 }
 
-/// There was no whole reply.
+/// A failure to read a complete reply.
 pub(crate) struct Broken {
-    /// What was seen instead.
     pub(crate) reason: String,
-    /// What the client gets.
     pub(crate) instead: Instead,
 }
 
-/// What a client gets instead of a reply that is none.
+/// The outcome for the client when no valid reply arrives.
 pub(crate) enum Instead {
-    /// What happened to the tap's connection happens to the client's.
+    /// The client's connection ends in the same way as the upstream connection.
     Discard(Discard),
-    /// The tap's own words.
+    /// The client gets an error response from the proxy.
     Answer(Box<ResponseMessage>),
 }
 
@@ -85,17 +84,17 @@ impl From<NoMessage> for Broken {
     fn from(no: NoMessage) -> Self {
         match no {
             NoMessage::Ended(End::Closed) => Self {
-                reason: "the dependency closed the connection before a whole reply".to_owned(),
+                reason: "the dependency closed the connection before its reply was complete".to_owned(),
                 instead: Instead::Discard(Discard::Close),
             },
             NoMessage::Ended(End::Lost(error)) => Self {
                 reason: format!(
-                    "the connection to the dependency broke before a whole reply: {error}"
+                    "the connection to the dependency was lost before its reply was complete: {error}"
                 ),
                 instead: Instead::Discard(Discard::Reset),
             },
             NoMessage::Malformed(malformed) => {
-                let reason = format!("the dependency's reply could not be passed on: {malformed}");
+                let reason = format!("cannot forward the dependency's reply: {malformed}");
                 let answer = ResponseMessage::refusal(502, &reason);
                 Self {
                     reason,
@@ -111,8 +110,8 @@ impl Upstream {
         Self { tap, link: None }
     }
 
-    /// Resolves, with the reason, when the dependency ends a connection on which no
-    /// call is under way, or speaks unasked.
+    /// Waits until the dependency closes an idle connection or sends unexpected data. Returns the
+    /// reason.
     pub(crate) async fn idle_end(&mut self) -> String {
         let Some(link) = &mut self.link else {
             return std::future::pending().await;
@@ -120,7 +119,7 @@ impl Upstream {
         link.idle_end().await
     }
 
-    /// Forwards a call as far as gate, client and dependency let it.
+    /// Forwards a call. Stops early if the gate closes or either side disconnects.
     pub(crate) async fn forward(
         &mut self,
         gate: &Gate,
@@ -131,7 +130,7 @@ impl Upstream {
         if self.link.as_ref().is_some_and(Link::has_ended) {
             self.link = None;
         }
-        // Boxed, or every call would move room for it about.
+        // Boxed to keep the future of every call small.
         if self.link.is_none()
             && let Err(nothing) = Box::pin(self.connect(gate, client)).await
         {
@@ -146,7 +145,7 @@ impl Upstream {
         }
     }
 
-    /// Connects, or gives what became of the call instead.
+    /// Connects to the dependency. On failure, returns the result of the call.
     async fn connect(&mut self, gate: &Gate, client: &mut Client) -> Result<(), Forwarded> {
         let nothing = Forwarded::nothing();
         let connecting = gate.forward(async {
@@ -171,9 +170,10 @@ impl Upstream {
         }
     }
 
-    /// Reads the reply to the call that was forwarded. If the client leaves before it
-    /// is whole, `left` is called at once, and the dependency's connection is closed
-    /// for writing so that it learns of it as it would without a tap.
+    /// Reads the reply to the forwarded call.
+    ///
+    /// If the client disconnects first, this calls `on_client_closed` and half-closes the upstream
+    /// connection. The dependency then sees the disconnect as it would without a proxy.
     pub(crate) async fn reply(
         &mut self,
         client: Option<&mut Client>,
@@ -182,7 +182,7 @@ impl Upstream {
         left: impl FnOnce(),
     ) -> Result<(ResponseMessage, Option<Rest>), Broken> {
         let Some(Link { reader, writer }) = &mut self.link else {
-            return Err(Broken::unreachable("there is no connection".to_owned()));
+            return Err(Broken::unreachable("not connected to the dependency".to_owned()));
         };
         let mut reading = pin!(reader.response(to_head, hold.most, hold.may_stream));
         if let Some(client) = client {
@@ -196,7 +196,7 @@ impl Upstream {
         reading.await.map_err(Broken::from)
     }
 
-    /// Forwards a piece of a request's body, or its end.
+    /// Forwards a piece of a request body, or ends the body if `piece` is `None`.
     pub(crate) async fn forward_piece(
         &mut self,
         gate: &Gate,
@@ -216,8 +216,7 @@ impl Upstream {
         }
     }
 
-    /// The next piece of a reply's body; nothing once it is whole. May be dropped at any
-    /// time without loss.
+    /// Returns the next piece of a reply body, or `None` at its end. Cancel safe.
     pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
         match &mut self.link {
             Some(link) => link.reader.piece(rest).await,
@@ -225,18 +224,18 @@ impl Upstream {
         }
     }
 
-    /// Leaves a reply that nobody awaits any more: the dependency sees its connection end.
+    /// Drops the connection without reading the rest of the reply.
     pub(crate) fn abandon(&mut self) {
         self.link = None;
     }
 
-    /// What a client sees of a dependency that can't be reached.
+    /// Returns the error for a dependency that cannot be reached.
     pub(crate) fn unreachable(reason: String) -> Broken {
         Broken::unreachable(reason)
     }
 
-    /// Closes the connection for writing and awaits the dependency's own end of it:
-    /// only then has the dependency let go of what the connection held.
+    /// Half-closes the connection and waits for the dependency to close it. Only then has the
+    /// dependency released the connection's resources.
     pub(crate) async fn part(self) {
         let Some(Link {
             mut reader,
@@ -261,19 +260,19 @@ impl Link {
         }
     }
 
-    /// Whether an idle connection is of no use any more.
+    /// Returns whether an idle connection was closed or received unexpected data.
     fn has_ended(&self) -> bool {
         self.reader.buffered() > 0 || !self.reader.half().is_idle()
     }
 
     async fn idle_end(&mut self) -> String {
         if self.reader.buffered() > 0 {
-            return "the dependency spoke unasked".to_owned();
+            return "the dependency sent unexpected data".to_owned();
         }
         match self.reader.fill().await {
-            Ok(()) => "the dependency spoke unasked".to_owned(),
+            Ok(()) => "the dependency sent unexpected data".to_owned(),
             Err(End::Closed) => "the dependency closed the connection".to_owned(),
-            Err(End::Lost(error)) => format!("the connection to the dependency broke: {error}"),
+            Err(End::Lost(error)) => format!("the connection to the dependency was lost: {error}"),
         }
     }
 
@@ -289,7 +288,7 @@ impl Link {
         let mut left = false;
         let outcome = {
             let writing = pin!(gate.forward(writer.write_all_buf(&mut wire)));
-            // A dependency may answer before it has read all, and stop reading then.
+            // A dependency may reply before it has read the whole request, and then stop reading.
             let reading = async {
                 while reader.buffered() < ahead && reader.fill().await.is_ok() {}
                 std::future::pending::<()>().await;
@@ -301,7 +300,7 @@ impl Link {
                 () = reading => None,
             }
         };
-        // What remains is exact: a byte is taken off when the socket accepted it.
+        // `remaining` is exact, because bytes are only consumed once the socket accepts them.
         let extent = match (outcome, wire.remaining()) {
             (Some(Extent::Whole), _) | (_, 0) => Extent::Whole,
             (_, remaining) if remaining == whole => Extent::Nothing,

@@ -4,10 +4,10 @@ mod spoilt;
 
 pub use self::spoilt::spoilt;
 
-/// What the reply says that a rehearsal gives in the place of a dependency.
+/// The text of error replies that the harness sends in place of a dependency.
 pub const ORDERED: &str = "rehearsal answers";
 
-/// A text that is no longer than a line.
+/// Truncates text to about one line.
 pub fn shortened(text: &str) -> String {
     const LONGEST: usize = 120;
     match text.char_indices().nth(LONGEST) {

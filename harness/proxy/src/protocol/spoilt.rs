@@ -1,15 +1,15 @@
-//! A content with one letter changed: of the same length, JSON where it was JSON.
+//! Corrupts a payload by changing one letter. The length stays the same and JSON stays valid.
 
 use serde_json::Value;
 use uuid::Uuid;
 
-/// What is shorter is more likely a name or a state than content.
+/// Shorter strings are more likely to be names or states than content.
 const SHORTEST: usize = 8;
 
-/// The content with a letter of its longest text changed; nothing where there is no text of
-/// any length, or only ids.
+/// Changes one letter in the longest string of `content`. Returns `None` if it has only short
+/// strings and IDs.
 pub fn spoilt(content: &[u8]) -> Option<Vec<u8>> {
-    // PostgreSQL's own form of a JSON value begins with a version.
+    // PostgreSQL's binary `jsonb` format starts with a version byte.
     let json = content.strip_prefix(&[1]).unwrap_or(content);
     let at = if let Ok(value) = serde_json::from_slice::<Value>(json) {
         let mut texts = Vec::new();
@@ -18,7 +18,7 @@ pub fn spoilt(content: &[u8]) -> Option<Vec<u8>> {
             .into_iter()
             .filter(|text| text.len() >= SHORTEST && Uuid::parse_str(text).is_err())
             .max_by_key(String::len)?;
-        // As it is written: a text with escapes is found up to the first of them.
+        // Search for the serialized form, because the string may contain escapes.
         let written = serde_json::to_string(&longest).ok()?;
         let inner = written.trim_matches('"').as_bytes();
         let start = content
@@ -27,7 +27,7 @@ pub fn spoilt(content: &[u8]) -> Option<Vec<u8>> {
         letter(content, start..start + inner.len())?
     } else {
         let text = String::from_utf8_lossy(content);
-        // So long are an id, a time and an interval in PostgreSQL's own forms.
+        // UUIDs, timestamps and intervals have these lengths in PostgreSQL's binary format.
         let is_printable = |byte: &u8| (b' '..=b'~').contains(byte);
         let is_binary_value = matches!(content.len(), 8 | 16) && !content.iter().all(is_printable);
         if content.len() < SHORTEST || is_binary_value || Uuid::parse_str(&text).is_ok() {
@@ -53,7 +53,7 @@ fn collect(value: &Value, texts: &mut Vec<String>) {
     }
 }
 
-/// The letter in there that is nearest to the middle, and part of no escape.
+/// Returns the position of the letter nearest the middle of `within` that is not part of an escape.
 fn letter(content: &[u8], within: std::ops::Range<usize>) -> Option<usize> {
     let middle = within.start + within.len() / 2;
     let is_letter = |at: &usize| {
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn ids_and_states_are_no_content() {
-        assert_eq!(of("quiet"), None);
+        assert_eq!(of("ready"), None);
         assert_eq!(of("0a63e4b3-1a3c-4c71-b6e6-5e17ac1e3b5f"), None);
         let only_ids = r#"{"job_id":"0a63e4b3-1a3c-4c71-b6e6-5e17ac1e3b5f"}"#;
         assert_eq!(of(only_ids), None);

@@ -1,4 +1,4 @@
-//! Who decides at a boundary. Taps ask; the rehearsal (or a test) answers.
+//! The `Interceptor` trait, through which proxies report calls and ask what to do with them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,44 +11,45 @@ use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName};
 use super::{Call, Gate, Reply};
 use crate::call::QueueEffect;
 
-/// Decides at both boundaries of every call, and is told what became of it.
+/// Decides what happens to each call and reply, and receives events from the proxies.
 ///
-/// A tap calls `before` when a call was read whole and not a byte of it was
-/// forwarded, and `after` when its reply was read whole and not a byte of it was
-/// delivered. Both record first and answer later: while the returned future is
-/// pending the call is *held*. A tap that sees its client leave meanwhile drops
-/// the future and reports [`Director::abandoned`], unless the call [is late](Director::is_late).
+/// A proxy calls `before` after reading a complete request and before forwarding any of it. It
+/// calls `after` after reading the complete reply and before delivering any of it. Both methods
+/// record the event immediately and return a future for the decision. While that future is pending,
+/// the call is *held*.
+///
+/// If the client disconnects while its call is held, the proxy drops the future and calls
+/// [`Self::on_abandoned`], unless the call [is delayed](Self::is_delayed).
 pub trait Director: Send + Sync + 'static {
-    /// A number for the next call.
+    /// Allocates an ID for a new call.
     fn next_call(&self) -> CallId;
 
-    /// A client connected; the returned number is its connection's.
+    /// Reports a new client connection and returns its ID.
     fn connected(&self, author: &Author, dependency: &DependencyName) -> ConnectionId;
 
-    /// From where to where a client connected, and the gate of this connection alone.
+    /// Reports the source and destination addresses of a client connection, and its own gate.
     fn accepted(&self, connection: ConnectionId, ends: (SocketAddr, SocketAddr), gate: &Arc<Gate>) {
         let _ = (connection, ends, gate);
     }
 
-    /// The tap connected to the dependency from this address: for comparison with
-    /// what the dependency saw.
+    /// Reports the local address of an upstream connection, for comparison with the dependency's
+    /// connection log.
     fn reached(&self, dependency: &DependencyName, local: SocketAddr) {
         let _ = (dependency, local);
     }
 
-    /// A connection ended on both sides: the client is gone and the dependency's
-    /// own end of the connection was seen (or it could never be reached).
+    /// Reports that a connection has ended on both sides. The client is gone, and the dependency
+    /// has closed its side or was never reached.
     fn disconnected(&self, connection: ConnectionId, reason: &str);
 
-    /// Before a call is forwarded.
+    /// Decides what happens to a call before it is forwarded.
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before>;
 
-    /// How much of a call the dependency got, once that is known. Told before any
-    /// reply can be seen.
+    /// Reports how much of a call the dependency received. This always precedes the reply.
     fn forwarded(&self, call: &Call, extent: Extent);
 
-    /// Before a reply is delivered. Also called, with `deliverable` false, for a
-    /// reply that came in after the client had gone: nobody will get it.
+    /// Decides what happens to a reply before it is delivered. `deliverable` is `false` if the
+    /// client has already disconnected.
     fn after(
         &self,
         call: Arc<Call>,
@@ -56,134 +57,135 @@ pub trait Director: Send + Sync + 'static {
         deliverable: bool,
     ) -> BoxFuture<'static, After>;
 
-    /// Whether what is asked for by calls to a dependency over HTTP stands in their bodies,
-    /// too: these are then held whole, as far as they fit into memory. If not, a long body is
-    /// passed on as it comes.
+    /// Returns whether HTTP request bodies for this dependency must be buffered completely, up to
+    /// the memory limit. If not, long bodies are streamed.
     fn reads_bodies(&self, dependency: &DependencyName) -> bool {
         let _ = dependency;
         true
     }
 
-    /// Whether something that is looked for stands in what a dependency answers over HTTP,
-    /// too.
+    /// Returns whether HTTP reply bodies from this dependency must be buffered completely.
     fn reads_replies(&self, dependency: &DependencyName) -> bool {
         let _ = dependency;
         false
     }
 
-    /// A body that was passed on as it came is over: how many bytes passed, their SHA-256,
-    /// and whether it came to its end.
+    /// Reports the length and SHA-256 digest of a streamed body, and whether it was complete.
     fn streamed(&self, call: &Call, side: Side, len: u64, sha256: &[u8], whole: bool) {
         let _ = (call, side, len, sha256, whole);
     }
 
-    /// A TLS handshake was refused, on either side of the tap. What follows from it is not the
-    /// system's doing.
+    /// Reports a failed TLS handshake on either side of the proxy. The system under test is not to
+    /// blame for the consequences.
     fn tls_failed(&self, reason: &str) {
         let _ = reason;
     }
 
-    /// A process announced a stage, and it was no announcement.
+    /// Reports an invalid request to a checkpoint URL.
     fn misannounced(&self, author: &Author, reason: &str) {
         let _ = (author, reason);
     }
 
-    /// Whether a call is merely late: it left its client's hands, and reaches its dependency
-    /// although its client goes away meanwhile.
+    /// Returns whether a held call simulates network delay. Such a call reaches the dependency even
+    /// if its client disconnects.
     fn is_late(&self, call: &Call) -> bool {
         let _ = call;
         false
     }
 
-    /// A dependency sent a client a message of a channel that it listens on.
+    /// Reports that a dependency sent a client a message on a channel that it listens to.
     fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
         let _ = (author, dependency, channel, payload);
     }
 
-    /// An id is certainly no message's: that of a periodic job's row, say.
+    /// Reports an ID that cannot belong to a message, such as the row ID of a periodic job.
     fn nobodys(&self, id: String) {
         drop(id);
     }
 
-    /// Whether a held call will never be decided: nothing passes on its connection any more.
+    /// Returns whether a held call will never be released, which blocks its connection permanently.
     fn is_swallowed(&self, call: CallId) -> bool {
         let _ = call;
         false
     }
 
-    /// A client went away without a word: whether its process died. If so, resolves once
-    /// that is recorded.
+    /// Checks whether a client that disconnected abruptly has exited. If it has, the future
+    /// resolves to `true` once the exit is recorded.
     fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
         let _ = author;
         Box::pin(async { false })
     }
 
-    /// What a call did to queues, seen after it was told of otherwise.
+    /// Reports queue effects that were observed after the call's reply was reported.
     fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let _ = (call, effects);
     }
 
-    /// What became of a call that was to misbehave: in words what was done, or why it could
-    /// not be done and the call was passed on as it is.
+    /// Reports the result of a mutation that the proxy applies itself. `Ok` describes what was
+    /// done. `Err` explains why the call was forwarded unchanged.
     fn misbehaved(&self, call: &Call, outcome: Result<&str, &str>) {
         let _ = (call, outcome);
     }
 
-    /// Resolves when a call is to be made again, or with false when it never is.
+    /// Waits until a call is due to be replayed. Resolves to `false` if it never will be.
     fn moment(&self, call: &Call) -> BoxFuture<'static, bool> {
         let _ = call;
         Box::pin(async { false })
     }
 
-    /// The client went away while the call was held at this side, or before its
-    /// reply came ([`Side::After`]).
+    /// Reports that the client disconnected while the call was held on this side. A disconnect
+    /// while waiting for the reply counts as [`Side::After`].
     fn abandoned(&self, call: &Call, side: Side);
 }
 
-/// What happens to a call that was held before the dependency.
+/// The interceptor's decision on a request.
 #[derive(Clone, Debug)]
 pub enum Before {
-    /// Pass it on.
+    /// Forward the request unchanged.
     Forward,
-    /// Pass it on twice (HTTP, Redis, an AMQP publish); the client gets the second reply. A
-    /// PostgreSQL connection repeats nothing and passes it on once.
+    /// Forward the request twice and deliver the second reply. This applies to HTTP, Redis and AMQP
+    /// publishes. The PostgreSQL proxy forwards it once.
     ForwardTwice,
-    /// Pass it on over HTTP with this body instead of its own.
+    /// Forward an HTTP request with this body instead of its own.
     ForwardInstead(bytes::Bytes),
-    /// PostgreSQL alone: it takes place and is taken back, a commit with all that its
-    /// transaction did. The client is answered as if it lasted. What became of it is told by
-    /// [`Director::misbehaved`]; a call that cannot be treated so is passed on.
+    /// Run the call, roll it back and report success to the client. For a commit, this rolls back
+    /// the whole transaction.
+    ///
+    /// PostgreSQL only. The result is reported to [`Director::on_mutation_result`], and an
+    /// unsuitable call is forwarded unchanged.
     TakeBack,
-    /// PostgreSQL alone: a commit is answered at once, and made so much later. As above.
+    /// Acknowledge a commit immediately and perform it after this delay. PostgreSQL only, and
+    /// reported like [`Self::RollBack`].
     AnswerFirst(std::time::Duration),
-    /// PostgreSQL alone: the longest of its values gets there with one letter changed. As above.
+    /// Change one letter in the longest value. PostgreSQL only, and reported like
+    /// [`Self::RollBack`].
     Spoil,
-    /// Pass it on over HTTP, and make it again on a connection of its own: so much later, or
-    /// else when [`Director::moment`] comes.
+    /// Forward an HTTP request and replay it on a new connection. The replay happens after the
+    /// delay or, without one, when [`Director::wait_for_replay`] resolves.
     ForwardAgain(Option<std::time::Duration>),
-    /// The dependency never gets it; the client loses its connection.
+    /// Drop the request and disconnect the client.
     Discard(Discard),
-    /// The dependency never gets it; the client gets this answer. In PostgreSQL an
-    /// error also aborts the transaction at the dependency.
+    /// Drop the request and send this reply. In PostgreSQL, an error also aborts the transaction on
+    /// the server.
     Answer(Reply),
 }
 
-/// What happens to a reply that was held before the caller.
+/// The interceptor's decision on a reply.
 #[derive(Clone, Debug)]
 pub enum After {
-    /// Pass it on.
+    /// Deliver the reply unchanged.
     Deliver,
-    /// The client never gets it and loses its connection.
+    /// Drop the reply and disconnect the client.
     Discard(Discard),
-    /// The client gets this reply instead.
+    /// Deliver this reply instead.
     Replace(Reply),
 }
 
-/// How the client loses its connection.
+/// The way to disconnect a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discard {
-    /// Closed in order (FIN).
+    /// Close the connection normally (FIN).
     Close,
-    /// Reset (RST).
+    /// Reset the connection (RST).
     Reset,
 }

@@ -1,8 +1,9 @@
-//! The end of a listener that resets nobody.
+//! Closes a listener without resetting any client.
 //!
-//! Whoever the system greeted when a listener ends is reset, and that is no refusal: a
-//! client cannot tell whether its request was read. So nobody new is greeted any more,
-//! whoever is half greeted is greeted whole, and all of them are taken over first.
+//! Closing a listener resets the connections in its backlog. Unlike a refused connection, a reset
+//! leaves the client unsure whether its request was read. This module therefore blocks new
+//! handshakes, lets pending ones finish, and accepts every connection before it closes the
+//! listener.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,23 +13,23 @@ use std::time::Duration;
 use rehearsal_process::kernel;
 use tokio::net::TcpStream;
 
-/// How long a handshake may take to come to its end: on one machine it takes none, unless
-/// the client is gone.
+/// The time allowed for pending handshakes. They finish instantly on one machine, unless the client
+/// is gone.
 const HANDSHAKE: Duration = Duration::from_secs(1);
 
-/// How the kernel writes the state of a half open connection.
+/// The state of a half-open connection in `/proc/net/tcp`.
 const SYN_RECV: &str = "03";
 
-/// Ends a listener and hands over everybody whom it greeted.
+/// Closes a listener and passes every connection in its backlog to `on_accept`.
 pub(super) async fn drain(listener: TcpListener, mut take: impl FnMut(TcpStream)) {
     let address = listener.local_addr().ok();
-    // Where no filter can be set, who comes at this very moment may be reset.
+    // Without the filter, a client that connects at this exact moment may be reset.
     if kernel::drop_new_handshakes(&listener).is_ok()
         && let Some(SocketAddr::V4(address)) = address
     {
         let whole = async {
             while any_half_open(address) {
-                // The kernel tells nobody of the end of a handshake but by `accept`.
+                // Poll, because `accept` is the kernel's only signal that a handshake has finished.
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
@@ -37,7 +38,7 @@ pub(super) async fn drain(listener: TcpListener, mut take: impl FnMut(TcpStream)
     loop {
         let client = match listener.accept() {
             Ok((client, _)) => client,
-            // This one left; others wait behind it.
+            // This client is gone, but others may be queued behind it.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -48,7 +49,7 @@ pub(super) async fn drain(listener: TcpListener, mut take: impl FnMut(TcpStream)
             }
             Err(_) => return,
         };
-        // It has its listener's filter if it came into being with it.
+        // A socket created after the filter was attached inherits it.
         let _ = kernel::detach_filter(&client);
         if client.set_nonblocking(true).is_ok()
             && let Ok(client) = TcpStream::from_std(client)
@@ -58,13 +59,13 @@ pub(super) async fn drain(listener: TcpListener, mut take: impl FnMut(TcpStream)
     }
 }
 
-/// Whether a connection to this address is half open, as `proc(5)` lists them.
+/// Returns whether any connection to this address is half open, according to `proc(5)`.
 fn any_half_open(address: SocketAddrV4) -> bool {
     fs::read_to_string("/proc/self/net/tcp").is_ok_and(|table| lists_half_open(&table, address))
 }
 
 fn lists_half_open(table: &str, address: SocketAddrV4) -> bool {
-    // The address is written as the number that its bytes are in memory.
+    // The kernel prints the address as a native-endian integer.
     let number = u32::from_ne_bytes(address.ip().octets());
     let local = format!("{number:08X}:{:04X}", address.port());
     table.lines().any(|line| {

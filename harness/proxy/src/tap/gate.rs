@@ -1,5 +1,5 @@
-//! The gate of one incarnation: once closed, not one more byte of that incarnation
-//! reaches any dependency.
+//! The gate of an incarnation. Once it is closed, no more of that incarnation's data reaches any
+//! dependency.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -10,16 +10,16 @@ use std::task::Poll;
 use rehearsal_core::boundary::Extent;
 use tokio::sync::watch;
 
-/// Shared by all taps of one incarnation. A killed process's bytes still arrive from
-/// its socket buffers; closing the gate *before* the signal makes sure that they go
-/// nowhere.
+/// A switch shared by all proxies of one incarnation. Data from a killed process can still arrive
+/// from its socket buffers. Closing the gate *before* sending the signal ensures that this data is
+/// dropped.
 #[derive(Debug)]
 pub struct Gate {
     closed: watch::Sender<bool>,
-    /// Forwarding writes that wait. Those that pass at once are not counted: all connections
-    /// share this lock.
+    /// The number of blocked writes. Writes that complete immediately are not counted, because all
+    /// connections share this lock.
     active: watch::Sender<usize>,
-    /// The gates of single connections, which close with this one.
+    /// The gates of individual connections, which close with this one.
     parts: Mutex<Vec<Weak<Gate>>>,
 }
 
@@ -34,12 +34,12 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// An open gate.
+    /// Creates an open gate.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A gate for one connection: it closes with this one, and can be shut alone.
+    /// Creates a gate for one connection. It closes with this gate, and can also be closed alone.
     pub(super) fn part(&self) -> Arc<Self> {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         let part = Arc::new(Self {
@@ -52,13 +52,11 @@ impl Gate {
         part
     }
 
-    /// Whether it was closed.
     pub fn is_closed(&self) -> bool {
         *self.closed.borrow()
     }
 
-    /// Closes the gate at once: when this returns, no byte of a write under way passes any
-    /// more.
+    /// Closes the gate without waiting. After this returns, writes in progress send no more data.
     pub fn shut(&self) {
         let parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         for part in parts.iter().filter_map(Weak::upgrade) {
@@ -67,7 +65,7 @@ impl Gate {
         self.closed.send_replace(true);
     }
 
-    /// Closes the gate, cuts off every write under way and returns when none is left.
+    /// Closes the gate and waits until all writes in progress have been aborted.
     pub async fn close(&self) {
         self.shut();
         let mut active = self.active.subscribe();
@@ -75,17 +73,17 @@ impl Gate {
         let _ = active.wait_for(|count| *count == 0).await;
     }
 
-    /// Resolves once the gate is closed.
+    /// Waits until the gate is closed.
     pub async fn closed(&self) {
         let mut closed = self.closed.subscribe();
         let _ = closed.wait_for(|closed| *closed).await;
     }
 
-    /// Runs a write toward the dependency unless the gate is closed.
+    /// Runs a write to the dependency, and aborts it if the gate closes.
     ///
     /// # Errors
-    /// The write's own error; how much arrived is then unknown
-    /// ([`Extent::Partly`] is the safe reading).
+    /// Returns the write's own error. The amount written is then unknown, so assume
+    /// [`Extent::Partly`].
     pub async fn forward<F>(&self, write: F) -> io::Result<Extent>
     where
         F: Future<Output = io::Result<()>>,
@@ -95,8 +93,8 @@ impl Gate {
         let mut closed = pin!(self.closed());
         poll_fn(|cx| {
             {
-                // Whoever shuts the gate waits for this look to end, and for the bytes that
-                // pass while it lasts: so none passes after.
+                // Closing the gate blocks until this borrow ends, so no data can be written after
+                // it has closed.
                 let shut = self.closed.borrow();
                 if *shut {
                     let extent = if active.is_some() {
@@ -109,7 +107,7 @@ impl Gate {
                 if let Poll::Ready(written) = write.as_mut().poll(cx) {
                     return Poll::Ready(written.map(|()| Extent::Whole));
                 }
-                // Within the look, so that whoever closes the gate finds it counted.
+                // Count the write while still holding the borrow, so that `close` waits for it.
                 active.get_or_insert_with(|| Active::new(&self.active));
             }
             closed.as_mut().poll(cx).map(|()| Ok(Extent::Partly))
@@ -132,7 +130,8 @@ impl<'a> Active<'a> {
 
 impl Drop for Active<'_> {
     fn drop(&mut self) {
-        // Waking takes eight locks, also where nobody waits. Who subscribes later reads the new count.
+        // Waking takes eight locks even without waiters. A later subscriber reads the new count
+        // anyway.
         self.0.send_if_modified(|count| {
             *count -= 1;
             self.0.receiver_count() > 0
@@ -191,8 +190,7 @@ mod tests {
         );
     }
 
-    /// Six connections that write as fast as they can, and how the server sees it: no byte
-    /// passes once the gate is shut.
+    /// Floods six connections and checks that the server receives nothing after the gate closes.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn no_byte_of_a_flood_passes_a_gate_that_is_shut() {
         const CONNECTIONS: usize = 6;

@@ -1,5 +1,4 @@
-//! A handle on the line between one tap and its clients: it can be taken down, and the
-//! connections on it can be cut.
+//! A handle for making a proxy refuse new connections or reset existing ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,27 +7,27 @@ use rehearsal_core::ids::ConnectionId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The line of one tap. Clones are the same line.
+/// Controls the client connections of one proxy. Clones control the same proxy.
 #[derive(Clone)]
 pub struct Line(Arc<Shared>);
 
 struct Shared {
-    /// Whether connections are to be refused.
+    /// Whether the listener should refuse connections.
     wanted: watch::Sender<bool>,
-    /// Whether they are.
+    /// Whether the listener currently refuses connections.
     refused: watch::Sender<bool>,
-    /// Cancelled once nothing is accepted any more.
+    /// Cancelled when the listener stops permanently.
     over: CancellationToken,
     live: Mutex<BTreeMap<ConnectionId, Live>>,
 }
 
-/// What ends one connection.
+/// The tokens that end one connection.
 struct Live {
     closing: CancellationToken,
     cut: CancellationToken,
 }
 
-/// A connection on the line, until it is dropped.
+/// Keeps a connection registered until it is dropped.
 pub(super) struct OnLine {
     line: Line,
     id: ConnectionId,
@@ -46,26 +45,26 @@ impl Default for Line {
 }
 
 impl Line {
-    /// From now on the operating system refuses connections. Returns once it does.
-    /// Connections that were made before stay.
+    /// Makes the operating system refuse new connections, and waits until it does. Existing
+    /// connections stay open.
     pub async fn refuse(&self) {
         self.want(true);
         self.settled(true).await;
     }
 
-    /// Connections are accepted again, at the same address. Returns once they are.
+    /// Resumes accepting connections at the same address, and waits until that takes effect.
     pub async fn accept(&self) {
         self.want(false);
         self.settled(false).await;
     }
 
-    /// Like [`Line::refuse`] and [`Line::accept`], without waiting.
+    /// Like [`Self::refuse`] or [`Self::accept`], but does not wait.
     pub fn want(&self, refused: bool) {
         self.0.wanted.send_replace(refused);
     }
 
-    /// Resets every connection that is there now: the client sees a reset, the
-    /// dependency the end of the connection.
+    /// Resets all current connections. The client sees a reset, and the dependency sees a normal
+    /// close.
     pub fn cut(&self) {
         for live in self.live().values() {
             live.cut.cancel();
@@ -95,7 +94,7 @@ impl Line {
         }
     }
 
-    /// Nothing is accepted any more, and nobody waits for it.
+    /// Marks the listener as stopped and releases all waiters.
     pub(super) fn end(&self) {
         self.0.over.cancel();
     }
@@ -104,7 +103,6 @@ impl Line {
         self.0.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts a connection on the line.
     pub(super) fn join(
         &self,
         id: ConnectionId,

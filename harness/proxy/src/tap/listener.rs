@@ -1,5 +1,5 @@
-//! The listening half of every tap: accepts connections, numbers them, and knows
-//! when the last of them has ended on both sides.
+//! The listener that all proxies share. It accepts connections, assigns their IDs, and tracks them
+//! until both sides have closed.
 
 use std::future::Future;
 use std::io;
@@ -16,31 +16,28 @@ use super::line::Line;
 use super::{Director, Gate};
 use crate::tls::{Authority, Remote, Stream, Tls, is_refusal};
 
-/// What every connection of one tap shares.
+/// The configuration shared by all connections of one proxy.
 #[derive(Clone)]
 pub struct TapContext {
-    /// Whose calls come in here.
+    /// The caller that connects to this proxy.
     pub author: Author,
-    /// Whom they are meant for.
     pub dependency: DependencyName,
-    /// Where the dependency really listens.
+    /// The dependency's real address.
     pub upstream: SocketAddr,
-    /// The address of this machine at which the author can reach it.
+    /// The IP address at which the caller reaches this machine.
     pub near_side: IpAddr,
-    /// Who decides.
     pub director: Arc<dyn Director>,
-    /// The gate of the author's incarnation.
+    /// The gate of the caller's incarnation.
     pub gate: Arc<Gate>,
-    /// Which of its sides speak TLS.
     pub tls: Tls,
 }
 
 impl TapContext {
-    /// Connects to the dependency. Whoever waits for it may be gone before: the dependency
-    /// may have seen a connection all the same, so it is told in any case whose that was.
+    /// Connects to the dependency. The connection is reported to the interceptor even if this
+    /// future is dropped, because the dependency may already have logged it.
     ///
     /// # Errors
-    /// When the dependency cannot be reached, or refuses TLS.
+    /// Fails if the dependency is unreachable or the TLS handshake fails.
     pub async fn connect(&self) -> io::Result<Stream> {
         let (upstream, dependency) = (self.upstream, self.dependency.clone());
         let director = Arc::clone(&self.director);
@@ -55,7 +52,7 @@ impl TapContext {
             let secured = Box::pin(remote.secure(&mut stream)).await;
             if let Some(error) = secured.as_ref().err().filter(|error| is_refusal(error)) {
                 let (name, mending) = (&self.dependency, Remote::mending(error));
-                let reason = format!("no TLS connection to `{name}`: {error}; {mending}");
+                let reason = format!("cannot connect to `{name}` over TLS: {error}; {mending}");
                 self.director.tls_failed(&reason);
             }
             secured?;
@@ -63,7 +60,7 @@ impl TapContext {
         Ok(stream)
     }
 
-    /// Answers a client's TLS handshake.
+    /// Performs the server side of a client's TLS handshake.
     pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
         let accepted = Box::pin(authority.accept(client)).await;
         if let Some(error) = accepted.as_ref().err().filter(|error| is_refusal(error)) {
@@ -73,31 +70,28 @@ impl TapContext {
                 .map_or("client", |it| it.role.as_str());
             let name = &self.dependency;
             self.director.tls_failed(&format!(
-                "the {who} made no TLS connection to the tap of `{name}`: {error}; let it trust \
-                 the file `${{{name}.ca}}`"
+                "the TLS handshake between the {who} and the proxy for `{name}` failed: \
+                 {error}; configure the {who} to trust the file `${{{name}.ca}}`"
             ));
         }
         accepted
     }
 }
 
-/// One accepted connection.
+/// The context of one accepted connection.
 #[derive(Clone)]
 pub struct ConnectionContext {
-    /// What all connections of the tap share.
     pub tap: TapContext,
-    /// This connection's number.
     pub id: ConnectionId,
-    /// Cancelled when the tap is closed: the handler then acts as if the client had
-    /// closed its side.
+    /// Cancelled when the proxy closes. The handler then acts as if the client had disconnected.
     pub closing: CancellationToken,
-    /// Cancelled, ahead of `closing`, when this connection is to end in a reset.
+    /// Cancelled before `closing` if the connection must end with a reset.
     pub cut: CancellationToken,
 }
 
 impl ConnectionContext {
-    /// Begins TLS if the tap offers it and the client opens with a handshake; else tells why
-    /// the connection ends.
+    /// Starts TLS if the proxy offers it and the client opens with a handshake. The error is the
+    /// reason that the connection ends.
     async fn greet(&self, client: &mut Stream) -> Result<(), String> {
         let Some(authority) = &self.tap.tls.authority else {
             return Ok(());
@@ -114,11 +108,11 @@ impl ConnectionContext {
         if self.cut.is_cancelled() {
             let _ = client.set_zero_linger();
         }
-        Err("the tap was closed".to_owned())
+        Err("the proxy was closed".to_owned())
     }
 }
 
-/// A listening tap.
+/// A listening proxy between one caller and one dependency.
 pub struct Tap {
     address: SocketAddr,
     accepting: CancellationToken,
@@ -127,23 +121,22 @@ pub struct Tap {
     line: Line,
 }
 
-/// How many connections may wait to be accepted.
 const BACKLOG: u32 = 4096;
 
 impl Tap {
-    /// Listens on a free port of the near side and gives each connection to `handle`, which
-    /// returns, with the reason, only when both the client's and the dependency's
-    /// side of the connection have ended.
+    /// Listens on a free port and passes each connection to `handle`. The handler must not return
+    /// until both sides of the connection have closed. It returns the reason that the connection
+    /// ended.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// Fails if no port is available.
     pub async fn open<H, F>(context: TapContext, handle: H) -> io::Result<Self>
     where
         H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
         F: Future<Output = String> + Send + 'static,
     {
         let listener = TcpListener::bind((context.near_side, 0)).await?;
-        // Tokio's own backlog is 128: of a burst beyond it, each client would wait a second.
+        // Tokio's default backlog is 128. In a larger burst, clients would wait a second to retry.
         socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
         let tap = Self {
             address: listener.local_addr()?,
@@ -171,18 +164,18 @@ impl Tap {
         Ok(tap)
     }
 
-    /// The line between the tap and its clients.
+    /// Returns a handle for refusing or resetting client connections.
     pub fn line(&self) -> Line {
         self.line.clone()
     }
 
-    /// Where clients connect.
+    /// Returns the address that clients connect to.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Stops accepting and waits until every connection has ended on both sides. For
-    /// use after the death of the tap's author: its sides have ended already.
+    /// Stops accepting and waits until every connection has ended on both sides. Call this after
+    /// the caller has exited.
     pub async fn drain(&self) {
         self.accepting.cancel();
         self.line.end();
@@ -190,8 +183,8 @@ impl Tap {
         self.connections.wait().await;
     }
 
-    /// Stops accepting, ends every connection as if its client had closed it, and
-    /// waits until all have ended on both sides.
+    /// Stops accepting, ends every connection as if its client had closed it, and waits until all
+    /// have ended on both sides.
     pub async fn close(&self) {
         self.closing.cancel();
         self.drain().await;
@@ -206,7 +199,7 @@ impl Drop for Tap {
     }
 }
 
-/// What the accepting half of a tap works with.
+/// The state of a proxy's accept loop.
 struct Serving<H> {
     context: TapContext,
     handle: Arc<H>,
@@ -228,7 +221,7 @@ where
                     let Some(again) = self.refuse(listener, address).await else { return };
                     listener = again;
                 }
-                // A client that is gone before it was accepted is no connection.
+                // Ignore a client that disconnected before it was accepted.
                 accepted = listener.accept() => if let Ok((client, _)) = accepted {
                     self.take(client);
                 }
@@ -236,8 +229,8 @@ where
         }
     }
 
-    /// Refuses connections for as long as that is wanted. The port stays bound, so that
-    /// nobody else gets it.
+    /// Refuses connections until asked to accept again. The port stays bound, so that no other
+    /// process can take it.
     async fn refuse(&self, listener: TcpListener, address: SocketAddr) -> Option<TcpListener> {
         drain(listener.into_std().ok()?, |client| self.take(client)).await;
         let bound = loop {
@@ -289,7 +282,7 @@ where
     }
 }
 
-/// Takes a port without listening on it.
+/// Binds a port without listening on it.
 fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -304,11 +297,11 @@ mod tests {
     use super::*;
     use crate::tap::Unwatched;
 
-    /// A tap whose connections say `a` and stay open.
+    /// Opens a proxy that sends `a` on each connection and keeps it open.
     async fn tap() -> Tap {
         let context = TapContext {
             author: Author::Client,
-            dependency: "outside".into(),
+            dependency: "external".into(),
             upstream: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
             near_side: std::net::Ipv4Addr::LOCALHOST.into(),
             director: Arc::new(Unwatched::default()),
@@ -323,7 +316,7 @@ mod tests {
                 if connection.cut.is_cancelled() {
                     let _ = client.set_zero_linger();
                 }
-                "over".to_owned()
+                "done".to_owned()
             },
         )
         .await

@@ -1,17 +1,19 @@
-//! Taps stand on the wire between one process incarnation and one dependency.
+//! The proxy between one process incarnation and one dependency.
 //!
 //! ```text
-//! process ── connection ──▶ tap ── connection of its own ──▶ dependency
-//!                           │
-//!                           ├─ before: no byte of the call reached the dependency
-//!                           └─ after:  the effect took place, no byte of the reply
-//!                                      reached the process
+//! process ── client connection ──▶ proxy ── upstream connection ──▶ dependency
+//!                                    │
+//!                                    ├─ before: none of the call has reached the dependency
+//!                                    └─ after:  the call took effect, but none of the reply
+//!                                               has reached the process
 //! ```
 //!
-//! A tap parses its protocol and asks a [`Director`] at both boundaries. It knows
-//! nothing of messages, stages or faults: the director records the call, decides,
-//! and may hold the call for as long as it likes. One upstream connection per
-//! client connection; no pooling, no retries, no redirects.
+//! A proxy parses its protocol and consults an [`Director`] at both points. It knows nothing about
+//! messages, stages or faults. The interceptor records each call, decides what happens to it, and
+//! may hold it indefinitely.
+//!
+//! Each client connection has one upstream connection. The proxy does not pool connections, retry,
+//! or follow redirects.
 
 mod director;
 mod drain;

@@ -1,4 +1,4 @@
-//! A director for tests of taps: it keeps what it is told and decides as the test says.
+//! An interceptor for proxy tests. It records events and makes the decisions that the test scripts.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,22 +12,22 @@ use tokio::sync::{oneshot, watch};
 
 use super::{After, Before, Call, Director, Reply};
 
-/// Reached only when what a test waits for never comes.
+/// Expires only if an expected event never happens.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// What a tap told its director.
+/// An event that a proxy reported to its interceptor.
 #[derive(Clone, Debug)]
 pub enum Told {
     Connected(ConnectionId),
     Disconnected(ConnectionId, String),
     Before(Arc<Call>),
     Forwarded(CallId, Extent),
-    /// With whether anybody can get the reply.
+    /// The flag is whether the reply is deliverable.
     After(CallId, Arc<Reply>, bool),
     Abandoned(CallId, Side),
-    /// It asked whether a call is late, and it is.
+    /// The proxy asked whether a call is delayed, and it was.
     Late(CallId),
-    /// How many bytes passed, their SHA-256, and whether that was all.
+    /// The length of the body, its SHA-256 digest, and whether it was complete.
     Streamed(Side, u64, Vec<u8>, bool),
     Misannounced(String),
     /// The channel and the payload.
@@ -36,7 +36,7 @@ pub enum Told {
 }
 
 impl Told {
-    /// In a word or two, for comparing orders.
+    /// Returns a short label, for asserting on the order of events.
     pub fn word(&self) -> String {
         match self {
             Self::Connected(_) => "connected".to_owned(),
@@ -45,23 +45,23 @@ impl Told {
             Self::Forwarded(_, extent) => format!("forwarded {extent:?}"),
             Self::After(_, reply, deliverable) => {
                 let what = reply.answers().map_or("broken", |_| "after");
-                let whose = if *deliverable { "" } else { " for nobody" };
+                let whose = if *deliverable { "" } else { " undeliverable" };
                 format!("{what}{whose}")
             }
             Self::Abandoned(_, side) => format!("abandoned {side:?}"),
             Self::Late(_) => "late".to_owned(),
             Self::Streamed(side, _, _, true) => format!("streamed {side:?}"),
-            Self::Streamed(side, _, _, false) => format!("broken off {side:?}"),
-            Self::Misannounced(_) => "misannounced".to_owned(),
+            Self::Streamed(side, _, _, false) => format!("truncated {side:?}"),
+            Self::Misannounced(_) => "invalid announcement".to_owned(),
             Self::Notified(_) => "notified".to_owned(),
-            Self::Misbehaved(_) => "misbehaved".to_owned(),
+            Self::Misbehaved(_) => "mutation result".to_owned(),
         }
     }
 }
 
 type Rule<On, Decision> = Box<dyn Fn(&On) -> Option<BoxFuture<'static, Decision>> + Send>;
 
-/// What is decided at one boundary: first what was planned, in order, then what the rule says.
+/// The decisions for one side of a call. Queued decisions are used first, then the rule.
 struct Decisions<On, Decision> {
     planned: VecDeque<oneshot::Receiver<Decision>>,
     rule: Option<Rule<On, Decision>>,
@@ -92,12 +92,12 @@ impl<On, Decision: Send + 'static> Decisions<On, Decision> {
     }
 }
 
-/// See the module. Unless it is told otherwise, everything passes.
+/// An interceptor that records all events. By default it forwards everything.
 #[derive(Default)]
 pub struct Recorder {
     calls: AtomicU64,
     connections: AtomicU64,
-    told: watch::Sender<Vec<Told>>,
+    log: watch::Sender<Vec<Told>>,
     before: Mutex<Decisions<Call, Before>>,
     after: Mutex<Decisions<Reply, After>>,
     reads_no_bodies: AtomicBool,
@@ -113,37 +113,37 @@ impl Recorder {
         Arc::default()
     }
 
-    /// Nothing that is looked for stands in bodies.
+    /// Allows long request bodies to be streamed.
     pub fn read_no_bodies(&self) {
         self.reads_no_bodies.store(true, Ordering::Relaxed);
     }
 
-    /// What is held is merely late from now on.
+    /// Treats held calls as delayed from now on.
     pub fn be_late(&self) {
         self.late.store(true, Ordering::Relaxed);
     }
 
-    /// Plans the decision on the next call that has none.
+    /// Queues a decision for the next undecided call.
     pub fn decide_before(&self, decision: Before) {
         let _ = self.hold_before().send(decision);
     }
 
-    /// Plans the decision on the next reply that has none.
+    /// Queues a decision for the next undecided reply.
     pub fn decide_after(&self, decision: After) {
         let _ = self.hold_after().send(decision);
     }
 
-    /// Holds the next call that has no decision, until one is sent or the sender is dropped.
+    /// Holds the next undecided call until a decision is sent or the sender is dropped.
     pub fn hold_before(&self) -> oneshot::Sender<Before> {
         locked(&self.before).hold()
     }
 
-    /// The same with the next reply.
+    /// Like [`Self::hold_before`], for the next undecided reply.
     pub fn hold_after(&self) -> oneshot::Sender<After> {
         locked(&self.after).hold()
     }
 
-    /// Decides on the calls for which nothing is planned.
+    /// Sets the rule for calls that have no queued decision.
     pub fn rule_before(
         &self,
         rule: impl Fn(&Call) -> Option<BoxFuture<'static, Before>> + Send + 'static,
@@ -151,7 +151,7 @@ impl Recorder {
         locked(&self.before).rule = Some(Box::new(rule));
     }
 
-    /// Decides on the replies for which nothing is planned.
+    /// Sets the rule for replies that have no queued decision.
     pub fn rule_after(
         &self,
         rule: impl Fn(&Reply) -> Option<BoxFuture<'static, After>> + Send + 'static,
@@ -160,10 +160,9 @@ impl Recorder {
     }
 
     pub fn events(&self) -> Vec<Told> {
-        self.told.borrow().clone()
+        self.log.borrow().clone()
     }
 
-    /// What `pick` takes from each event.
     pub fn picked<T>(&self, pick: impl FnMut(Told) -> Option<T>) -> Vec<T> {
         self.events().into_iter().filter_map(pick).collect()
     }
@@ -186,7 +185,7 @@ impl Recorder {
         })
     }
 
-    /// Why connections ended.
+    /// Returns the reasons that connections ended.
     pub fn reasons(&self) -> Vec<String> {
         self.picked(|told| match told {
             Told::Disconnected(_, reason) => Some(reason),
@@ -195,25 +194,25 @@ impl Recorder {
     }
 
     pub fn forget(&self) {
-        self.told.send_modify(Vec::clear);
+        self.log.send_modify(Vec::clear);
     }
 
-    /// Waits until `find` finds something in the events.
+    /// Waits until `find` returns a value for the events so far.
     ///
     /// # Panics
-    /// When that takes a minute.
+    /// Panics after one minute.
     pub async fn until<T>(&self, mut find: impl FnMut(&[Told]) -> Option<T>) -> T {
-        let mut told = self.told.subscribe();
+        let mut told = self.log.subscribe();
         let mut found = None;
         let waiting = told.wait_for(|told| {
             found = find(told);
             found.is_some()
         });
         drop(tokio::time::timeout(PATIENCE, waiting).await);
-        found.unwrap_or_else(|| panic!("never came; told were {:#?}", self.events()))
+        found.unwrap_or_else(|| panic!("timed out waiting for an event; got {:#?}", self.events()))
     }
 
-    /// Waits for an event, named by [`Told::word`].
+    /// Waits for an event with this [label](ProxyEvent::label).
     pub async fn told(&self, word: &str) {
         self.told_times(word, 1).await;
     }
@@ -229,7 +228,7 @@ impl Recorder {
     }
 
     fn keep(&self, told: Told) {
-        self.told.send_modify(|all| all.push(told));
+        self.log.send_modify(|all| all.push(told));
     }
 }
 

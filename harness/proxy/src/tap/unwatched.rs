@@ -1,4 +1,4 @@
-//! The director of a tap whose calls are no part of a rehearsal.
+//! An interceptor for calls that are not part of a rehearsal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName};
 
 use super::{After, Before, Call, Director, Reply};
 
-/// Lets everything pass and records nothing.
+/// Forwards everything and records nothing.
 #[derive(Default)]
 pub struct Unwatched(AtomicU64);
 

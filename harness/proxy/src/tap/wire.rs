@@ -1,21 +1,21 @@
-//! One side of a tapped connection: a socket and what was read from it.
+//! Buffered sockets and forwarding helpers for the proxies of binary protocols.
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use rehearsal_core::boundary::{Extent, Side as Boundary};
+use rehearsal_core::boundary::{Extent, Side};
 
 use super::{Before, Call, ConnectionContext};
 use crate::tls::Stream;
 
-/// A socket with a read buffer. Reading and writing borrow different parts of it, so
-/// that one never has to wait for the other.
+/// A socket with a read buffer. The fields can be borrowed separately, so that a read and a write
+/// can run concurrently.
 #[derive(Debug)]
 pub struct BufferedSocket {
     pub stream: Stream,
     pub buffer: BytesMut,
-    /// How the other end went away, where something that it sent goes on without it.
+    /// The reason that the peer disconnected, if one of its calls is still in progress.
     pub left: Option<String>,
 }
 
@@ -28,14 +28,14 @@ impl BufferedSocket {
         }
     }
 
-    /// Reads what is there, and waits if nothing is. Zero at the end of the stream.
-    /// Dropping the future loses nothing.
+    /// Waits for data and appends it to the buffer. Returns 0 at the end of the stream. Cancel
+    /// safe.
     pub async fn fill(&mut self) -> io::Result<usize> {
         self.stream.read(&mut self.buffer).await
     }
 
-    /// Reads on until the other end is gone, and says how it went. Stops reading, and
-    /// waits for ever, once `limit` bytes are buffered, or where that is known already.
+    /// Reads until the peer disconnects and returns the reason. Never resolves once `limit` bytes
+    /// are buffered, or if the disconnect is already recorded.
     pub async fn gone(&mut self, limit: usize) -> String {
         loop {
             if self.buffer.len() >= limit || self.left.is_some() {
@@ -49,7 +49,7 @@ impl BufferedSocket {
         }
     }
 
-    /// Reads on until the other end is gone, and keeps nothing.
+    /// Discards incoming data until the peer disconnects.
     pub async fn drained(&mut self) {
         loop {
             self.buffer.clear();
@@ -59,13 +59,13 @@ impl BufferedSocket {
         }
     }
 
-    /// Tells the other end that nothing more comes. It may be gone already.
+    /// Closes the write side. Errors are ignored, because the peer may be gone.
     pub async fn finish(&mut self) {
         let _ = self.stream.shutdown().await;
     }
 }
 
-/// How a stream ended, if this read was its end.
+/// Returns the reason that a stream ended, if this read reached its end.
 pub fn ended(read: io::Result<usize>) -> Option<String> {
     match read {
         Ok(0) => Some("closed its connection".to_owned()),
@@ -74,18 +74,18 @@ pub fn ended(read: io::Result<usize>) -> Option<String> {
     }
 }
 
-/// Why not all was passed on to a dependency.
+/// The reason that forwarding stopped early.
 #[derive(Debug)]
 pub enum Stopped {
     GateClosed,
-    /// The client left.
+    /// The client disconnected.
     Client(String),
-    /// The tap is being closed.
+    /// The proxy is closing.
     Closing,
 }
 
-/// What is decided on a call before its dependency gets it. A client that goes away takes a
-/// call along that is held, but none that is late. Of the client no more than `ahead` is taken.
+/// Waits for the interceptor's decision on a call. Fails if the client disconnects first, unless
+/// the call is only delayed. Buffers at most `read_ahead` bytes from the client.
 pub async fn decided(
     call: &Arc<Call>,
     context: &ConnectionContext,
@@ -107,12 +107,12 @@ pub async fn decided(
             () = context.closing.cancelled() => break Stopped::Closing,
         }
     };
-    director.abandoned(call, Boundary::Before);
+    director.abandoned(call, Side::Before);
     Err(stopped)
 }
 
-/// Writes to the dependency through the gate, and reads from it meanwhile: it may have to
-/// be rid of an answer before it reads on. Of the client no more than `ahead` is taken.
+/// Writes to the dependency through the gate. It also reads from the dependency, which may block on
+/// sending a reply before it reads more. Buffers at most `read_ahead` bytes from the client.
 pub async fn pass(
     bytes: &[u8],
     context: &ConnectionContext,
@@ -131,8 +131,8 @@ pub async fn pass(
             written = &mut forwarding => return match written {
                 Ok(Extent::Whole) => (Extent::Whole, None),
                 Ok(extent) => (extent, Some(Stopped::GateClosed)),
-                // The dependency has ended the connection. What it said before is
-                // still to be read, and its end will be.
+                // The dependency closed the connection. The caller still reads any remaining data,
+                // and then sees the end of the stream.
                 Err(_) => (Extent::Partly, None),
             },
             read = stream.read(buffer), if reading => reading = ended(read).is_none(),

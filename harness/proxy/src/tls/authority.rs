@@ -1,5 +1,5 @@
-//! The certificate authority of one run. It signs one certificate, that of the taps, and its
-//! key is then dropped. No private key is ever written to a file.
+//! The certificate authority of one run. It signs a single certificate for the proxies, and then
+//! its key is dropped. No private key is ever written to a file.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -20,12 +20,13 @@ use time::{Duration, OffsetDateTime};
 
 use super::{Stream, provider};
 
-/// The authority alone.
+/// The file with only the authority's certificate.
 const ALONE: &str = "ca.pem";
-/// The authority and the roots of this machine, for variables that replace those.
+/// The file with the authority's certificate and the system roots, for variables that replace the
+/// trust store.
 const BUNDLE: &str = "bundle.pem";
 
-/// Where clients look for whom to trust.
+/// The environment variables from which clients read trusted certificates.
 const VARIABLES: [(&str, &str); 6] = [
     ("SSL_CERT_FILE", BUNDLE),
     ("REQUESTS_CA_BUNDLE", BUNDLE),
@@ -35,15 +36,15 @@ const VARIABLES: [(&str, &str); 6] = [
     ("PGSSLROOTCERT", ALONE),
 ];
 
-/// See the module.
+/// A certificate authority and the server configuration for the proxies.
 pub struct Authority {
     config: Arc<ServerConfig>,
     directory: PathBuf,
 }
 
 impl Authority {
-    /// Makes an authority for taps on loopback and at `near_side`, and writes its certificate
-    /// into `directory`.
+    /// Creates an authority for proxies on loopback and at `listen_ip`, and writes its certificate
+    /// to `directory`.
     pub fn new(near_side: IpAddr, directory: &Path) -> io::Result<Self> {
         let (root, leaf, key) = issue(near_side).map_err(io::Error::other)?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
@@ -54,13 +55,13 @@ impl Authority {
             .with_single_cert(vec![leaf], key.into())
             .map_err(io::Error::other)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"postgresql".to_vec()];
-        // A client that closes with a ticket unread resets its connection.
+        // A client that closes with an unread session ticket would reset its connection.
         config.send_tls13_tickets = 0;
 
         let roots = rustls_native_certs::load_native_certs().certs;
         let bundle: String = std::iter::once(&root).chain(&roots).map(pem).collect();
         fs::create_dir_all(directory)?;
-        // A process may run as any user.
+        // The processes under test may run as any user.
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
         for (name, text) in [(ALONE, pem(&root)), (BUNDLE, bundle)] {
             fs::write(directory.join(name), text)?;
@@ -72,29 +73,29 @@ impl Authority {
         })
     }
 
-    /// Its certificate, as PEM.
+    /// Returns the path of the authority's PEM certificate.
     pub fn file(&self) -> PathBuf {
         self.directory.join(ALONE)
     }
 
-    /// The variables that make common clients trust it.
+    /// Returns the environment variables that make common clients trust the authority.
     pub fn variables(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
         let in_directory = |(name, file)| (name, self.directory.join(file));
         VARIABLES.into_iter().map(in_directory)
     }
 
-    /// Answers a client's handshake.
+    /// Performs the server side of a client's handshake.
     pub(crate) async fn accept(&self, client: &mut Stream) -> io::Result<()> {
         let server = ServerConnection::new(Arc::clone(&self.config)).map_err(io::Error::other)?;
         client.encrypt(server.into()).await
     }
 }
 
-/// The authority's certificate, that of the taps, and the key of the taps.
+/// Returns the authority's certificate, the proxies' certificate and the proxies' key.
 fn issue(
     near_side: IpAddr,
 ) -> Result<(CertificateDer<'static>, CertificateDer<'static>, KeyPair), rcgen::Error> {
-    let mut root = named("rehearsal: authority of one run", Vec::new())?;
+    let mut root = named("rehearsal temporary CA", Vec::new())?;
     root.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let root_key = KeyPair::generate()?;

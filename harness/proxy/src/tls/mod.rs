@@ -1,7 +1,7 @@
-//! TLS on both sides of a tap.
+//! TLS on both sides of a proxy.
 //!
 //! ```text
-//! process ── TLS, trusting the run's Authority ──▶ tap ── TLS, verified ──▶ Remote
+//! process ── TLS, trusting the run's Authority ──▶ proxy ── TLS, verified ──▶ Remote
 //! ```
 //!
 //! The two sides are independent. Protocols read and write a [`Stream`], encrypted or not.
@@ -23,7 +23,7 @@ pub use self::stream::Stream;
 pub(crate) use self::stream::{ReadHalf, WriteHalf};
 pub use rehearsal_manifest::Verification;
 
-/// Which sides of a tap speak TLS. By default neither does.
+/// The TLS configuration for both sides of a proxy. By default, neither side uses TLS.
 #[derive(Clone, Default)]
 pub struct Tls {
     /// Serves the clients that ask for TLS.

@@ -15,19 +15,19 @@ use tokio::time::timeout;
 use super::verifier::Verifier;
 use super::{Stream, provider};
 
-/// How long the first handshake may take. A server without TLS may wait for more for ever.
+/// The timeout for the probe's handshake. A server without TLS may wait for more data forever.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// See the module.
+/// The address and TLS client configuration of a dependency.
 pub struct Remote {
     pub address: SocketAddr,
-    /// Host and port as its URL has them.
+    /// The host and port from the dependency's URL.
     pub host: String,
     name: ServerName<'static>,
     config: Arc<ClientConfig>,
-    /// PostgreSQL is asked in the clear first.
+    /// PostgreSQL needs a plaintext `SSLRequest` before the handshake.
     is_postgres: bool,
 }
 
@@ -52,7 +52,7 @@ impl Remote {
         })
     }
 
-    /// Begins TLS on a new connection to it.
+    /// Starts TLS on a new connection to the dependency.
     pub(crate) async fn secure(&self, stream: &mut Stream) -> io::Result<()> {
         if self.is_postgres {
             stream.write(&SSL_REQUEST).await?;
@@ -61,7 +61,7 @@ impl Remote {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
             if answer != "S" {
-                return Err(io::Error::new(ErrorKind::InvalidData, "it declines TLS"));
+                return Err(io::Error::new(ErrorKind::InvalidData, "the server does not support TLS"));
             }
         }
         let client = ClientConnection::new(Arc::clone(&self.config), self.name.clone());
@@ -70,19 +70,19 @@ impl Remote {
             .await
     }
 
-    /// Connects once, so that a wrong certificate is found before it looks like a failure of
-    /// the system.
+    /// Connects once, so that a bad certificate is reported before it looks like a failure of the
+    /// system under test.
     pub async fn probe(&self) -> io::Result<()> {
         let connecting = async {
             let mut stream = Stream::from(TcpStream::connect(self.address).await?);
             self.secure(&mut stream).await.map(|()| stream)
         };
         let silent = |_| {
-            let reason = format!("no handshake within {HANDSHAKE:?}");
+            let reason = format!("the handshake timed out after {HANDSHAKE:?}");
             io::Error::new(ErrorKind::TimedOut, reason)
         };
         let mut stream = timeout(HANDSHAKE, connecting).await.map_err(silent)??;
-        // In TLS 1.3 a server that misses a client certificate says so after the handshake.
+        // In TLS 1.3, a server reports a missing client certificate only after the handshake.
         let _ = stream.shutdown().await;
         match timeout(HANDSHAKE, stream.read(&mut BytesMut::new())).await {
             Ok(Err(error)) if cause(&error) == Some(&WANTS_CERTIFICATE) => Err(error),
@@ -90,22 +90,22 @@ impl Remote {
         }
     }
 
-    /// How to mend what [`Remote::probe`] found.
+    /// Returns advice on how to fix an error from [`Remote::probe`].
     pub(crate) fn mending(error: &io::Error) -> &'static str {
         match cause(error) {
             Some(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => "write a host in `url` that is among the certificate's alternative names",
+            )) => "set the host in `url` to one of the certificate's subject alternative names",
             Some(Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
             )) => "renew the server's certificate",
             Some(Error::InvalidCertificate(_)) => {
-                "name the PEM file of its certificate authority in `ca`"
+                "set `ca` to the PEM file of the server's certificate authority"
             }
             Some(error) if *error == WANTS_CERTIFICATE => {
-                "taps have no client certificate: let the server accept a password"
+                "client certificates are not supported, so configure the server to accept a password"
             }
-            _ => "make sure that the server is up and speaks TLS at this port, or mend `url`",
+            _ => "check that the server is running and accepts TLS on this port, or fix `url`",
         }
     }
 }

@@ -1,9 +1,9 @@
-//! A TLS session over a socket that somebody else owns.
+//! A TLS session over a borrowed socket.
 //!
-//! A general TLS stream accepts plaintext into a buffer and sends it later, at the latest when
-//! it is shut down. That would carry bytes past a closed gate. Here ciphertext lives only in
-//! the future that writes it, and plaintext counts as written once the socket has taken its
-//! whole record. The peer cannot decrypt a part of a record, so that count is exact.
+//! A typical TLS stream buffers plaintext and sends it later, at the latest on shutdown. That would
+//! let data through a closed gate. Here, ciphertext exists only inside the future that writes it,
+//! and plaintext counts as written once the socket has accepted its whole record. The count is
+//! exact, because the peer cannot decrypt a partial record.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,23 +16,23 @@ use tokio::net::TcpStream;
 
 use super::stream::write_plain;
 
-/// The most plaintext that one record holds (RFC 8446, 5.1).
+/// The maximum plaintext length of one record (RFC 8446, 5.1).
 pub(super) const RECORD: usize = 16 * 1024;
 
-/// An established session. Clones are the same session.
+/// An established session. Clones share the same session.
 #[derive(Clone, Debug)]
 pub(super) struct Session(Arc<Mutex<SessionState>>);
 
 #[derive(Debug)]
 struct SessionState {
     connection: Connection,
-    /// A record is being written, or its write was dropped: nothing can follow it.
+    /// Whether a record is partly written. If that write was cancelled, no other record can follow.
     within_record: bool,
-    /// This side has said that it sends no more.
+    /// Whether this side has shut down writing.
     finished: bool,
 }
 
-/// Whether TLS itself failed, rather than the connection under it.
+/// Returns whether an error comes from TLS itself rather than from the underlying connection.
 pub(crate) fn is_refusal(error: &io::Error) -> bool {
     error.kind() == ErrorKind::InvalidData
 }
@@ -56,7 +56,7 @@ impl Session {
                     return Err(io::Error::new(ErrorKind::UnexpectedEof, reason));
                 }
                 Err(error) if error.kind() != ErrorKind::WouldBlock => {
-                    // The alert tells the peer why.
+                    // Send the alert, so that the peer learns the reason.
                     let _ = socket.try_write(&state.outgoing());
                     return Err(error);
                 }
@@ -69,7 +69,8 @@ impl Session {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Hands at most `most` bytes of plaintext to `take`; zero at the end. Never writes.
+    /// Passes up to `max_len` bytes of plaintext to `consume`. Returns 0 at the end of the stream.
+    /// Never writes to the socket.
     pub(super) fn poll_read(
         &self,
         cx: &mut Context<'_>,
@@ -82,8 +83,8 @@ impl Session {
             let finished = state.finished;
             let mut reader = state.connection.reader();
             let is_closed = match io::BufRead::fill_buf(&mut reader) {
-                // Whoever has finished waits for the socket's own end, as without TLS: only
-                // then has the peer let go of what the connection held.
+                // After a shutdown, wait for the socket itself to close, as without TLS. Only then
+                // has the peer released the connection's resources.
                 Ok([]) if finished => true,
                 Ok(plain) => {
                     let count = plain.len().min(most);
@@ -111,7 +112,8 @@ impl Session {
         }
     }
 
-    /// Whether the peer has neither sent data nor ended the connection. Asks the socket itself.
+    /// Returns whether the peer has neither sent data nor closed the connection. Checks the socket
+    /// directly.
     pub(super) fn is_idle(&self, socket: &TcpStream) -> bool {
         let mut state = self.state();
         loop {
@@ -127,7 +129,8 @@ impl Session {
         }
     }
 
-    /// Writes all of `plain`. If the future is dropped, what remains in it never arrives.
+    /// Writes all of `plain`. If the future is dropped, the bytes remaining in `plain` are never
+    /// sent.
     pub(super) async fn write(&self, socket: &TcpStream, plain: &mut impl Buf) -> io::Result<()> {
         while plain.has_remaining() {
             let count = plain.chunk().len().min(RECORD);
@@ -139,7 +142,7 @@ impl Session {
         Ok(())
     }
 
-    /// Turns all of `plain` into records, which the caller has to write in order.
+    /// Encrypts `plain` into records, which the caller must write in order.
     pub(super) fn seal(&self, plain: &[u8], records: &mut BytesMut) -> io::Result<()> {
         let mut state = self.state();
         for part in plain.chunks(RECORD) {
@@ -179,13 +182,13 @@ impl SessionState {
         let mut bytes = Vec::new();
         while self.connection.wants_write() {
             let written = self.connection.write_tls(&mut bytes);
-            written.expect("a vector takes every write");
+            written.expect("writing to a Vec cannot fail");
         }
         bytes
     }
 }
 
-/// Reads what the runtime knows to be there.
+/// Adapts a Tokio socket to `Read` without blocking.
 struct Ready<'s>(&'s TcpStream);
 
 impl Read for Ready<'_> {

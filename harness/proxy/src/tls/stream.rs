@@ -16,10 +16,10 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::session::{RECORD, Session};
 
-/// The content type of the record that begins a handshake.
+/// The content type of a TLS handshake record.
 const HANDSHAKE: u8 = 0x16;
 
-/// A connection, in the clear or under TLS. One read and one write may be under way at once.
+/// A plaintext or TLS connection. One read and one write can run concurrently.
 #[derive(Debug)]
 pub struct Stream {
     socket: TcpStream,
@@ -45,7 +45,7 @@ impl Stream {
         self.session.is_some()
     }
 
-    /// Waits for the peer's first byte, and tells whether it begins a TLS handshake.
+    /// Waits for the peer's first byte and returns whether it starts a TLS handshake.
     pub(crate) async fn begins_handshake(&self) -> bool {
         let mut first = [0];
         self.socket.peek(&mut first).await.is_ok() && first == [HANDSHAKE]
@@ -59,16 +59,15 @@ impl Stream {
         self.socket.peer_addr()
     }
 
-    /// Turns the close that follows into a reset.
+    /// Makes the next close send a reset.
     pub fn set_zero_linger(&self) -> io::Result<()> {
         self.socket.set_zero_linger()
     }
 
-    /// Reads what is there, and waits if nothing is. Zero at the end of the stream.
-    /// Dropping the future loses nothing.
+    /// Waits for data and appends it to `buffer`. Returns 0 at the end of the stream. Cancel safe.
     ///
     /// # Errors
-    /// When the connection is lost.
+    /// Fails if the connection is lost.
     pub async fn read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         if let Some(session) = &self.session {
             let mut take = |plain: &[u8]| buffer.extend_from_slice(plain);
@@ -84,13 +83,13 @@ impl Stream {
         }
     }
 
-    /// Room that is made for one read.
+    /// The capacity to reserve for each read.
     pub(crate) const READ: usize = 32 * 1024;
 
-    /// Writes all of `bytes`. Nothing is sent after the future was dropped.
+    /// Writes all of `bytes`. Nothing more is sent once the future is dropped.
     ///
     /// # Errors
-    /// When the connection is lost.
+    /// Fails if the connection is lost.
     pub async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
         match &self.session {
             Some(session) => session.write(&self.socket, &mut bytes).await,
@@ -98,8 +97,8 @@ impl Stream {
         }
     }
 
-    /// Writes all of `plain`, behind what an earlier call left in `unsent`. Dropping the future
-    /// loses nothing, so this is not for writes through a gate.
+    /// Writes any data left in `unsent` by an earlier call, and then all of `plain`. Data survives
+    /// cancellation, so do not use this for writes through a gate.
     pub async fn write_buffered(
         &self,
         plain: &mut BytesMut,
@@ -122,7 +121,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Tells the peer that nothing more comes.
+    /// Closes the write side.
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
         if let Some(session) = &self.session {
             session.finish(&self.socket);
@@ -156,8 +155,8 @@ pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Res
     Ok(())
 }
 
-/// A read that leaves room has emptied the socket: the next one waits for the runtime's word,
-/// and spares a system call that would find nothing.
+/// Reads from the socket. A short read means that the socket is empty, so this clears its readiness
+/// to avoid a system call that would return nothing.
 fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
     let room = buffer.capacity() - buffer.len();
     let mut short = None;
@@ -180,8 +179,8 @@ pub(crate) struct ReadHalf {
 }
 
 impl ReadHalf {
-    /// Whether the peer has neither sent data nor ended the connection. Asks the socket itself:
-    /// the runtime may not know yet.
+    /// Returns whether the peer has neither sent data nor closed the connection. Checks the socket
+    /// directly, because the runtime's readiness may be stale.
     pub(crate) fn is_idle(&self) -> bool {
         let socket = self.half.as_ref();
         if let Some(session) = &self.session {
@@ -215,11 +214,11 @@ pub(crate) struct WriteHalf {
 }
 
 impl WriteHalf {
-    /// Writes all of `bytes`. If the future is dropped, what remains in it never arrives.
+    /// Writes all of `bytes`. If the future is dropped, the remaining bytes are never sent.
     pub(crate) async fn write_all_buf(&mut self, bytes: &mut impl Buf) -> io::Result<()> {
         match &self.session {
             Some(session) => session.write(self.half.as_ref(), bytes).await,
-            // One piece goes by `send`, which spares it the checks that `writev` makes for files.
+            // Use `send` for a single slice, which avoids the file checks that `writev` makes.
             None if bytes.chunk().len() == bytes.remaining() => {
                 while bytes.has_remaining() {
                     match self.half.write(bytes.chunk()).await? {
@@ -233,7 +232,7 @@ impl WriteHalf {
         }
     }
 
-    /// Tells the peer that nothing more comes.
+    /// Closes the write side.
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {
         if let Some(session) = &self.session {
             session.finish(self.half.as_ref());

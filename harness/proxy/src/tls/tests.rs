@@ -1,3 +1,5 @@
+//! Tests for TLS verification and for writes through a gate.
+
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -10,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::tap::Gate;
 
-/// A client that expects `host`, and its server.
+/// Connects a client that expects `host` to a server. Returns both handshake results.
 async fn connected(
     host: &str,
     verification: impl Fn(PathBuf) -> Verification,
@@ -69,7 +71,7 @@ async fn a_write_that_the_gate_cuts_off_delivers_exactly_what_it_counted() {
     let whole = 64 << 20;
     let mut bytes = Bytes::from(vec![7; whole]);
     let gate = Gate::new();
-    // Nobody reads yet, so the write is stuck in a record when the gate closes.
+    // The server is not reading yet, so the write is blocked mid-record when the gate closes.
     let writing = gate.forward(writer.write_all_buf(&mut bytes));
     let (extent, ()) = futures::join!(writing, gate.close());
     assert_eq!(extent.unwrap(), Extent::Partly);
@@ -89,7 +91,7 @@ async fn a_reply_arrives_after_the_request_side_was_closed() {
     let serving = async {
         assert_eq!(to_end(&server).await, "ask");
         server.write(&long).await.unwrap();
-        // Without `close_notify`, as at a kill.
+        // Drop without `close_notify`, as a killed process would.
         drop(server);
     };
     let (reply, ()) = tokio::join!(to_end(&client), serving);

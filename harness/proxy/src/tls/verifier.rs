@@ -1,4 +1,4 @@
-//! Which certificates of a dependency are accepted.
+//! Verifies the certificates of dependencies.
 
 use std::io;
 
@@ -13,8 +13,8 @@ use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 #[derive(Debug)]
 pub(super) struct Verifier {
     roots: RootCertStore,
-    /// Accepted as they are. A self-signed certificate usually calls itself an authority, and
-    /// no chain may begin with one.
+    /// Certificates that are accepted without a chain. A self-signed certificate is usually marked
+    /// as a CA, which is not valid for the leaf of a chain.
     pinned: Vec<CertificateDer<'static>>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,

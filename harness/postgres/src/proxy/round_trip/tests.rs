@@ -1,3 +1,5 @@
+//! Tests for tracking the reply to a round trip.
+
 use proptest::prelude::*;
 
 use super::super::segment::Cutter;
@@ -14,7 +16,7 @@ fn query(sql: &str) -> Segment {
     segments(bytes).remove(0)
 }
 
-/// Plays a server's frames.
+/// Feeds server frames to a round trip.
 fn play(round_trip: &mut RoundTrip, session: &mut PgSession, frames: &[(u8, &[u8])]) -> Progress {
     frames.iter().fold(Progress::More, |_, (tag, body)| {
         round_trip.frame(*tag, body, session).unwrap()

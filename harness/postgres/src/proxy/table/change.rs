@@ -1,4 +1,4 @@
-//! What became of one row between two looks.
+//! Works out how one row changed between two scans.
 
 use rehearsal_core::ids::{Author, ConnectionId};
 use rehearsal_manifest::protocol::postgres::TableQueue;
@@ -7,14 +7,14 @@ use rehearsal_proxy::call::QueueEffect;
 use super::evidence::Evidence;
 use super::state::{Row, RowAt, RowCopy, Rows};
 
-/// Who may have done it.
+/// The call that may have made a change.
 pub(super) struct Suspects<'a> {
     pub(super) author: &'a Author,
     pub(super) connection: ConnectionId,
     pub(super) evidence: &'a Evidence,
 }
 
-/// Whether anything became of a row that one who said this could have done.
+/// Returns whether the row changed in a way that `actor` could have caused.
 pub(super) fn is_changed(
     queue: &TableQueue,
     copy: Option<&RowCopy>,
@@ -32,7 +32,7 @@ pub(super) fn is_changed(
     }
 }
 
-/// Whether nothing became of a row, whoever asks: `is_changed` holds for nobody.
+/// Returns whether the row is unchanged, so that `is_changed` is false for every actor.
 pub(super) fn is_settled(queue: &TableQueue, copy: Option<&RowCopy>, now: Option<&Row>) -> bool {
     match (copy, now) {
         (None, None) => true,
@@ -45,17 +45,17 @@ pub(super) fn is_settled(queue: &TableQueue, copy: Option<&RowCopy>, now: Option
     }
 }
 
-/// Whether the row itself allows that it was claimed once more.
+/// Returns whether the row's own columns are consistent with a new claim.
 fn has_moved_on(queue: &TableQueue, copy: &RowCopy, now: &Row) -> bool {
     if queue.claim.is_some() {
-        // Who only forgets whose it was claims nothing.
+        // Clearing the claim column is not a claim.
         return now.turn.is_some() && copy.seen.turn != now.turn;
     }
     copy.seen.version != now.version
 }
 
-/// Whether a row in hand was claimed once more: what is another with each claim is another,
-/// or, where nobody says what that is, a reply handed it over that wrote it.
+/// Returns whether an in-flight row was claimed again. If the queue has a `claim` expression, its
+/// value must have changed. Otherwise, a writing call must have returned the row without naming it.
 fn is_claimed_again(queue: &TableQueue, copy: &RowCopy, now: &Row, by: &Suspects<'_>) -> bool {
     has_moved_on(queue, copy, now)
         && (queue.claim.is_some()
@@ -64,8 +64,8 @@ fn is_claimed_again(queue: &TableQueue, copy: &RowCopy, now: &Row, by: &Suspects
                 && !by.evidence.names(queue, &copy.row)))
 }
 
-/// Takes a change in, and says what it was. A row that came and is in hand already, and not by
-/// this call, waits here until the call that claimed it is looked at.
+/// Applies a change to the tracked rows and returns its effects. A new row that another call has
+/// already claimed stays waiting until that call is processed.
 pub(super) fn apply(
     (name, queue): (&str, &TableQueue),
     rows: &mut Rows,

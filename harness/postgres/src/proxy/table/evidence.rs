@@ -1,4 +1,4 @@
-//! What the wire tells of who did something to a row.
+//! Collects evidence from SQL traffic about which transaction changed a row.
 
 use std::collections::HashSet;
 
@@ -7,11 +7,11 @@ use rehearsal_proxy::call::DurableStatement as _;
 
 use crate::proxy::Statement;
 
-/// Values of rows that a reply brought, each with its column.
+/// The values in a reply's rows, each with its column name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Returned(Vec<(String, String)>);
 
-/// So many values of one reply are looked at.
+/// The maximum number of values to keep from one reply.
 const MOST: usize = 20_000;
 
 impl Returned {
@@ -22,7 +22,7 @@ impl Returned {
     }
 }
 
-/// The fields of a row that came as one value; else the value itself.
+/// Returns a value and, if it is a composite such as `(1,a)`, its fields.
 fn fields(value: &str) -> impl Iterator<Item = &str> {
     let inner = value
         .strip_prefix('(')
@@ -31,32 +31,33 @@ fn fields(value: &str) -> impl Iterator<Item = &str> {
     std::iter::once(value).chain(fields.map(|field| field.trim_matches('"')))
 }
 
-/// What a transaction said and was told up to now, as far as it will be asked for.
+/// A summary of a transaction's statements and results so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
-    /// Whether any statement is more than a plain question.
+    /// Whether any statement is more than a plain read.
     acts: bool,
     queues: Vec<OfQueue>,
 }
 
-/// What of that concerns one queue.
+/// The evidence about one queue.
 #[derive(Clone, Debug, Default)]
 struct OfQueue {
     queue: TableQueue,
-    /// Whether any statement works on it.
+    /// Whether any statement mentions the queue.
     works: bool,
-    /// Whether any of those does more than put rows there.
+    /// Whether any of those statements does more than insert.
     changes: bool,
-    /// The values of those statements.
+    /// The values in those statements.
     values: HashSet<String>,
-    /// Whether any reply had a column that is called like its id.
+    /// Whether any reply had a column with the name of the queue's ID column.
     has_id: bool,
-    /// The values that may be ids of its rows: those of that column, or else of all columns.
+    /// Possible row IDs from the replies: the values of the ID column if there was one, or else of
+    /// all columns.
     ids: HashSet<String>,
 }
 
 impl OfQueue {
-    /// Whether the wire tells the same of both.
+    /// Returns whether `queue` looks the same as this queue in SQL traffic.
     fn is_of(&self, queue: &TableQueue) -> bool {
         let own = &self.queue;
         own.table == queue.table && own.id == queue.id && own.calls == queue.calls
@@ -87,7 +88,7 @@ impl OfQueue {
 }
 
 impl Evidence {
-    /// Nothing yet, of these queues.
+    /// Creates empty evidence for these queues.
     pub(super) fn new<'q>(queues: impl IntoIterator<Item = &'q TableQueue>) -> Self {
         let mut evidence = Self::default();
         for queue in queues {
@@ -112,13 +113,13 @@ impl Evidence {
         self.queues.iter().find(|it| it.is_of(queue))
     }
 
-    /// Whether a reply handed this row over.
+    /// Returns whether a reply returned this row.
     pub(super) fn brought(&self, queue: &TableQueue, row: &str) -> bool {
         self.of(queue).is_some_and(|it| it.ids.contains(row))
     }
 
-    /// What may be ids of the queue's rows in the replies, if any statement works on it. With
-    /// `named`, only what stands in a column that is called like its id.
+    /// Returns the possible row IDs in the replies, if any statement mentions the queue. With
+    /// `id_column_only`, only values from the ID column count.
     pub(super) fn mentioned(&self, queue: &TableQueue, named: bool) -> impl Iterator<Item = &str> {
         let told = self
             .of(queue)
@@ -126,36 +127,36 @@ impl Evidence {
         told.into_iter().flat_map(|it| &it.ids).map(String::as_str)
     }
 
-    /// Whether all its statements are plain questions.
+    /// Returns whether all statements are plain reads.
     pub(super) fn only_reads(&self) -> bool {
         !self.acts
     }
 
-    /// Whether all that works on the queue puts rows there.
+    /// Returns whether all statements that mention the queue are inserts.
     pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
         self.of(queue).is_some_and(|it| it.works && !it.changes)
     }
 
-    /// Whether a statement that works on the queue names this row.
+    /// Returns whether a statement that mentions the queue contains this row's ID.
     pub(super) fn names(&self, queue: &TableQueue, row: &str) -> bool {
         self.of(queue).is_some_and(|it| it.values.contains(row))
     }
 }
 
-/// Whether a statement is a plain question, or marks a transaction.
+/// Returns whether a statement is a plain read, `BEGIN` or `COMMIT`.
 fn asks(statement: &Statement) -> bool {
     let word = statement.sql.split_whitespace().next().unwrap_or_default();
     let word = word.trim_end_matches(';').to_lowercase();
     matches!(word.as_str(), "select" | "begin" | "commit") && !statement.calls_function()
 }
 
-/// Whether a statement puts rows there and does nothing else, as far as its words tell.
+/// Returns whether a statement only inserts, based on its text.
 fn inserts(statement: &Statement) -> bool {
     let text = statement.sql.trim_start().to_lowercase();
     text.starts_with("insert ") && !text.contains(" for update")
 }
 
-/// Whether a statement may write or lock rows, as far as its words tell: any function may.
+/// Returns whether a statement may write or lock rows, based on its text. Any function call may.
 pub(super) fn may_write(statement: &Statement) -> bool {
     let text = statement.sql.trim_start().to_lowercase();
     let plain = [

@@ -1,5 +1,5 @@
-//! Rows that were added and popped between two looks. No look shows them, but the replies of two
-//! calls that were under way together name them.
+//! Detects rows that were inserted and deleted between two scans. No scan sees such a row, but its
+//! ID appears in the replies of two concurrent calls.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use rehearsal_proxy::tap::Call;
 use super::state::{Row, RowAt, Rows};
 use super::watch::Told;
 
-/// A reply that named a row which no look has shown.
+/// A reply that contains the ID of a row that no scan has seen.
 #[derive(Debug)]
 pub(super) struct Mention {
     pub(super) queue: String,
     pub(super) row: String,
     pub(super) call: Arc<Call>,
     pub(super) by_consumer: bool,
-    /// The other calls that were under way.
+    /// The other calls that were in flight at the time.
     pub(super) beside: Arc<HashSet<CallId>>,
 }
 
@@ -28,16 +28,16 @@ impl Mention {
     }
 }
 
-/// Mentions that wait for their counterparts.
+/// Mentions that have not been paired yet.
 #[derive(Debug, Default)]
 pub(super) struct Fleeting {
     mentions: Vec<Mention>,
-    /// Where those of each queue and row stand.
+    /// The indexes into `mentions` for each queue and row.
     places: HashMap<(String, String), BTreeSet<usize>>,
 }
 
 impl Fleeting {
-    /// What became of the row, if this is the second of its two mentions.
+    /// Records a mention. If it completes a pair, returns the effects on the row.
     pub(super) fn note(&mut self, second: Mention, rows: &mut Rows) -> Told {
         let places = self.places.entry(second.key()).or_default();
         let found = places.iter().copied().find(|at| {
@@ -60,8 +60,8 @@ impl Fleeting {
             queue, row, call, ..
         } = second;
         if first.by_consumer {
-            // Its reply has gone on, without the stages that it should have passed.
-            let command = format!("a pop that overtook the insert of row {row}");
+            // The consumer's reply was already delivered, so its stage hits were missed.
+            let command = format!("a pop that finished before the insert of row {row}");
             return vec![(first.call, vec![QueueEffect::Unseen { queue, command }])];
         }
         let copy = rows.come(&queue, &row, &Row::default());
@@ -72,7 +72,7 @@ impl Fleeting {
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
     }
 
-    /// Forgets the mentions whose counterparts cannot come any more.
+    /// Drops the mentions that no call in flight can complete.
     pub(super) fn keep_for(&mut self, flying: &HashSet<CallId>) {
         let before = self.mentions.len();
         self.mentions.retain(|it| !it.beside.is_disjoint(flying));

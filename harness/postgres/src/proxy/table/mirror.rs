@@ -1,7 +1,7 @@
-//! The rows of one queue as the last look found them.
+//! A local copy of one queue's rows, as of the last scan.
 //!
-//! Rows fall into parts by their ids. A look tells the server a digest of each part, and gets the
-//! rows of those that are otherwise now.
+//! Rows are hashed into buckets by ID. A scan sends the server a digest of each bucket, and gets
+//! back only the rows of the buckets that changed.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,29 +11,29 @@ use sha2::{Digest as _, Sha256};
 use super::change;
 use super::state::{Row, RowAt, Rows};
 
-/// What a look brought of one part.
+/// The result of a scan for one bucket.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// Also of the rows that are nobody's.
+    /// The fingerprints of all rows, including those that belong to no queue.
     pub(super) marks: Vec<Vec<u8>>,
     pub(super) rows: HashMap<String, Row>,
 }
 
 #[derive(Debug)]
 struct Part {
-    /// Empty where it is to be read whether or not it changed.
+    /// Empty if the next scan must read the bucket even if it is unchanged.
     digest: Vec<u8>,
     ids: Vec<String>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Mirror {
-    /// Each with its part.
+    /// Each row with its bucket number.
     rows: HashMap<String, (i32, Row)>,
     parts: HashMap<i32, Part>,
-    /// Rows that have a holder.
+    /// The rows that an open transaction has locked or changed.
     held: BTreeSet<String>,
-    /// Of all other rows it is sure that they are as their copies say, whoever asks.
+    /// The rows that may differ from their tracked state. All other rows are known to match it.
     unsettled: BTreeSet<String>,
 }
 
@@ -42,17 +42,17 @@ impl Mirror {
         self.rows.get(id).map(|(_, row)| row)
     }
 
-    /// The rows of which something may have become, in the order of their ids.
+    /// Returns the IDs of the rows that may have changed, in order.
     pub(super) fn unsettled(&self) -> impl Iterator<Item = &String> {
         self.unsettled.iter()
     }
 
-    /// The copy of a row changed, though the row may not have.
+    /// Marks a row whose tracked state changed, even if the row itself did not.
     pub(super) fn unsettle(&mut self, id: String) {
         self.unsettled.insert(id);
     }
 
-    /// The rows that a process of the server holds, in the order of their ids.
+    /// Returns the IDs of the rows that a server process holds, in order.
     pub(super) fn held_by(&self, holder: i32) -> impl Iterator<Item = &String> {
         let holds = move |row: &Row| row.holder == Some(holder);
         self.held
@@ -60,7 +60,7 @@ impl Mirror {
             .filter(move |id| self.get(id).is_some_and(holds))
     }
 
-    /// The next look brings this row, changed or not.
+    /// Makes the next scan return this row even if it is unchanged.
     pub(super) fn read_anew(&mut self, id: &str) {
         if let Some((part, _)) = self.rows.get(id)
             && let Some(part) = self.parts.get_mut(part)
@@ -69,8 +69,8 @@ impl Mirror {
         }
     }
 
-    /// Before a look: leaves the rows alone that are as their copies say. The text of the others
-    /// may be taken in, and can be another though nobody wrote the row (ALTER TABLE).
+    /// Prepares for a scan by clearing the dirty mark of rows that match their tracked state. The
+    /// others are read again, because `ALTER TABLE` can change their content without a write.
     pub(super) fn settle(&mut self, queue: &TableQueue, rows: &Rows) {
         let mut unsettled = std::mem::take(&mut self.unsettled);
         unsettled.retain(|id| {
@@ -78,7 +78,7 @@ impl Mirror {
             if change::is_settled(queue, copy, now) {
                 return false;
             }
-            // Such a row comes by itself when its transaction has ended.
+            // The scan returns such a row anyway once its transaction ends.
             let is_taken = copy.is_some_and(|copy| matches!(copy.at, RowAt::Taken(..)))
                 && now.is_some_and(|now| now.holder.is_some());
             if !is_taken {
@@ -89,13 +89,13 @@ impl Mirror {
         self.unsettled = unsettled;
     }
 
-    /// The parts that have rows, and their digests.
+    /// Returns the numbers and digests of the non-empty buckets.
     pub(super) fn digests(&self) -> (Vec<i32>, Vec<Vec<u8>>) {
         let parts = self.parts.iter();
         parts.map(|(at, part)| (*at, part.digest.clone())).unzip()
     }
 
-    /// A part holds these rows now.
+    /// Replaces the rows of a bucket.
     pub(super) fn replace(&mut self, at: i32, mut found: Found) {
         let before = self.parts.remove(&at).map(|part| part.ids);
         for id in before.into_iter().flatten() {
@@ -146,7 +146,7 @@ mod tests {
         rows.come("jobs", "1", &Row::default());
         mirror.settle(&queue, &rows);
         assert!(mirror.unsettled().eq(["2"]));
-        assert!(mirror.digests().1[0].is_empty(), "it is read anew");
+        assert!(mirror.digests().1[0].is_empty(), "the bucket must be read again");
 
         rows.come("jobs", "2", &Row::default());
         mirror.settle(&queue, &rows);

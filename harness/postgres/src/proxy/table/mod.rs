@@ -1,22 +1,24 @@
-//! Tables as queues.
+//! Tracks tables that serve as queues.
 //!
-//! **The table tells what happened, the wire tells who did it.** After each call that may have
-//! written, once its transaction has ended and before its reply is delivered, the harness reads
-//! the rows that wait or are in somebody's hand, on a connection of its own, and compares. So a
-//! row that a function or a trigger claimed, gave back or finished is seen like any other, and
-//! nothing need be said of statements. Whose call it was follows from the ids of rows in its
-//! reply and among its values; where neither tells, from which calls were under way.
+//! **The table shows what happened, and the SQL traffic shows who did it.** After each call that
+//! may have written, the harness scans the waiting and in-flight rows on its own connection and
+//! compares them with the previous scan. It does this after the transaction has ended and before
+//! the reply is delivered. Changes made by functions and triggers are therefore seen too, and the
+//! manifest does not need to describe any statements.
+//!
+//! A change is attributed to the call whose values or reply contain the row's ID. Failing that, it
+//! is attributed to the calls that were in flight.
 //!
 //! ```text
-//!            waiting ──claimed──▶ in hand ──row gone, or in another state──▶ done
-//!               ▲                    │
-//!               └─────given back─────┘
+//! waiting ──claimed──▶ in flight ──deleted, or in another state──▶ done
+//!    ▲                     │
+//!    └──────released───────┘
 //! ```
 //!
-//! What a transaction changed and did not commit no other connection sees, but each row says
-//! which transaction has locked or changed it, and the server which connection that is. A row
-//! that waits, is so held, and was handed over in a reply of that transaction is in hand until
-//! the transaction ends.
+//! Other connections cannot see uncommitted changes. However, each row records which transaction
+//! has locked or changed it, and the server maps that to a connection. If a transaction holds a
+//! waiting row and has received it in a reply, the row counts as in flight until the transaction
+//! ends.
 
 mod change;
 mod evidence;
@@ -35,10 +37,10 @@ use crate::proxy::Statement;
 pub(crate) use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_proxy::call::{IdCandidate, Item, is_telling};
 
-/// Into so many parts the ids of a queue's rows fall. A power of two.
+/// The number of buckets that row IDs are hashed into. Must be a power of two.
 const PARTS: u32 = 512;
 
-/// Whether a statement works on its rows, as far as its words tell.
+/// Returns whether a statement's text mentions the queue's table or one of its functions.
 pub(crate) fn is_named_in(queue: &TableQueue, statement: &Statement) -> bool {
     let text = statement.sql.to_lowercase();
     let table = queue.table.rsplit('.').next().unwrap_or_default();
@@ -47,12 +49,15 @@ pub(crate) fn is_named_in(queue: &TableQueue, statement: &Statement) -> bool {
     text.contains(&table) || names.any(|name| text.contains(&name))
 }
 
-/// Its rows that are not done, and those of its table that belong to none of `all` queues:
-/// of those parts only that are not as `$1` (parts) and `$2` (their digests) say. Each such
-/// part is also named by a line without a mark, since it may have no rows any more.
+/// Returns the query that scans a queue. It selects the queue's unfinished rows, and the rows in
+/// its table that belong to none of `all` queues.
 ///
-/// A row's mark is all that is read of it but its text. Conditions may depend on the time and
-/// on other tables, so they are worked out for every row, whether or not it was written.
+/// Only buckets that differ from `$1` (bucket numbers) and `$2` (their digests) are returned. Each
+/// of them also gets a result row with a null `mark`, because it may now be empty.
+///
+/// A row's `mark` is a fingerprint of everything that is read except its content. Conditions can
+/// depend on the time or on other tables, so they are evaluated for every row, even if it was not
+/// written.
 pub(crate) fn rows_sql<'q>(
     queue: &TableQueue,
     all: impl Iterator<Item = &'q TableQueue>,
@@ -69,7 +74,7 @@ pub(crate) fn rows_sql<'q>(
     let last = PARTS - 1;
     let part = format!("coalesce(hashtext(({id})::text collate \"C\"), 0) & {last}");
     let columns = format!(
-        "{part} as part, ({id})::text as id, ({in_hand}) is true as in_hand, \
+        "{part} as part, ({id})::text as id, ({in_hand}) is true as in_flight, \
              ({claim})::text as turn, queued.xmin::text as version, \
              case when queued.xmax::text <> '0' then \
              ((select jsonb_object_agg(backend_xid::text, pid) from pg_stat_activity \
@@ -80,8 +85,8 @@ pub(crate) fn rows_sql<'q>(
         "from {table} queued \
              where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_hand}))"
     );
-    let mark = "convert_to(row(id, in_hand, turn, version, holder, own)::text, 'UTF8')";
-    // `offset 0` has each column worked out once.
+    let mark = "convert_to(row(id, in_flight, turn, version, holder, own)::text, 'UTF8')";
+    // `offset 0` stops the planner from evaluating each column twice.
     format!(
         "with rehearsal_changed as materialized (select part from \
              (select part, sha256(string_agg(mark, ''::bytea order by mark)) as digest from \
@@ -98,7 +103,7 @@ pub(crate) fn rows_sql<'q>(
     )
 }
 
-/// Rows by their ids, whatever state they are in.
+/// Returns the query that selects rows by ID, in any state.
 pub(crate) fn left_sql(queue: &TableQueue) -> String {
     format!(
         "select ({id})::text, to_jsonb(queued)::text from {table} queued \
@@ -122,12 +127,12 @@ pub(crate) fn counts_sql(queue: &TableQueue) -> String {
     )
 }
 
-/// What a row of a queue is called, whichever wire names it.
+/// Returns the queue message ID of a row.
 pub(crate) fn copy_id(queue: &str, row: &str) -> String {
     format!("{queue}/{row}")
 }
 
-/// The ids in a row: its own, and whatever stands in it.
+/// Returns the row's own ID and all candidate IDs in its columns.
 pub(crate) fn ids_in_item(item: &Item) -> Vec<IdCandidate> {
     let mut ids: Vec<IdCandidate> = item
         .entry
@@ -140,7 +145,7 @@ pub(crate) fn ids_in_item(item: &Item) -> Vec<IdCandidate> {
     ids
 }
 
-/// What a column of a row reads.
+/// Returns a column's value as text, or `None` if it is null or missing.
 pub(crate) fn column(item: &Item, name: &str) -> Option<String> {
     let row: Value = serde_json::from_slice(&item.text).ok()?;
     match row.get(name)? {

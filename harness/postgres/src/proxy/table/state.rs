@@ -1,4 +1,4 @@
-//! The rows of one queue as they were last seen.
+//! The tracked state of one queue's rows.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,19 +10,19 @@ use rehearsal_proxy::tap::Call;
 
 use super::copy_id;
 
-/// A row as the table has it now.
+/// A row as a scan found it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) in_hand: bool,
     pub(super) turn: Option<String>,
-    /// Which transaction wrote it last.
+    /// The ID of the transaction that last wrote the row.
     pub(super) version: String,
     pub(super) text: String,
-    /// The server's process whose open transaction has locked or changed it.
+    /// The PID of the server process whose open transaction has locked or changed the row.
     pub(super) holder: Option<i32>,
 }
 
-/// A row that is not done.
+/// An unfinished row, tracked as a queue message.
 #[derive(Clone, Debug)]
 pub(super) struct RowCopy {
     pub(super) id: String,
@@ -33,12 +33,12 @@ pub(super) struct RowCopy {
     pub(super) owner: Option<Author>,
 }
 
-/// Where a row is.
+/// The delivery state of a row.
 #[derive(Clone, Debug)]
 pub(super) enum RowAt {
     Waiting,
     Hand,
-    /// Taken in a transaction that is open.
+    /// Delivered inside a transaction that is still open.
     Taken(ConnectionId, Arc<Call>),
 }
 
@@ -53,7 +53,7 @@ impl RowCopy {
         }
     }
 
-    /// Nothing where it was never handed over.
+    /// Returns the receipt of the latest delivery, or an empty string if there was none.
     pub(super) fn receipt(&self) -> String {
         match self.deliveries {
             0 => String::new(),
@@ -78,11 +78,11 @@ impl RowCopy {
     }
 }
 
-/// One queue.
+/// The tracked rows of one queue.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     pub(super) copies: BTreeMap<String, RowCopy>,
-    /// How often a row of this id came.
+    /// The number of times that each row ID was enqueued.
     came: HashMap<String, u32>,
 }
 
@@ -91,7 +91,7 @@ impl Rows {
         self.came.contains_key(id)
     }
 
-    /// A row came: again, if it was done before.
+    /// Starts tracking a row. If the row had finished before, it becomes a new queue message.
     pub(super) fn come(&mut self, queue: &str, id: &str, row: &Row) -> &mut RowCopy {
         let came = self.came.entry(id.to_owned()).or_default();
         *came += 1;
@@ -108,6 +108,6 @@ impl Rows {
             owner: None,
         };
         self.copies.insert(id.to_owned(), copy);
-        self.copies.get_mut(id).expect("it was just put there")
+        self.copies.get_mut(id).expect("the row was just inserted")
     }
 }

@@ -1,3 +1,5 @@
+//! Tests for deriving queue effects from row changes.
+
 use super::change::{Suspects, apply, is_changed};
 use super::evidence::{Evidence, Returned, may_write};
 use super::state::{Row, RowAt, Rows};
@@ -44,7 +46,7 @@ fn said(sql: &str, returned: &[(&str, &str)]) -> Evidence {
     evidence
 }
 
-/// What each state of row 17 told, in words.
+/// Applies successive states of row 17 and describes the resulting effects.
 fn course(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<String> {
     let mut rows = Rows::default();
     let author = author();
@@ -66,7 +68,7 @@ fn course(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<String>
             QueueEffect::Delivered(_, receipt) => format!("delivered {receipt}"),
             QueueEffect::Deleted(_, receipt) => format!("deleted {receipt}"),
             QueueEffect::Released(receipt) => format!("released {receipt}"),
-            QueueEffect::Unseen { .. } => "unseen".to_owned(),
+            QueueEffect::Unseen { .. } => "unobservable".to_owned(),
         })
         .collect()
 }
@@ -257,5 +259,5 @@ fn a_row_that_was_claimed_before_its_insert_was_looked_at_is_received_by_who_cla
             told.push(effects.len());
         }
     }
-    assert_eq!(told, [1, 1], "sent by the first, delivered to the second");
+    assert_eq!(told, [1, 1], "the first call must send the row and the second must receive it");
 }

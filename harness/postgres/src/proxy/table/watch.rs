@@ -1,4 +1,4 @@
-//! Looks at the tables after each call, and says what became of their rows.
+//! Scans queue tables after each call and attributes row changes to calls.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,36 +21,36 @@ use super::mirror::{Found, Mirror};
 use super::state::{Row, RowAt, RowCopy, Rows};
 use crate::proxy::PgRequest;
 
-/// How long the tables may take to answer.
+/// The time allowed for a scan.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What was done, and by which call.
+/// Queue effects, grouped by the call that caused them.
 pub(crate) type Told = Vec<(Arc<Call>, Vec<QueueEffect>)>;
 
-/// The queues of one database, row by row. All taps of a rehearsal share one.
+/// Tracks the rows of one database's queue tables. All proxies of a rehearsal share it.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     queues: IndexMap<String, TableQueue>,
-    /// Who is said to consume which queue.
+    /// The roles that consume each queue, according to the manifest.
     consumers: HashMap<String, BTreeSet<RoleName>>,
     pool: Option<PgPool>,
-    /// Calls that were forwarded and not looked at since.
+    /// The calls that were forwarded but not yet followed by a scan.
     flying: Mutex<HashSet<CallId>>,
-    /// Which process of the server serves a connection.
+    /// The PID of the server process for each connection.
     served: Mutex<HashMap<ConnectionId, i32>>,
-    /// Rows that no queue's `where` takes in, seen since this was last told.
+    /// The rows that match no queue's `where` and have not been reported yet.
     nobodys: Mutex<Vec<String>>,
     state: tokio::sync::Mutex<WatchState>,
 }
 
 #[derive(Debug, Default)]
 struct WatchState {
-    /// What was told of the rows of each queue, and what its table holds.
+    /// The tracked rows and the latest scan of each queue.
     queues: HashMap<String, (Rows, Mirror)>,
     open: HashMap<ConnectionId, Evidence>,
-    /// Calls after which the tables could not be read.
+    /// The calls after which a scan failed.
     late: Vec<(Arc<Call>, Evidence)>,
-    /// Changes of which it is not known yet whose they are.
+    /// The changes that have not been attributed to a call yet.
     unclear: BTreeMap<(String, String), Unclear>,
     fleeting: Fleeting,
 }
@@ -64,23 +64,23 @@ impl WatchState {
 /// A change that one of several calls made.
 #[derive(Debug, Default)]
 struct Unclear {
-    /// Calls that were under way when it was seen first, and are still.
+    /// The calls that were in flight when the change was first seen, and still are.
     suspects: HashSet<CallId>,
-    /// Whose calls had ended by then that may have made it, too.
+    /// The callers of finished calls that may also have made the change.
     others: Vec<Author>,
 }
 
-/// What a tap saw of the end of a call.
+/// A summary of a call's reply.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
-    /// Whether a transaction ended with it, well or not.
+    /// Whether the call ended a transaction, successfully or not.
     pub(crate) ended: bool,
-    /// Whether one is open after it.
+    /// Whether a transaction is open after the call.
     pub(crate) open: bool,
     pub(crate) returned: Returned,
 }
 
-/// A call that may have changed rows, with what its transaction said and was told.
+/// A call that may have changed rows, with the evidence from its transaction.
 type Candidate<'a> = (&'a Arc<Call>, &'a Evidence);
 
 impl Watch {
@@ -97,7 +97,7 @@ impl Watch {
         }
     }
 
-    /// Whether there is anything to look at.
+    /// Returns whether the database has any queue tables.
     pub(crate) fn is_needed(&self) -> bool {
         !self.queues.is_empty()
     }
@@ -114,33 +114,35 @@ impl Watch {
         self.nobodys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells of rows that belong to no queue. The lock makes every other reply wait for that.
+    /// Reports the rows that belong to no queue. Holding the lock makes other replies wait until
+    /// they are reported.
     pub(crate) fn tell_nobodys(&self, director: &dyn Director) {
         for row in self.nobodys().drain(..) {
             director.nobodys(row);
         }
     }
 
-    /// A connection is served by this process of the server.
+    /// Records the server process of a connection.
     pub(crate) fn serves(&self, connection: ConnectionId, pid: i32) {
         if self.is_needed() {
             self.served().insert(connection, pid);
         }
     }
 
-    /// A call is about to be forwarded.
+    /// Records that a call is about to be forwarded.
     pub(crate) fn sending(&self, call: &Call) {
         if self.is_needed() && requested(call).is_some_and(concerns_tables) {
             self.flying().insert(call.id);
         }
     }
 
-    /// It never reached the dependency, or nothing more will be known of it.
+    /// Stops treating a call as in flight.
     pub(crate) fn forget(&self, call: CallId) {
         self.flying().remove(&call);
     }
 
-    /// A call was answered: what it, and others, did to the queues.
+    /// Scans the tables after a reply. Returns the effects of this call and of any others that can
+    /// now be attributed.
     pub(crate) async fn answered(&self, call: &Arc<Call>, seen: Seen) -> Told {
         let Some(request) = requested(call).filter(|_| self.is_needed()) else {
             return Vec::new();
@@ -168,8 +170,8 @@ impl Watch {
         told
     }
 
-    /// A connection ended on both sides: what its last transaction took is given back, unless
-    /// the call that was under way got through.
+    /// Handles a closed connection. Rows that its last transaction held are released, unless its
+    /// final call took effect.
     pub(crate) async fn closed(&self, connection: ConnectionId, last: Option<&Arc<Call>>) -> Told {
         if !self.is_needed() {
             return Vec::new();
@@ -205,13 +207,13 @@ impl Watch {
         told
     }
 
-    /// Takes out what the open transaction of a connection said and was told.
+    /// Removes and returns the evidence of a connection's open transaction.
     fn evidence(&self, state: &mut WatchState, connection: ConnectionId) -> Evidence {
         let open = state.open.remove(&connection);
         open.unwrap_or_else(|| Evidence::new(self.queues.values()))
     }
 
-    /// Rows that the open transaction of a call took.
+    /// Marks the rows that a call's open transaction has locked and received as delivered.
     fn taken(
         &self,
         state: &mut WatchState,
@@ -243,7 +245,7 @@ impl Watch {
         effects
     }
 
-    /// What became of each row, and whose doing it was.
+    /// Compares the scan with the tracked rows and attributes each change to a call.
     fn compare(
         &self,
         state: &mut WatchState,
@@ -267,7 +269,7 @@ impl Watch {
                 };
                 let mut able: Vec<Candidate<'_>> =
                     candidates.iter().copied().filter(author).collect();
-                // Nobody who could have done it was answered yet.
+                // No call that could have made this change has finished yet.
                 if able.is_empty() {
                     continue;
                 }
@@ -301,11 +303,11 @@ impl Watch {
                     &by(doer.0, doer.1),
                     may_claim,
                 );
-                // Nothing tells whose it was, and it makes a difference.
+                // The change cannot be attributed, and the candidates have different callers.
                 if others.iter().any(|other| *other != doer.0.author) {
                     effects.push(QueueEffect::Unseen {
                         queue: name.clone(),
-                        command: format!("one of several calls at once ({})", doer.0.id),
+                        command: format!("one of several concurrent calls ({})", doer.0.id),
                     });
                 }
                 told.push((Arc::clone(doer.0), effects));
@@ -318,7 +320,7 @@ impl Watch {
         in_order(told)
     }
 
-    /// What became of rows that a call's replies name and that no look has shown.
+    /// Returns the effects on rows that appear in a call's replies but in no scan.
     fn fleeting(
         &self,
         state: &mut WatchState,
@@ -326,7 +328,7 @@ impl Watch {
         flying: &Arc<HashSet<CallId>>,
     ) -> Told {
         let mut told = Vec::new();
-        // Under a `where` nobody can tell whether such a row was the queue's.
+        // With a `where` filter, it is unknown whether such a row belonged to the queue.
         for (name, queue) in self.queues.iter().filter(|(_, it)| it.only.is_none()) {
             let by_consumer = self.may_claim((name, queue), by);
             for row in by.1.mentioned(queue, by_consumer) {
@@ -348,7 +350,7 @@ impl Watch {
         told
     }
 
-    /// Whether a call may be one that claims rows, rather than one that puts them there.
+    /// Returns whether a call may be claiming rows rather than inserting them.
     fn may_claim(
         &self,
         (name, queue): (&str, &TableQueue),
@@ -363,7 +365,7 @@ impl Watch {
         consumes && !evidence.only_inserts(queue)
     }
 
-    /// Brings the mirrors of all queues up to date.
+    /// Scans all queues and updates their mirrors.
     async fn look(&self, state: &mut WatchState) -> Result<(), String> {
         for (name, queue) in &self.queues {
             let pool = self.pool.as_ref().ok_or("no connection")?;
@@ -389,7 +391,7 @@ impl Watch {
             .fetch_all(connection);
         let lines = tokio::time::timeout(PATIENCE, asked)
             .await
-            .map_err(|_| "no answer".to_owned())?;
+            .map_err(|_| "the query timed out".to_owned())?;
         let (parts, others) = lines
             .and_then(|lines| read(&lines))
             .map_err(|error| error.to_string())?;
@@ -401,7 +403,7 @@ impl Watch {
         Ok(())
     }
 
-    /// What rows that left their queue hold now, if they are in the table still.
+    /// Updates the content of finished rows that are still in the table.
     async fn read_left(&self, told: &mut Told) {
         let Some(pool) = &self.pool else { return };
         for (name, queue) in &self.queues {
@@ -424,7 +426,7 @@ impl Watch {
             ))
             .bind(ids)
             .fetch_all(pool);
-            // Those that cannot be read hold what they held.
+            // If the query fails, keep the last known content.
             let Ok(Ok(rows)) = tokio::time::timeout(PATIENCE, asked).await else {
                 continue;
             };
@@ -436,11 +438,11 @@ impl Watch {
         }
     }
 
-    /// What a queue holds: what waits, what is in hand, what waits for a time.
+    /// Returns the numbers of visible, in-flight and delayed rows in a queue.
     ///
     /// # Errors
-    /// When the table cannot be read, or could not be after some call, and something happened
-    /// to it meanwhile of which nobody knows whose doing it was.
+    /// Fails if the table cannot be read, or if a scan failed earlier and left a change
+    /// unattributed.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
         self.make_up().await?;
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
@@ -451,7 +453,7 @@ impl Watch {
             .await
     }
 
-    /// Looks for what the calls did after which the tables could not be read.
+    /// Repeats the scan if one has failed. Fails if a row changed in the meantime.
     async fn make_up(&self) -> Result<(), sqlx::Error> {
         let mut state = self.state.lock().await;
         if state.late.is_empty() {
@@ -471,8 +473,8 @@ impl Watch {
         });
         if let Some((name, _)) = unknown {
             return Err(sqlx::Error::Protocol(format!(
-                "the table of the queue `{name}` could not be read after {} calls, and something \
-                 happened to it: nobody knows whose doing that was",
+                "cannot determine which call changed queue `{name}`, because its table could \
+                 not be read after {} calls",
                 late.len()
             )));
         }
@@ -480,7 +482,7 @@ impl Watch {
         Ok(())
     }
 
-    /// The harness itself puts something on a queue; what the row is called.
+    /// Inserts a row on behalf of the harness and returns its queue message ID.
     pub(crate) async fn put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
             return Err(sqlx::Error::RowNotFound);
@@ -488,7 +490,7 @@ impl Watch {
         let mut state = self.state.lock().await;
         let put = queue.put.clone().unwrap_or_default();
         let sql = format!("with put as ({put}) select (put.*)::text from put");
-        // The row is read before a consumer can take it away.
+        // Scan inside the transaction, before a consumer can take the row.
         let mut transaction = pool.begin().await?;
         let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
             .bind(body)
@@ -508,7 +510,7 @@ impl Watch {
         Ok(copy_id(name, &id))
     }
 
-    /// Who had a row is gone.
+    /// Expires the delivery of a row whose consumer has died.
     pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
             return Ok(Expiry::Stays);
@@ -549,8 +551,8 @@ impl Watch {
     }
 }
 
-/// Which of these calls the wire shows to have changed a row: it names the row, or its author had
-/// the row in hand and has no longer.
+/// Returns the candidate that the traffic links to a change. Either the call mentions the row, or
+/// its caller had the row in flight and no longer does.
 fn told_by_wire(
     able: &[Candidate<'_>],
     queue: &TableQueue,
@@ -584,18 +586,18 @@ fn requested(call: &Call) -> Option<&PgRequest> {
     request.filter(|request| request.elsewhere.is_none())
 }
 
-/// Whether a call may have changed a row, or ends what did.
+/// Returns whether a call may change rows or commit earlier changes.
 fn concerns_tables(request: &PgRequest) -> bool {
     request.commits || request.statements.iter().any(may_write)
 }
 
-/// What moves from one queue to another came there before it left.
+/// Sorts sends first, so that a row that moves between queues arrives before it leaves.
 fn in_order(mut told: Told) -> Told {
     told.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
     told
 }
 
-/// The parts that a look brought, and the ids of those of their rows that are nobody's.
+/// Parses a scan. Returns its buckets and the IDs of the rows that belong to no queue.
 fn read(lines: &[PgRow]) -> Result<(HashMap<i32, Found>, Vec<String>), sqlx::Error> {
     let mut parts: HashMap<i32, Found> = HashMap::new();
     let mut others = Vec::new();
@@ -608,7 +610,7 @@ fn read(lines: &[PgRow]) -> Result<(HashMap<i32, Found>, Vec<String>), sqlx::Err
         let id: String = line.try_get("id")?;
         if line.try_get::<bool, _>("own")? {
             let row = Row {
-                in_hand: line.try_get("in_hand")?,
+                in_hand: line.try_get("in_flight")?,
                 turn: line.try_get("turn")?,
                 version: line.try_get("version")?,
                 text: line.try_get("text")?,

@@ -1,3 +1,5 @@
+//! Tests for determining which statements become durable.
+
 use TransactionStatus::{Failed, Idle, Open};
 
 use super::*;
@@ -54,7 +56,7 @@ fn a_commit_that_answers_rollback_makes_nothing_durable() {
     assert!(durable.is_empty());
 }
 
-/// What is found in what these make durable.
+/// Runs the statements and returns whether a durable one matches `pattern`.
 fn finds(statements: &[&str], wanted: &str) -> bool {
     let mut transaction = Transaction::default();
     let mut durable = Vec::new();

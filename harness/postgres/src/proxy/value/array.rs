@@ -1,13 +1,13 @@
-//! Arrays in the braces of their text form.
+//! Converts binary arrays to PostgreSQL's text format.
 
 use std::fmt::Write as _;
 
 use super::{fixed, from_binary, oid};
 
-/// More elements than a tap prints; such an array stays opaque.
+/// Larger arrays stay opaque.
 const MOST: usize = 100_000;
 
-/// The text form of an array in binary, if its elements are of a known type.
+/// Formats a binary array, if its element type is known.
 pub(super) fn text(bytes: &[u8]) -> Option<String> {
     let mut reader = ArrayReader(bytes);
     let dimensions = usize::try_from(reader.number()?).ok()?;
@@ -86,7 +86,7 @@ impl ArrayReader<'_> {
     }
 }
 
-/// Quotes an element where the array's own syntax would be mistaken for it.
+/// Appends an element, with quotes if it could be mistaken for array syntax.
 fn push_quoted(element: &str, text: &mut String) {
     let is_escaped = |sign: u8| matches!(sign, b'"' | b'\\');
     let is_special = |sign: u8| sign.is_ascii_whitespace() || matches!(sign, b'{' | b'}' | b',');

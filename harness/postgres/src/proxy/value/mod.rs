@@ -1,5 +1,5 @@
-//! Bind values in text form: what the server itself would print with
-//! `DateStyle = ISO` and `TimeZone = UTC`.
+//! Converts values to the text that the server would print with `DateStyle = ISO` and `TimeZone =
+//! UTC`.
 
 mod array;
 mod number;
@@ -11,7 +11,7 @@ use rehearsal_core::text::hex;
 use super::message::{Format, Value};
 use crate::proxy::Bind;
 
-/// Type OIDs, which are the same in every server.
+/// The OIDs of built-in types, which are the same on every server.
 pub(in crate::proxy) mod oid {
     pub(in crate::proxy) const BOOL: u32 = 16;
     pub(in crate::proxy) const BYTEA: u32 = 17;
@@ -36,25 +36,25 @@ pub(in crate::proxy) mod oid {
     pub(in crate::proxy) const NUMERIC: u32 = 1700;
     pub(in crate::proxy) const UUID: u32 = 2950;
     pub(in crate::proxy) const JSONB: u32 = 3802;
-    /// Those whose binary form is their text.
+    /// The types whose binary format is the same as their text format.
     pub(super) const TEXTS: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
-    /// The first OID of what a schema defines.
+    /// The first OID of user-defined types.
     pub(in crate::proxy) const FIRST_DEFINED: u32 = 16_384;
-    /// The array types of those above.
+    /// The array types of the types above.
     pub(in crate::proxy) const ARRAYS: [u32; 22] = [
         143, 199, 1000, 1001, 1002, 1003, 1005, 1007, 1009, 1014, 1015, 1016, 1021, 1022, 1028,
         1115, 1182, 1183, 1185, 1231, 2951, 3807,
     ];
 }
 
-/// The value of a parameter of type `oid` (0: not declared and not asked for).
+/// Decodes a value of type `oid`, where 0 means that the type is unknown.
 pub(super) fn read(oid: u32, value: Value<'_>) -> Bind {
     let Some(bytes) = value.bytes else {
         return Bind::Null;
     };
     let text = match value.format {
         Format::Text => from_text(oid, bytes),
-        // An array of one dimension, of a type that the schema defines.
+        // A one-dimensional array of a user-defined type.
         Format::Binary if oid >= oid::FIRST_DEFINED && bytes.starts_with(&[0, 0, 0, 1]) => {
             array::text(bytes)
         }
@@ -73,8 +73,8 @@ fn utf8(bytes: &[u8]) -> Option<String> {
     std::str::from_utf8(bytes).ok().map(ToOwned::to_owned)
 }
 
-/// A value that a client sent as text is in a form that the server reads; those of a few
-/// types are brought to the one form that the server prints.
+/// Decodes a value in text format. UUIDs, booleans and byte strings are normalized to the form that
+/// the server prints.
 fn from_text(oid: u32, bytes: &[u8]) -> Option<String> {
     let text = utf8(bytes)?;
     Some(match oid {
@@ -113,12 +113,12 @@ fn uuid_of_digits(digits: &[u8]) -> Option<String> {
     )
 }
 
-/// Exactly `N` bytes.
+/// Converts a slice of exactly `N` bytes to an array.
 fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     bytes.try_into().ok()
 }
 
-/// The label of an enum, which is sent as text in both formats.
+/// Decodes an enum label, which is sent as text in both formats.
 fn label(bytes: &[u8]) -> Option<String> {
     utf8(bytes).filter(|label| !label.contains(char::is_control))
 }

@@ -1,8 +1,8 @@
-//! Numbers that are not integers.
+//! Formats floating-point and `numeric` values.
 
 use std::fmt::Write as _;
 
-/// `float4` as the server prints it.
+/// Formats a `float4` as the server does.
 pub(super) fn float4(value: f32) -> String {
     shortest(
         value.is_nan(),
@@ -13,7 +13,7 @@ pub(super) fn float4(value: f32) -> String {
     )
 }
 
-/// `float8` as the server prints it.
+/// Formats a `float8` as the server does.
 pub(super) fn float8(value: f64) -> String {
     shortest(
         value.is_nan(),
@@ -24,8 +24,8 @@ pub(super) fn float8(value: f64) -> String {
     )
 }
 
-/// The shortest digits that read back as the same value, with an exponent where the
-/// server would write one: below -4 and from `largest` on.
+/// Formats a float with the shortest digits that round-trip. Like the server, it uses scientific
+/// notation for exponents below -4 or at least `largest`.
 fn shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, largest: i32) -> String {
     if nan {
         return "NaN".to_owned();
@@ -56,7 +56,8 @@ fn shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, largest
     }
 }
 
-/// `numeric`: groups of four decimal digits, the first of weight 10000^`weight`.
+/// Formats a binary `numeric`. It consists of groups of four decimal digits, and the first group is
+/// multiplied by 10000^`weight`.
 pub(super) fn numeric(bytes: &[u8]) -> Option<String> {
     let words: Vec<u16> = bytes
         .chunks_exact(2)

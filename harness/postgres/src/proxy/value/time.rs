@@ -1,11 +1,11 @@
-//! Dates and times, which the server counts from the start of the year 2000.
+//! Formats dates and times, which the server stores relative to 2000-01-01.
 
 const MICROS_OF_DAY: i64 = 86_400_000_000;
 
 /// Days from 0000-03-01 to 2000-01-01 in the Gregorian calendar.
 const EPOCH: i64 = 730_425;
 
-/// `date`: days.
+/// Formats a `date`, given in days.
 pub(super) fn date(days: i32) -> String {
     match days {
         i32::MAX => "infinity".to_owned(),
@@ -17,12 +17,12 @@ pub(super) fn date(days: i32) -> String {
     }
 }
 
-/// `time`: microseconds of the day.
+/// Formats a `time`, given in microseconds since midnight.
 pub(super) fn time_of_day(micros: i64) -> Option<String> {
     (0..=MICROS_OF_DAY).contains(&micros).then(|| clock(micros))
 }
 
-/// `timestamp` and `timestamptz`: microseconds.
+/// Formats a `timestamp` or `timestamptz`, given in microseconds.
 pub(super) fn timestamp(micros: i64, zone: &str) -> String {
     match micros {
         i64::MAX => "infinity".to_owned(),
@@ -49,7 +49,7 @@ fn clock(micros: i64) -> String {
     format!("{clock}.{}", format!("{fraction:06}").trim_end_matches('0'))
 }
 
-/// The year before 1 is 1 BC.
+/// Formats a date with its era. Year 0 is 1 BC.
 fn with_era(year: i64, month_and_day: &str, clock: &str) -> String {
     if year > 0 {
         format!("{year:04}{month_and_day}{clock}")
@@ -58,7 +58,8 @@ fn with_era(year: i64, month_and_day: &str, clock: &str) -> String {
     }
 }
 
-/// Year and `-MM-DD` of a day. Years begin in March here, so that the leap day is the last.
+/// Returns the year and `-MM-DD` for a day number. The calculation starts years in March, so that
+/// the leap day comes last.
 fn calendar(days: i64) -> (i64, String) {
     let days = days + EPOCH;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));

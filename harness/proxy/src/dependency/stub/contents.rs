@@ -1,19 +1,19 @@
-//! What messages carry, for stubs that serve it.
+//! Message contents for stubs to serve.
 
 use bytes::Bytes;
 
-/// What one message carries.
+/// The content of one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StubContent {
     pub bytes: Bytes,
     pub media_type: String,
 }
 
-/// Knows the content of every message of a rehearsal.
+/// Looks up the content of the messages in a rehearsal.
 pub trait Contents: Send + Sync + 'static {
-    /// The content of the message with this name.
+    /// Returns the content of the message with this name.
     fn of_message(&self, name: &str) -> Option<StubContent>;
 
-    /// The content of the message that became this job.
+    /// Returns the content of the message with this job ID.
     fn of_job(&self, job: &str) -> Option<StubContent>;
 }

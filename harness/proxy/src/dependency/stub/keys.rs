@@ -1,5 +1,4 @@
-//! Idempotency keys, as a provider honours them: a write that was performed under a key
-//! is not performed under it again.
+//! Idempotency keys. A stub performs at most one write for each key.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -8,20 +7,20 @@ use std::sync::{Mutex, PoisonError};
 use super::routes::{RouteOutcome, plain};
 use crate::http::HttpRequest;
 
-/// What was performed under which key, by the services of one stub.
+/// The first request and its outcome for each idempotency key of one stub.
 #[derive(Default)]
 pub(super) struct Keys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
 
 impl Keys {
-    /// What a write leads to that carries this key. The first one is performed; the same
-    /// request again is answered like it, and another one is refused.
+    /// Returns the outcome of a write with this key. The first request is performed, an identical
+    /// one gets the same response again, and a different one is rejected.
     pub(super) fn honour(
         &self,
         key: &str,
         request: &HttpRequest,
         outcome: RouteOutcome,
     ) -> RouteOutcome {
-        // Nothing in here panics half way.
+        // Poisoning is harmless, because no update can panic halfway.
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match known.entry(key.to_owned()) {
             Entry::Vacant(vacant) => {
@@ -37,7 +36,7 @@ impl Keys {
                         ..answered.clone()
                     };
                 }
-                let text = format!("`{key}` was the key of another request");
+                let text = format!("idempotency key `{key}` was already used for a different request");
                 RouteOutcome {
                     write: false,
                     response: plain(422, &text),
@@ -47,7 +46,7 @@ impl Keys {
         }
     }
 
-    /// Forgets the keys of some of the writes, and says of how many.
+    /// Removes the keys of the writes that match `predicate`. Returns how many were removed.
     pub(super) fn forget(&self, which: impl Fn(&RouteOutcome) -> bool) -> usize {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = known.len();
@@ -56,7 +55,7 @@ impl Keys {
     }
 }
 
-/// Whether two requests ask for the same. Headers are the client's own affair.
+/// Compares two requests, ignoring their headers.
 fn same(one: &HttpRequest, other: &HttpRequest) -> bool {
     one.method == other.method
         && one.path == other.path

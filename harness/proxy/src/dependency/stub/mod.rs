@@ -1,9 +1,8 @@
-//! The harness in the part of an outside HTTP service.
+//! Stubs of external HTTP services.
 //!
-//! A stub answers the routes of its dependency in the manifest and counts what it
-//! *performed*, independently of every tap: whatever the taps report, this is what the
-//! service did. A request is performed the moment it was read whole, before a byte of
-//! the answer leaves.
+//! A stub serves the routes that the manifest declares for its dependency. It counts the writes
+//! that it performs independently of the proxies. A request counts as performed once it has been
+//! read completely, before any of the response is sent.
 
 mod contents;
 mod keys;
@@ -48,12 +47,11 @@ struct Service {
 }
 
 impl Stub {
-    /// Listens on a free loopback port and answers `routes`, the first that fits.
-    /// `on_performed` is told of each request, also of those that fit no route, before
-    /// it is answered.
+    /// Listens on a free loopback port and serves each request with the first matching route.
+    /// `on_request` is called before each response, even if no route matches.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// Fails if no port is available.
     pub async fn start(
         routes: Vec<PlayedRoute>,
         contents: Arc<dyn Contents>,
@@ -91,34 +89,32 @@ impl Stub {
         Ok(stub)
     }
 
-    /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// How many writes it performed in all.
+    /// Returns the total number of writes performed.
     pub fn writes(&self) -> u64 {
         self.service.record.writes()
     }
 
-    /// How many writes it performed for a job, by its id or by the message's name as
-    /// the requests gave it.
+    /// Returns the number of writes for a job ID or message name, as it appeared in the requests.
     pub fn writes_for(&self, job_or_message: &str) -> u64 {
         self.service.record.writes_for(job_or_message)
     }
 
-    /// Forgets the idempotency keys of writes for the jobs, or messages, that `meant` says;
-    /// returns how many those are.
+    /// Removes the idempotency keys of the writes whose job ID or message name matches `predicate`.
+    /// Returns how many were removed.
     pub fn forget_keys(&self, meant: impl Fn(&str) -> bool) -> usize {
         self.service.routes.forget_keys(meant)
     }
 
-    /// The ports from which it was reached.
+    /// Returns the source ports of all connections so far.
     pub fn callers(&self) -> BTreeSet<u16> {
         self.service.record.callers()
     }
 
-    /// Stops listening, ends every connection, and returns when all are over.
+    /// Stops listening, closes every connection and waits until all have ended.
     pub async fn stop(&self) {
         self.accepting.cancel();
         self.closing.cancel();

@@ -1,4 +1,4 @@
-//! The stub's own record of what it did.
+//! A stub's own log of the requests that it handled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -6,33 +6,33 @@ use std::sync::{Mutex, PoisonError};
 use super::routes::RouteOutcome;
 use crate::http::HttpRequest;
 
-/// One request that a stub got whole.
+/// A complete request to a service, and its outcome.
 #[derive(Clone, Debug)]
 pub struct Performed {
-    /// Its place among the requests of this stub, from 1.
+    /// The position among this stub's requests, starting at 1.
     pub sequence: u64,
     pub request: HttpRequest,
-    /// The route that it took: `POST /parcels`.
+    /// The matching route, such as `POST /parcels`.
     pub route: Option<String>,
-    /// The job's id, where the route says where it stands and it stands there.
+    /// The job ID, if the route has a selector for it and the request contains it.
     pub job: Option<String>,
-    /// Further jobs that the same request is for.
+    /// Any further job IDs in the request.
     pub others: Vec<String>,
-    /// The group of jobs that it is for, where the route says where that stands.
+    /// The job group, if the route has a selector for it.
     pub group: Option<String>,
-    /// The message's name, where the path gives it.
+    /// The message name, if the path contains it.
     pub message: Option<String>,
-    /// Whether it was a write, performed: it counts toward the outside requests.
+    /// Whether a write was performed. Only these requests count as external writes.
     pub write: bool,
-    /// Whether nothing was performed, because an earlier write had the same key.
+    /// Whether the write was skipped because an earlier one had the same idempotency key.
     pub repeated: bool,
-    /// The status of the answer.
+    /// The response status.
     pub status: u16,
-    /// Whether no route fits the request; it was answered with 404.
+    /// Whether no route matched. A stub responds to such a request with 404.
     pub stray: bool,
 }
 
-/// Headers that name nothing: of the connection, of the body, of who asks.
+/// Generic headers that cannot identify a job.
 const PLAIN: [&str; 10] = [
     "accept",
     "accept-encoding",
@@ -47,7 +47,6 @@ const PLAIN: [&str; 10] = [
 ];
 
 impl Performed {
-    /// What came of a request that was answered with `status`.
     pub(super) fn of(request: HttpRequest, outcome: &RouteOutcome, status: u16) -> Self {
         Self {
             sequence: 0,
@@ -64,12 +63,13 @@ impl Performed {
         }
     }
 
-    /// Whether the request carried nothing in which anybody could name anything.
+    /// Returns whether the request has no path parameter, query, body or header that could identify
+    /// a job.
     pub fn is_bare(&self) -> bool {
         let request = &self.request;
         let written = format!("{} {}", request.method, request.path);
         let plain = |(name, _): &(String, String)| {
-            PLAIN.iter().any(|plain| plain.eq_ignore_ascii_case(name))
+            PLAIN.iter().any(|it| it.eq_ignore_ascii_case(name))
         };
         request.body.is_empty()
             && request.query.as_ref().is_none_or(String::is_empty)
@@ -80,7 +80,7 @@ impl Performed {
 
 type Told = Box<dyn Fn(&Performed) + Send + Sync>;
 
-/// Counts and tells.
+/// Counts requests and reports each one to a callback.
 pub(super) struct RequestLog {
     counts: Mutex<RequestCounts>,
     told: Told,
@@ -103,7 +103,7 @@ impl RequestLog {
     }
 
     fn counts(&self) -> std::sync::MutexGuard<'_, RequestCounts> {
-        // Counting can't panic half way.
+        // Poisoning is harmless, because no update can panic halfway.
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

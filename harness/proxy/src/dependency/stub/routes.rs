@@ -1,4 +1,4 @@
-//! Which route a request takes and what it leads to.
+//! Matches requests to a stub's routes and computes their outcomes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,40 +14,40 @@ use super::store::{self, Store};
 use crate::http::message::ResponseMessage;
 use crate::http::{HttpRequest, lookup, lookup_header};
 
-/// A route as it is played in one rehearsal.
+/// A manifest route with its settings resolved for one rehearsal.
 #[derive(Debug)]
 pub struct PlayedRoute {
     route: Route,
     key_header: Option<HeaderName>,
-    /// How many requests it answered.
+    /// The number of requests served so far.
     answered: AtomicUsize,
 }
 
-/// A route cannot be played with these settings.
+/// An error while resolving a route's settings.
 #[derive(Debug, thiserror::Error)]
 pub enum UnplayableRoute {
-    /// A placeholder of it has no value.
+    /// A placeholder has no value.
     #[error("`{on}`: {source}")]
     Placeholder {
-        /// Method and path.
+        /// The route's method and path.
         on: String,
         source: UnknownPlaceholder,
     },
-    /// The settings make its key header something that HTTP does not allow.
-    #[error("`{on}` cannot honour keys in a header `{written}`: that is no header's name")]
+    /// The idempotency key header resolves to an invalid name.
+    #[error("`{on}`: invalid idempotency key header `{written}`: expected an HTTP header name")]
     KeyHeader {
-        /// Method and path.
+        /// The route's method and path.
         on: String,
-        /// What the settings gave.
+        /// The header name after substituting the settings.
         written: String,
     },
 }
 
 impl PlayedRoute {
-    /// Fills in what the route leaves to the settings.
+    /// Resolves the route's placeholders from the settings.
     ///
     /// # Errors
-    /// When they give no value, or one that cannot be.
+    /// Fails if a value is missing or invalid.
     pub fn new(route: Route, settings: &Lookup<'_>) -> Result<Self, UnplayableRoute> {
         let on = || route.on();
         let written = match &route.key_header {
@@ -71,7 +71,7 @@ impl PlayedRoute {
         })
     }
 
-    /// The next of its answers; the last repeats.
+    /// Returns the next configured reply. The last one repeats forever.
     fn next_reply(&self) -> &RouteReply {
         let number = self.answered.fetch_add(1, Ordering::Relaxed);
         let last = self.route.replies.len() - 1;
@@ -79,34 +79,31 @@ impl PlayedRoute {
     }
 }
 
-/// What a request leads to.
+/// The result of routing a request.
 #[derive(Clone)]
 pub(super) struct RouteOutcome {
-    /// The route that it took, as the manifest writes it.
+    /// The matching route, as written in the manifest.
     pub(super) route: Option<String>,
     pub(super) job: Option<String>,
-    /// Further jobs that the same request is for.
+    /// Any further job IDs in the request.
     pub(super) others: Vec<String>,
-    /// The group of jobs that it is for.
     pub(super) group: Option<String>,
     pub(super) message: Option<String>,
-    /// Whether a write is performed.
     pub(super) write: bool,
-    /// Whether it was answered like the earlier write with its key.
+    /// Whether the request got the response of an earlier write with the same idempotency key.
     pub(super) repeated: bool,
-    /// Whether no route fits.
+    /// Whether no route matched.
     pub(super) stray: bool,
     pub(super) response: ResponseMessage,
 }
 
 impl RouteOutcome {
-    /// Whom it is for.
+    /// Returns the job IDs and the message name in the request.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         self.job.iter().chain(&self.others).chain(&self.message)
     }
 }
 
-/// The routes of one stub.
 pub(super) struct Routes {
     played: Vec<PlayedRoute>,
     contents: Arc<dyn Contents>,
@@ -118,8 +115,8 @@ impl Routes {
     pub(super) fn new(mut played: Vec<PlayedRoute>, contents: Arc<dyn Contents>) -> Self {
         let families: Vec<String> = played
             .iter()
-            .filter(|played| played.route.store)
-            .map(|played| played.route.path.clone())
+            .filter(|it| it.route.store)
+            .map(|it| it.route.path.clone())
             .collect();
         for one in &mut played {
             let path = &one.route.path;
@@ -232,16 +229,16 @@ impl Routes {
                 .map(|content| of(reply.status, content)),
         };
         let Some(response) = response else {
-            let name = name.unwrap_or("(none named)");
-            let response = not_found(&format!("no message is known by `{name}`"));
+            let name = name.unwrap_or("(none)");
+            let response = not_found(&format!("unknown message `{name}`"));
             return outcome(false, response);
         };
-        // An error is an answer instead of the deed.
+        // An error response means that the write was not performed.
         let refused = reply.status >= 400;
         outcome(route.writes(&request.method) && !refused, response)
     }
 
-    /// What a route with a memory does: keeps, forgets, or gives back what it keeps.
+    /// Handles a request to a route with `store`, which saves, deletes or returns content.
     fn stored(
         &self,
         route: &Route,
@@ -250,7 +247,7 @@ impl Routes {
         (message, job): (Option<&str>, Option<&str>),
     ) -> Option<ResponseMessage> {
         let key = store::key(&route.path, &request.path, job);
-        // What stands under a job's own id only the system can have put there.
+        // Content that is stored under a job ID can only come from the system under test.
         let is_filled = message.is_none()
             && self.played.iter().any(|PlayedRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")
@@ -310,7 +307,7 @@ impl Routes {
         };
         let HttpRequest { method, path, .. } = request;
         not_found(&format!(
-            "this stub has no route for {method} {path}; its routes: {known}"
+            "this stub has no route for {method} {path}; available routes: {known}"
         ))
     }
 }

@@ -1,5 +1,5 @@
-//! What a stub keeps: content by key, as it was put, posted and deleted. A message that was
-//! declared has its content from the beginning, unless the system puts it there by its job.
+//! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify. The content of a
+//! declared message is present from the start, unless the system itself stores it by job ID.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,12 +8,12 @@ use rehearsal_core::url::match_path;
 
 use super::contents::StubContent;
 
-/// The content of one stub, by key. What is gone was deleted.
+/// The content of one stub by key. `None` marks a deleted key.
 #[derive(Default)]
 pub(super) struct Store(Mutex<BTreeMap<String, Option<StubContent>>>);
 
 impl Store {
-    /// The content of a key; `first` is what stands there before anybody touched it.
+    /// Returns the content for a key, or `initial` if the key was never written or deleted.
     pub(super) fn get(&self, key: &str, first: Option<StubContent>) -> Option<StubContent> {
         match self.kept().get(key) {
             Some(kept) => kept.clone(),
@@ -30,13 +30,13 @@ impl Store {
     }
 
     fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<StubContent>>> {
-        // Nothing panics while it is locked.
+        // Poisoning is harmless, because nothing panics while holding the lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Under which key a request's content is kept: its path, and behind a path that names nothing
-/// of its own the job. So `POST /blobs` of a job and `GET /blobs/{job}` mean the same.
+/// Returns the store key for a request. This is its path, followed by the job ID if the pattern has
+/// no parameters. `POST /blobs` and `GET /blobs/{job}` therefore use the same key.
 pub(super) fn key(pattern: &str, path: &str, job: Option<&str>) -> String {
     let names = pattern
         .split('/')
@@ -48,8 +48,8 @@ pub(super) fn key(pattern: &str, path: &str, job: Option<&str>) -> String {
     }
 }
 
-/// Whether two path patterns may mean the same keys: one matches the other, or the other with a
-/// name behind it.
+/// Returns whether two path patterns can refer to the same keys. They can if one matches the other,
+/// or if one is the other plus a parameter segment.
 pub(super) fn same_family(one: &str, other: &str) -> bool {
     let collection = |one: &str, other: &str| match other.rsplit_once('/') {
         Some((parent, last)) => parent == one && (last == "*" || last.starts_with('{')),

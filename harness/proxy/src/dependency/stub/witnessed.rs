@@ -1,5 +1,4 @@
-//! A service that the harness does not play, as its taps see it: its routes tell which of the
-//! requests that it answered were writes.
+//! Infers the writes of a service that is not a stub, by matching proxied requests to its routes.
 
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use super::routes::{PlayedRoute, Routes};
 use crate::call::{Reply, Request};
 use crate::http::{self, HttpReply, HttpRequest};
 
-/// The routes of a service that somebody else, or a process of the system, plays.
+/// The routes of an external service, or of a process of the system under test.
 pub struct Witnessed {
     routes: Routes,
     is_own: bool,
@@ -23,14 +22,15 @@ impl Witnessed {
         }
     }
 
-    /// Returns what the service did in a call, according to its reply.
+    /// Returns the outcome of a call, according to its reply.
     pub fn performed_in(&self, request: &Request, reply: &Reply) -> Option<Performed> {
         self.performed(request.get()?, reply.get::<HttpReply>()?.status)
     }
 
-    /// What it performed when it gave this answer; nothing where it answered with an error, or
-    /// where no route fits and the method only reads. Of a process of the system (`is_own`)
-    /// without a route nothing was asked.
+    /// Returns the outcome of a request that got `status`.
+    ///
+    /// Returns `None` for an error status. Also returns `None` for a request that matches no route
+    /// if it only reads, or if the service is a process of the system and declares no routes.
     fn performed(&self, request: &HttpRequest, status: u16) -> Option<Performed> {
         if status >= 400 {
             return None;
