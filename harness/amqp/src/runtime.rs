@@ -1,4 +1,4 @@
-//! Connects the description of AMQP to its proxy and its servers.
+//! Connects the AMQP protocol definition to its proxy and its provider.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use rehearsal_proxy::tap::{Tap, TapContext};
 
 use crate::provider::Brokers;
 
-/// The runtime of `protocol: amqp`.
+/// The runtime for `protocol: amqp`.
 pub struct Runtime;
 
 impl ProtocolRuntime for Runtime {

@@ -1,4 +1,4 @@
-//! Connects the description of Redis to its proxy and its servers.
+//! Connects the Redis protocol definition to its proxy and its provider.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use rehearsal_proxy::tap::{Tap, TapContext};
 
 use crate::provider::RedisServices;
 
-/// The runtime of `protocol: redis`.
+/// The runtime for `protocol: redis`.
 pub struct Runtime;
 
 impl ProtocolRuntime for Runtime {

@@ -1,15 +1,15 @@
-//! What the harness may ask and no SQS offers, as JSON under `/_rehearsal/`.
+//! The admin API: JSON endpoints under `/_rehearsal/` for operations that SQS does not offer.
 //!
-//! | request | does |
-//! |---|---|
-//! | `GET /_rehearsal/callers?queue=NAME` | the ports from which a queue was called, without the harness's own: [`Ports`] |
-//! | `POST /_rehearsal/due` | [`OneMessage`]: ends the delay of a message at once: [`Done`] |
-//! | `POST /_rehearsal/release` | [`Release`]: long polls that wait on a queue are answered without a message now: [`Released`] |
-//! | `POST /_rehearsal/forget` | [`OneMessage`]: ends the deduplication of a message at once: [`Done`] |
+//! | request | effect | body | response |
+//! |---|---|---|---|
+//! | `GET callers?queue=NAME` | lists the client ports that called a queue | | [`Ports`] |
+//! | `POST due` | ends the delay of a message | [`OneMessage`] | [`Done`] |
+//! | `POST release` | ends the long polls on a queue | [`Release`] | [`Released`] |
+//! | `POST forget` | ends the deduplication of a message | [`OneMessage`] | [`Done`] |
 //!
-//! Replies to deletions have the header [`DELETIONS`].
+//! Responses to SQS deletions also carry the [`DELETIONS`] header.
 //!
-//! Errors have the status 400 or 404 and the body `{"error": "…"}`.
+//! Errors have the status 400, 404 or 500 and the body `{"error": "…"}`.
 
 use std::collections::BTreeSet;
 
@@ -22,50 +22,49 @@ use crate::context::Shared;
 use crate::journal::Record;
 use crate::refusal::{Code, Refusal};
 
-/// Where all of it stands.
+/// The path prefix of the admin API.
 pub const PREFIX: &str = "/_rehearsal/";
 
-/// The header of a reply to a deletion that tells what became of each entry that succeeded,
-/// in their order: `deleted`, `gone`, or `kept`. SQS answers all three with success.
+/// The response header that lists the actual outcome of each successful deletion, in order:
+/// `deleted`, `gone` or `kept`. SQS reports all three as success.
 pub const DELETIONS: &str = "x-rehearsal-deletions";
 
-/// From where a queue was called.
+/// The client ports that called a queue, excluding the harness's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
-    /// Each once, in their order.
     pub ports: BTreeSet<u16>,
 }
 
-/// Names one message.
+/// A request that refers to one message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OneMessage {
     pub message_id: Uuid,
 }
 
-/// What was asked for is done.
+/// The response to a successful request about one message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
     pub message_id: Uuid,
-    /// The queue that has it.
+    /// The queue that contains the message.
     pub queue: String,
 }
 
-/// Answers the long polls that wait on a queue now.
+/// A request to end all long polls on a queue with an empty response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Release {
     pub queue: String,
 }
 
-/// What [`Release`] did.
+/// The response to [`Release`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Released {
-    /// How many waited.
+    /// The number of long polls that were waiting.
     pub polls: usize,
 }
 
-/// An admin request that cannot be answered.
+/// A failed admin request.
 #[derive(Debug)]
 pub(crate) struct AdminError {
     pub(crate) status: u16,
@@ -106,7 +105,7 @@ impl From<Refusal> for AdminError {
     }
 }
 
-/// Answers one request; `place` is its path after the prefix.
+/// Handles one admin request. `endpoint` is the path after the prefix.
 pub(crate) fn answer(
     shared: &Shared,
     method: &Method,
@@ -124,27 +123,28 @@ pub(crate) fn answer(
         }
         ("POST", "forget") => render(&forget(shared, &parse(body)?)?),
         _ => Err(AdminError::missing(format!(
-            "{method} {PREFIX}{place} is nothing that this server answers; it has GET callers, POST due, POST release and POST forget"
+            "unknown endpoint {method} {PREFIX}{place}; expected GET callers, POST due, POST \
+             release or POST forget"
         ))),
     }
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, AdminError> {
     serde_json::from_slice(body)
-        .map_err(|error| AdminError::bad(format!("the request cannot be read: {error}")))
+        .map_err(|error| AdminError::bad(format!("invalid request: {error}")))
 }
 
 fn render<T: Serialize>(reply: &T) -> Result<Vec<u8>, AdminError> {
     serde_json::to_vec(reply).map_err(|error| AdminError {
         status: 500,
-        message: format!("the reply cannot be written: {error}"),
+        message: format!("cannot serialize the response: {error}"),
     })
 }
 
 fn callers(shared: &Shared, parameters: &str) -> Result<Ports, AdminError> {
     let queue = parameters
         .strip_prefix("queue=")
-        .ok_or_else(|| AdminError::bad("say of which queue: callers?queue=NAME"))?;
+        .ok_or_else(|| AdminError::bad("missing queue name; use callers?queue=NAME"))?;
     let ports = shared.callers.of(queue);
     let ports = ports.map_err(|message| AdminError {
         status: 500,
@@ -160,7 +160,7 @@ fn make_due(shared: &Shared, request: &OneMessage) -> Result<Done, AdminError> {
         let record = queue.is_some().then_some(Record::MakeDue { message });
         Ok((queue, record))
     })?;
-    done(message, queue, "is delayed (any more)")
+    done(message, queue, "is delayed")
 }
 
 fn forget(shared: &Shared, request: &OneMessage) -> Result<Done, AdminError> {
@@ -170,12 +170,12 @@ fn forget(shared: &Shared, request: &OneMessage) -> Result<Done, AdminError> {
         let record = queue.is_some().then_some(Record::ForgetSent { message });
         Ok((queue, record))
     })?;
-    done(message, queue, "has a deduplication id that is remembered")
+    done(message, queue, "is in the deduplication window")
 }
 
 fn done(message_id: Uuid, queue: Option<String>, what: &str) -> Result<Done, AdminError> {
     let queue = queue.ok_or_else(|| {
-        AdminError::missing(format!("no message {message_id} {what} in any queue"))
+        AdminError::missing(format!("no message with ID {message_id} {what}"))
     })?;
     Ok(Done { message_id, queue })
 }

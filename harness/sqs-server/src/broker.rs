@@ -1,8 +1,8 @@
-//! The state machine at work: one lock, the journal, and those who wait.
+//! Runs the state machine behind one lock, writes the journal, and wakes long polls.
 //!
-//! A long poll takes messages in its own task, when that task is polled, and never
-//! before it has looked whether its client is still there. So a client that goes
-//! away takes nothing with it, but for the instant in which a reply is on its way.
+//! A long poll receives messages in its own task, and first checks that its client is still
+//! connected. A client that disconnects therefore takes no messages with it, unless the response is
+//! already being sent.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,12 +15,12 @@ use super::moment::{Clock, Moment};
 use super::refusal::{Code, Refusal};
 use super::state::{Asked, Delivery, QueueStore};
 
-/// All queues, open for business.
+/// The thread-safe front end to all queues.
 #[derive(Debug)]
 pub(crate) struct Broker {
     desk: Mutex<Desk>,
     clock: Clock,
-    /// Wakes the timekeeper: something is due earlier than it thinks.
+    /// Wakes the timer task when something becomes due before its next deadline.
     hurry: Notify,
 }
 
@@ -28,39 +28,39 @@ pub(crate) struct Broker {
 struct Desk {
     state: QueueStore,
     journal: Option<Journal>,
-    /// Of each queue with waiting receives, by number.
+    /// The long polls of each queue that has any, by queue number.
     bells: BTreeMap<u64, Bell>,
-    /// When the timekeeper looks next.
+    /// The timer task's next deadline.
     next_look: Option<Moment>,
 }
 
-/// Wakes the receives that wait on one queue. There as long as one of them is.
+/// The long polls that are waiting on one queue. The entry is removed with the last of them.
 #[derive(Debug)]
 struct Bell {
     queue: String,
     notify: Arc<Notify>,
     waiting: usize,
-    /// How often those who wait were sent away.
+    /// The number of times that the long polls were released early.
     releases: u64,
 }
 
-/// A receive as the broker sees it.
+/// The parameters of a receive.
 #[derive(Clone, Debug)]
 pub(crate) struct Want {
     pub(crate) queue: String,
     pub(crate) max: usize,
     pub(crate) visibility: Option<u32>,
-    /// How long to wait; absent means as the queue says.
+    /// The wait time in seconds, or `None` for the queue's default.
     pub(crate) wait: Option<u32>,
     pub(crate) attempt: Option<String>,
 }
 
-/// The place of one long poll at the bell of its queue, given up however it ends.
+/// The registration of one long poll in its queue's wait list. Dropping it unregisters the poll.
 struct Waiter<'b> {
     broker: &'b Broker,
     number: u64,
     notify: Arc<Notify>,
-    /// How often others had been sent away before it came.
+    /// The wait list's release count when this poll registered.
     releases: u64,
 }
 
@@ -91,11 +91,12 @@ impl Broker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Desk> {
-        // The state machine does not panic half-way; a poisoned lock is still whole.
+        // The state machine does not panic in the middle of an update, so a poisoned lock is safe
+        // to use.
         self.desk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the state at the present moment.
+    /// Reads the state at the current time.
     pub(crate) fn read<T>(&self, work: impl FnOnce(&mut QueueStore, Moment) -> T) -> T {
         let mut desk = self.lock();
         let now = self.clock.now();
@@ -104,8 +105,7 @@ impl Broker {
         value
     }
 
-    /// Changes the state, and writes what changed into the journal before the
-    /// caller can answer.
+    /// Changes the state, and writes the change to the journal before the caller can respond.
     pub(crate) fn change<T>(
         &self,
         work: impl FnOnce(&mut QueueStore, Moment) -> Result<(T, Option<Record>), Refusal>,
@@ -121,7 +121,7 @@ impl Broker {
         Ok(value)
     }
 
-    /// Deletes a queue and wakes whoever waits on it.
+    /// Deletes a queue and wakes its long polls.
     pub(crate) fn delete_queue(&self, name: &str) -> Result<(), Refusal> {
         let mut desk = self.lock();
         let now = self.clock.now();
@@ -137,8 +137,8 @@ impl Broker {
         )
     }
 
-    /// Lets every receive that waits on a queue go without a message now, as if its time were
-    /// over. Says how many there were.
+    /// Ends every long poll on a queue as if its wait time had expired. Returns the number of
+    /// polls.
     pub(crate) fn release(&self, name: &str) -> Result<usize, Refusal> {
         let mut desk = self.lock();
         let number = desk.state.queue(name)?.number;
@@ -150,8 +150,8 @@ impl Broker {
         Ok(bell.waiting)
     }
 
-    /// Receives, waiting as long as wanted. `is_client_there` is asked right
-    /// before anything is taken.
+    /// Receives messages, waiting up to the requested time. `is_connected` is checked just before
+    /// any message is taken.
     pub(crate) async fn receive(
         &self,
         want: Want,
@@ -161,7 +161,7 @@ impl Broker {
         let mut place: Option<Waiter<'_>> = None;
         loop {
             if !is_client_there() {
-                // Somebody else may want what this one was woken for.
+                // Pass the wakeup on, because another poll may want the message.
                 if let Some(place) = place {
                     place.notify.notify_one();
                 }
@@ -173,7 +173,7 @@ impl Broker {
                 let queue = desk.state.queue(&want.queue)?;
                 let number = queue.number;
                 if place.as_ref().is_some_and(|place| place.number != number) {
-                    // The queue it waited on is no more; another has its name.
+                    // The queue was deleted and recreated under the same name.
                     return Err(Refusal::no_queue());
                 }
                 let seconds = want.wait.unwrap_or(queue.settings.wait);
@@ -199,8 +199,8 @@ impl Broker {
         }
     }
 
-    /// Rings for messages that came on show by themselves. Runs for as long as
-    /// the server.
+    /// Runs the timer task, which wakes long polls when a delay or visibility timeout ends. Never
+    /// returns.
     pub(crate) async fn keep_time(self: Arc<Self>) {
         loop {
             let next = {
@@ -230,9 +230,10 @@ impl Broker {
         }
     }
 
-    /// After every operation: wakes as many waiting receives as messages came on
-    /// show, and the timekeeper if something is due earlier than it thinks. Looks at
-    /// nothing but what the operation had to do with.
+    /// Wakes one long poll per message that became visible, and the timer task if its deadline
+    /// moved forward.
+    ///
+    /// This runs after every operation, so it only inspects the queues that the operation touched.
     fn settle(&self, desk: &mut Desk) {
         let touched = desk.state.take_touched();
         if desk.bells.is_empty() {
@@ -261,7 +262,7 @@ impl Broker {
 }
 
 impl Desk {
-    /// Takes what can be had at once.
+    /// Receives the messages that are available now.
     fn take(&mut self, want: &Want, patient: bool, now: Moment) -> Result<Vec<Delivery>, Refusal> {
         let asked = Asked {
             max: want.max,
@@ -282,7 +283,8 @@ impl Desk {
         Ok(received.deliveries)
     }
 
-    /// The bell of a queue, at which `place` is taken unless it is already.
+    /// Registers a long poll in a queue's wait list, unless it is already registered, and returns
+    /// the list's notifier.
     fn take_place<'b>(
         &mut self,
         broker: &'b Broker,
@@ -308,7 +310,7 @@ impl Desk {
         Arc::clone(&bell.notify)
     }
 
-    /// Whether those who wait were sent away since this place was taken.
+    /// Returns `true` if the queue's long polls were released since this one registered.
     fn has_released(&self, place: &Waiter<'_>) -> bool {
         let bell = self.bells.get(&place.number);
         bell.is_some_and(|bell| bell.releases > place.releases)
@@ -323,7 +325,8 @@ impl Desk {
             .map_err(|error| {
                 Refusal::new(
                     Code::InternalFailure,
-                    format!("The journal cannot be written, so the call cannot be acknowledged: {error}. Give --data a directory with room and start again."),
+                    format!("Cannot write the journal, so the call was not acknowledged: {error}. \
+                     Restart the server with a --data directory that has free space."),
                 )
             })
     }

@@ -1,5 +1,5 @@
-//! Who called which queue: the ports of everybody but the harness itself, so that it can
-//! be told whether somebody came past the taps.
+//! Records the client ports that called each queue, except the harness's own. The harness uses them
+//! to detect connections that bypassed the proxies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -9,31 +9,31 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hyper::HeaderMap;
 
-/// How the harness's own client names itself, as an application of the SDK.
+/// The SDK application name that identifies the harness's own client.
 pub const OWN_APPLICATION: &str = "rehearsal-harness";
 
 tokio::task_local! {
-    /// The port of the request that is being answered; none for the harness's own.
+    /// The client port of the current request, or `None` for the harness's own requests.
     pub(crate) static CALLER: Option<u16>;
 }
 
 const FILE: &str = "queue-callers";
 
-/// Ports by the name of the queue that they called.
+/// The client ports that called each queue, by queue name.
 #[derive(Debug, Default)]
 pub(crate) struct Callers(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     ports: BTreeMap<String, BTreeSet<u16>>,
-    /// Where a server that keeps its state across a kill keeps these.
+    /// The file that stores the ports, if the server is persistent.
     file: Option<File>,
-    /// Why the file does not hold all of them.
+    /// The first write error, after which the file is incomplete.
     trouble: Option<io::Error>,
 }
 
 impl Known {
-    /// Whether it is a new one.
+    /// Adds a port and returns `true` if it is new.
     fn add(&mut self, queue: &str, port: u16) -> bool {
         if let Some(ports) = self.ports.get_mut(queue) {
             ports.insert(port)
@@ -45,8 +45,7 @@ impl Known {
 }
 
 impl Callers {
-    /// Those of a server that keeps its state in this directory: also of its earlier
-    /// starts.
+    /// Opens the log in a data directory, including the ports from earlier runs of the server.
     pub(crate) fn kept(directory: &Path) -> io::Result<Self> {
         let path = directory.join(FILE);
         let mut known = Known::default();
@@ -55,7 +54,7 @@ impl Callers {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(error),
         };
-        // A line without its end is of a call that was never answered.
+        // An unterminated line belongs to a call that never got a response.
         let whole = text.rfind('\n').map_or("", |end| &text[..=end]);
         for line in whole.lines() {
             if let Some((port, queue)) = line.split_once(' ')
@@ -74,7 +73,7 @@ impl Callers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that the request that is being answered names this queue.
+    /// Records that the current request refers to this queue.
     pub(crate) fn note(&self, queue: &str) {
         let Ok(Some(port)) = CALLER.try_with(|caller| *caller) else {
             return;
@@ -88,28 +87,28 @@ impl Callers {
         }
     }
 
-    /// Forgets a queue, if it is the harness itself that has just deleted it: nobody will
-    /// ask any more.
+    /// Forgets a queue if the harness itself deleted it, because the harness will not ask about it
+    /// again.
     pub(crate) fn forget(&self, queue: &str) {
         if matches!(CALLER.try_with(|caller| *caller), Ok(None)) {
             self.known().ports.remove(queue);
         }
     }
 
-    /// Who called a queue.
+    /// Returns the ports that called a queue.
     ///
     /// # Errors
-    /// When it is not known, because a record could not be written.
+    /// Fails if an earlier write failed, because the log may be incomplete.
     pub(crate) fn of(&self, queue: &str) -> Result<BTreeSet<u16>, String> {
         let known = self.known();
         match &known.trouble {
-            Some(error) => Err(format!("the record of callers cannot be written: {error}")),
+            Some(error) => Err(format!("cannot write the caller log: {error}")),
             None => Ok(known.ports.get(queue).cloned().unwrap_or_default()),
         }
     }
 }
 
-/// Whether a request is the harness's own.
+/// Returns `true` if a request comes from the harness's own client.
 pub(crate) fn is_own(headers: &HeaderMap) -> bool {
     ["x-amz-user-agent", "user-agent"].iter().any(|name| {
         let agent = headers.get(*name).and_then(|value| value.to_str().ok());

@@ -1,4 +1,4 @@
-//! What a message carries, checked against the limits that AWS states.
+//! The body and attributes of a message, validated against the limits that AWS specifies.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,12 +9,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::refusal::{Code, Refusal};
 
-/// The largest message, and the largest batch, in bytes.
+/// The maximum size of a message or a batch, in bytes.
 pub(crate) const MAX_SIZE: usize = 1_048_576;
 
 const MAX_ATTRIBUTES: usize = 10;
 
-/// Body and attributes of a message. They never change once sent.
+/// The body and attributes of a message. They are immutable once sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Content {
     pub(crate) body: String,
@@ -22,7 +22,7 @@ pub(crate) struct Content {
     pub(crate) attributes: BTreeMap<String, Attribute>,
     /// `AWSTraceHeader`, the only system attribute that a sender may set.
     pub(crate) trace: Option<String>,
-    /// `MessageGroupId`: on a standard queue it only asks for fairness.
+    /// `MessageGroupId`. On a standard queue, it only requests fair delivery.
     pub(crate) group: Option<String>,
 }
 
@@ -51,7 +51,7 @@ impl Payload {
 }
 
 impl Content {
-    /// Checks everything but the queue's own size limit.
+    /// Validates everything except the queue's own size limit.
     pub(crate) fn new(
         body: String,
         attributes: BTreeMap<String, Attribute>,
@@ -92,8 +92,8 @@ impl Content {
         })
     }
 
-    /// What counts toward the size limits: the body and, of each attribute, its
-    /// name, type and value. System attributes do not count.
+    /// Returns the size that counts toward the limits: the body plus each attribute's name, type
+    /// and value. System attributes do not count.
     pub(crate) fn size(&self) -> usize {
         let attributes: usize = self
             .attributes
@@ -107,7 +107,7 @@ impl Content {
 }
 
 fn forbidden(text: &str) -> Option<char> {
-    // Nearly every body is printable ASCII; a byte scan settles those.
+    // Fast path: nearly every body is printable ASCII.
     if text
         .bytes()
         .all(|byte| matches!(byte, b'\t' | b'\n' | b'\r' | 0x20..=0x7f))
@@ -181,7 +181,8 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Refusal> {
     }
 }
 
-/// Up to 38 digits, from 1e-128 to 1e126 in size, zero included.
+/// Returns `true` for a number with up to 38 digits that is zero or has a magnitude from 1e-128 to
+/// 1e126.
 fn is_number(text: &str) -> bool {
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
@@ -195,7 +196,7 @@ fn is_number(text: &str) -> bool {
     well_formed && significant <= 38 && (size == 0.0 || (1e-128..=1e126).contains(&size))
 }
 
-/// Keeps a shared content shared in memory and plain in the journal.
+/// Serializes an `Arc<Content>` as plain content.
 pub(crate) mod shared {
     use super::{Arc, Content, Deserialize, Deserializer, Serialize, Serializer};
 
@@ -221,18 +222,20 @@ fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// The deduplication id that a body makes.
+/// Returns the content-based deduplication ID of a body.
 pub(crate) fn body_sha256(bytes: &[u8]) -> String {
     hex(&sha2::Sha256::digest(bytes))
 }
 
-/// The sum of a body.
+/// Returns the MD5 digest of a body.
 pub(crate) fn body_md5(bytes: &[u8]) -> String {
     hex(&Md5::digest(bytes))
 }
 
-/// The sum of attributes, in name order: each of name, type and value preceded
-/// by its length, and the value by one byte for its transport type.
+/// Returns the MD5 digest of message attributes, as SQS computes it.
+///
+/// Attributes are hashed in name order. The name, type and value are each prefixed with their
+/// length, and one byte for the transport type precedes the value.
 pub(crate) fn attributes_md5<'a>(
     attributes: impl IntoIterator<Item = (&'a str, &'a Attribute)>,
 ) -> Option<String> {

@@ -9,7 +9,7 @@ use crate::broker::Broker;
 use crate::callers::Callers;
 use crate::state::Terms;
 
-/// What every connection shares.
+/// The state shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) broker: Arc<Broker>,
@@ -18,11 +18,11 @@ pub(crate) struct Shared {
     pub(crate) callers: Callers,
 }
 
-/// A second handle on a connection, to see whether its client is still there.
+/// A second handle to a connection, used to check whether the client is still connected.
 #[derive(Debug)]
 pub(crate) struct Probe {
     client: ProbeStream,
-    /// The client's.
+    /// The client's port.
     pub(crate) port: u16,
 }
 
@@ -36,8 +36,8 @@ pub(crate) fn with_probe(stream: TcpStream) -> std::io::Result<(TcpStream, Probe
 }
 
 impl Probe {
-    /// False once the client closed its side or reset the connection, also when
-    /// the runtime has not noticed yet.
+    /// Returns `false` once the client has closed or reset the connection, even if the runtime has
+    /// not noticed yet.
     pub(crate) fn is_client_there(&self) -> bool {
         match self.client.peek(&mut [0]) {
             Ok(read) => read > 0,

@@ -1,4 +1,4 @@
-//! One HTTP request: which protocol it speaks, and the answer in that protocol.
+//! Detects the protocol of an HTTP request and responds in the same protocol.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::json;
 use crate::query;
 use crate::refusal::{Code, Refusal};
 
-/// No valid call is larger: 1 MiB of message, escaped at worst sixfold.
+/// The maximum request size. It fits a 1 MiB message that grows sixfold through JSON escaping.
 const MAX_REQUEST: usize = 8 << 20;
 
-/// The answer to one request. It is never an error: errors are answers too.
+/// Handles one request. This never fails, because errors become HTTP responses.
 pub(crate) async fn answer(
     shared: &Shared,
     probe: &Arc<Probe>,
@@ -50,7 +50,7 @@ pub(crate) async fn answer(
             Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(too_large()),
             Err(error) => Err(Refusal::new(
                 Code::MalformedRequest,
-                format!("The request's body cannot be read: {error}"),
+                format!("Cannot read the request body: {error}"),
             )),
         }
     };
@@ -84,14 +84,15 @@ pub(crate) async fn answer(
         (Err(refusal), _) => Err(refusal),
         (_, None) => Err(Refusal::new(
             Code::InvalidAction,
-            "The request names no action. Send X-Amz-Target: AmazonSQS.<Action> with a JSON body, or a form with Action=<Action>.",
+            "The request does not specify an action. Send X-Amz-Target: AmazonSQS.<Action> with \
+             a JSON body, or a form with Action=<Action>.",
         )),
     };
     Ok(json_response(result))
 }
 
-/// Queue URLs start with the address by which the client came, so that one that
-/// came through a proxy keeps doing so.
+/// Returns the base for queue URLs. It uses the `Host` header, so that a client that came through a
+/// proxy keeps using it.
 fn base(host: Option<&HeaderValue>, shared: &Shared) -> String {
     match host.and_then(|host| host.to_str().ok()) {
         Some(host) if !host.is_empty() => format!("http://{host}"),
@@ -102,7 +103,7 @@ fn base(host: Option<&HeaderValue>, shared: &Shared) -> String {
 fn too_large() -> Refusal {
     Refusal::new(
         Code::RequestTooLarge,
-        format!("The request is larger than {MAX_REQUEST} bytes, which no valid call is."),
+        format!("The request exceeds the limit of {MAX_REQUEST} bytes."),
     )
 }
 
@@ -151,7 +152,7 @@ fn admin_response(result: Result<Vec<u8>, admin::AdminError>) -> Response<Full<B
 
 fn about() -> Response<Full<Bytes>> {
     let text = format!(
-        "rehearsal queue server {}\nSQS queues for rehearsals; not a production queue.\nEndpoint for any AWS SDK: this address, any region, any credentials.\nWhat no SQS offers: {}\n",
+        "rehearsal queue server {}\nSQS queues for testing. Do not use in production.\nUse this address as the endpoint of any AWS SDK, with any region and credentials.\nAdmin API: {}\n",
         env!("CARGO_PKG_VERSION"),
         admin::PREFIX
     );

@@ -1,10 +1,11 @@
-//! The journal on disk: every call that changed something, in order, written
-//! before the call is answered. A replay of it gives the same state.
+//! The on-disk journal. Every call that changes the state is appended before it gets a response, so
+//! replaying the journal restores the state.
 //!
-//! The first line is a snapshot, the others are calls. When the calls outgrow the
-//! snapshot, a new file takes the old one's place. Nothing is synced: what the page
-//! cache holds survives the death of the process, which is what rehearsals do; it
-//! does not survive the death of the machine.
+//! The first line is a snapshot, and each further line is a call. When the calls outgrow the
+//! snapshot, a new file replaces the old one.
+//!
+//! The file is never synced. The page cache survives a process crash, which is all that rehearsals
+//! need, but not a machine crash.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -21,10 +22,10 @@ use super::state::{Asked, Outgoing, QueueStore, Terms};
 const FILE: &str = "queue-journal.jsonl";
 const LOCK: &str = "queue-journal.lock";
 const VERSION: u32 = 1;
-/// Below this size a journal is not worth compacting.
+/// The size in bytes below which a journal is not compacted.
 const SMALL: u64 = 16 << 20;
 
-/// A call that changed something.
+/// A call that changed the state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Record {
     Create {
@@ -87,7 +88,7 @@ pub(crate) enum Record {
 }
 
 impl Record {
-    /// Does the call again. Errors are those it had the first time.
+    /// Applies the call again. Errors are ignored, because they are the same as the first time.
     fn replay(self, state: &mut QueueStore, now: Moment) {
         match self {
             Self::Create {
@@ -175,28 +176,28 @@ pub(crate) struct Journal {
     /// Held for as long as the journal is open.
     _lock: File,
     line: Vec<u8>,
-    /// Bytes of calls since the snapshot.
+    /// The number of bytes appended since the snapshot.
     grown: u64,
-    /// Bytes of the snapshot.
+    /// The size of the snapshot in bytes.
     base: u64,
-    /// A write failed: what is in memory is no longer what is on disk.
+    /// Whether a write failed, so that the file no longer matches the state in memory.
     broken: bool,
 }
 
-/// Why a journal could not be opened.
+/// A failure to open a journal.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JournalError {
     #[error("another queue server is using it")]
     InUse,
-    #[error("line {line} of {FILE} cannot be read: {reason}")]
+    #[error("invalid line {line} in {FILE}: {reason}")]
     Damaged { line: usize, reason: String },
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl Journal {
-    /// Opens the journal in a directory and returns the state it holds, under
-    /// the given terms, with the last moment it knows of.
+    /// Opens the journal in a directory. Returns it with the restored state, updated to use
+    /// `config`, and the time of the last record.
     pub(crate) fn open(
         directory: &Path,
         terms: Terms,
@@ -289,14 +290,14 @@ fn read(path: &Path) -> Result<(QueueStore, Moment), JournalError> {
     if version != VERSION {
         return Err(damaged(
             1,
-            format!("it has version {version}, this server reads version {VERSION}"),
+            format!("found version {version}, but this server only reads version {VERSION}"),
         ));
     }
     state.restore();
     for number in 2.. {
         line.clear();
         reader.read_until(b'\n', &mut line)?;
-        // A line without its end is a call that was never answered.
+        // An unterminated line belongs to a call that never got a response.
         if line.pop() != Some(b'\n') {
             break;
         }

@@ -1,11 +1,11 @@
-//! AWS JSON 1.0.
+//! Parses and serializes the AWS JSON 1.0 protocol.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::refusal::{Code, Refusal};
 
-/// Reads a request. No body is an empty object.
+/// Parses a request. An empty body counts as an empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     let body = if body.trim_ascii().is_empty() {
         b"{}"
@@ -15,22 +15,21 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| {
         Refusal::new(
             Code::MalformedRequest,
-            format!("The request cannot be read: {error}."),
+            format!("Cannot parse the request: {error}."),
         )
     })
 }
 
-/// Writes a reply.
 pub(crate) fn render<T: Serialize>(reply: &T) -> Result<Vec<u8>, Refusal> {
     serde_json::to_vec(reply).map_err(|error| {
         Refusal::new(
             Code::InternalFailure,
-            format!("The reply cannot be written: {error}."),
+            format!("Cannot serialize the response: {error}."),
         )
     })
 }
 
-/// Writes an error.
+/// Serializes an error response.
 pub(crate) fn error(refusal: &Refusal) -> Vec<u8> {
     serde_json::json!({
         "__type": refusal.code.shape(),

@@ -1,4 +1,4 @@
-//! The embedded queue: a server of SQS queues, standard and FIFO, for rehearsals.
+//! An embedded SQS server with standard and FIFO queues, for use in rehearsals.
 //!
 //! ```text
 //!  SDK ── HTTP ──▶ http ──▶ json (JSON 1.0) or query (form, XML) ──▶ action
@@ -8,16 +8,15 @@
 //!                                                                  state (pure)
 //! ```
 //!
-//! It follows what AWS states and refuses what it does
-//! not do. It checks no credentials and serves loopback only. It is no production
-//! queue.
+//! The server follows the AWS specification and rejects any feature that it does not implement. It
+//! does not check credentials and only listens on loopback. Do not use it in production.
 //!
-//! Choices where AWS leaves one:
-//! - A message that comes back on show goes to the end, so that one that nobody can
-//!   handle does not block the others; in a FIFO queue it keeps its place.
-//! - An old handle deletes nothing once its message was delivered again; see
+//! Where AWS leaves the behavior open, this server works as follows:
+//! - A message that becomes visible again moves to the back of the queue, so that a poison message
+//!   does not block the others. In a FIFO queue, it keeps its position.
+//! - An old receipt handle does not delete a message that has been redelivered. See
 //!   [`QueueOptions::stale_handle_deletes`].
-//! - The approximate counts are exact, and changes take effect at once.
+//! - The approximate counts are exact, and changes take effect immediately.
 
 mod action;
 pub mod admin;
@@ -41,7 +40,7 @@ pub use callers::OWN_APPLICATION;
 pub use error::QueueError;
 pub use server::{QueueOptions, QueueServer};
 
-/// The sum by which clients check that a body arrived as sent.
+/// Returns the MD5 digest that clients use to verify a message body.
 pub fn md5_of(body: &[u8]) -> String {
     content::body_md5(body)
 }

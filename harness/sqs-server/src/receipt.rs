@@ -1,5 +1,5 @@
-//! Receipt handles: which delivery of which message of which queue, in a form
-//! that a made-up string does not pass for.
+//! Receipt handles. A handle identifies one delivery of a message, and includes a checksum so that
+//! an arbitrary string is rejected.
 
 use std::fmt;
 
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 /// One delivery of one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Receipt {
-    /// The queue's number, never reused.
+    /// The queue's number, which is never reused.
     pub(crate) queue: u64,
-    /// The message's number in that queue, never reused.
+    /// The message's number in that queue, which is never reused.
     pub(crate) message: u64,
-    /// Which receive of that message.
+    /// The message's receive count at this delivery.
     pub(crate) receive: u32,
 }
 
@@ -31,7 +31,7 @@ impl Receipt {
         bytes
     }
 
-    /// Reads a handle that this server wrote.
+    /// Parses a handle that this server issued.
     pub(crate) fn parse(handle: &str) -> Option<Self> {
         let bytes: [u8; BYTES] = URL_SAFE_NO_PAD.decode(handle).ok()?.try_into().ok()?;
         let receipt = Self {
@@ -49,7 +49,7 @@ impl fmt::Display for Receipt {
     }
 }
 
-/// FNV-1a. Handles guard against mistakes, not against attackers.
+/// Computes FNV-1a. The checksum detects accidents and is not meant to resist attackers.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)

@@ -1,9 +1,9 @@
-//! Errors as SQS gives them: a shape name for the JSON protocol, a code for
-//! the query protocol, a status, and a sentence.
+//! SQS API errors. Each has a type name for the JSON protocol, a code for the query protocol, an
+//! HTTP status and a message.
 
 use std::fmt;
 
-/// Why a call was refused.
+/// An error response to an SQS call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {message}")]
 pub(crate) struct Refusal {
@@ -11,7 +11,7 @@ pub(crate) struct Refusal {
     pub(crate) message: String,
 }
 
-/// The kinds of refusal the server gives.
+/// The error codes that the server returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
     BatchEntryIdsNotDistinct,
@@ -41,7 +41,7 @@ pub(crate) enum Code {
 }
 
 impl Code {
-    /// The shape in `__type`, which boto3 maps to an exception class.
+    /// Returns the value of `__type`, which boto3 maps to an exception class.
     pub(crate) fn shape(self) -> &'static str {
         match self {
             Self::BatchEntryIdsNotDistinct => "com.amazonaws.sqs#BatchEntryIdsNotDistinct",
@@ -74,8 +74,7 @@ impl Code {
         }
     }
 
-    /// The code of the query protocol, which also stands in
-    /// `x-amzn-query-error`.
+    /// Returns the code for the query protocol, which also appears in `x-amzn-query-error`.
     pub(crate) fn query(self) -> &'static str {
         match self {
             Self::BatchEntryIdsNotDistinct => "AWS.SimpleQueueService.BatchEntryIdsNotDistinct",
@@ -106,7 +105,6 @@ impl Code {
         }
     }
 
-    /// The HTTP status.
     pub(crate) fn status(self) -> u16 {
         match self {
             Self::InternalFailure => 500,
@@ -115,7 +113,7 @@ impl Code {
         }
     }
 
-    /// Whose fault it is, in the words of the protocol.
+    /// Returns the protocol's name for the party at fault.
     pub(crate) fn blame(self) -> &'static str {
         match self {
             Self::InternalFailure => "Receiver",

@@ -1,4 +1,4 @@
-//! The server: a listener, one task a connection, and a timekeeper.
+//! The server, which runs a listener, one task per connection, and a timer task.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -21,26 +21,29 @@ use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
 use crate::state::{QueueStore, Terms};
 
-/// How a queue server is started.
+/// The options for starting a queue server.
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
-    /// Where it listens; port 0 takes a free one. Loopback only, see
-    /// [`QueueOptions::in_container`].
+    /// The address to listen on. Port 0 picks a free port. It must be a loopback address unless
+    /// [`QueueOptions::in_container`] is set.
     pub listen: SocketAddr,
-    /// Whether it may listen elsewhere, because only the harness reaches it there.
+    /// Whether non-loopback addresses are allowed. This is safe in a container that only the
+    /// harness can reach.
     pub in_container: bool,
-    /// The directory of its journal. Absent: nothing survives the server.
+    /// The directory for the journal. With `None`, all state is lost when the server stops.
     pub data: Option<PathBuf>,
-    /// The account in URLs and ARNs, twelve digits.
+    /// The twelve-digit account ID in URLs and ARNs.
     pub account: String,
     /// The region in ARNs.
     pub region: String,
-    /// Whether an old handle deletes a message that was delivered again since.
-    /// The API reference says that it succeeds and may not delete; so it does not.
+    /// Whether an old receipt handle deletes a message that has since been redelivered.
+    ///
+    /// The AWS API reference says that such a request succeeds but might not delete the message.
+    /// The default is `false`.
     pub stale_handle_deletes: bool,
-    /// Whether a queue's name can be used again within 60 s of its deletion.
+    /// Whether a queue name can be reused within 60 seconds of its deletion.
     pub recreate_at_once: bool,
-    /// How many messages of one queue may be in flight.
+    /// The maximum number of in-flight messages per queue.
     pub in_flight_limit: usize,
 }
 
@@ -59,8 +62,8 @@ impl Default for QueueOptions {
     }
 }
 
-/// A running queue server. Dropping it ends it at once; [`QueueServer::stop`]
-/// also waits until all its connections are closed.
+/// A running queue server. Dropping it aborts the server immediately. [`QueueServer::stop`] also
+/// waits until all connections are closed.
 #[derive(Debug)]
 pub struct QueueServer {
     address: SocketAddr,
@@ -69,12 +72,11 @@ pub struct QueueServer {
 }
 
 impl QueueServer {
-    /// Starts a server on the current Tokio runtime. It answers when this
-    /// returns.
+    /// Starts a server on the current Tokio runtime. It is ready for requests when this returns.
     ///
     /// # Errors
-    /// The address is taken or not on loopback, the account is no account, or the
-    /// journal is in use, unreadable or damaged.
+    /// Fails if the address is in use or not a loopback address, if the account ID is invalid, or
+    /// if the journal is in use, unreadable or corrupt.
     pub async fn start(options: QueueOptions) -> Result<Self, QueueError> {
         if !options.in_container && !options.listen.ip().is_loopback() {
             return Err(QueueError::NotLoopback {
@@ -124,12 +126,12 @@ impl QueueServer {
         })
     }
 
-    /// Where it listens.
+    /// Returns the address that the server listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The endpoint for SDKs.
+    /// Returns the endpoint URL for SDKs.
     pub fn endpoint(&self) -> String {
         format!("http://{}", self.address)
     }
@@ -175,7 +177,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stopped: oneshot:
                 Ok((stream, _)) => {
                     tasks.spawn(connection(stream, Arc::clone(&shared)));
                 }
-                // Out of file descriptors, most likely: nothing tells when one is free.
+                // The process is probably out of file descriptors. Nothing signals when one is
+                // free, so retry after a pause.
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }
@@ -194,8 +197,8 @@ async fn connection(stream: TcpStream, shared: Arc<Shared>) {
         let probe = Arc::clone(&probe);
         async move { http::answer(&shared, &probe, request).await }
     });
-    // Without half-close, the end of the client's stream ends a pending long poll
-    // and the connection, which is what the harness waits for at a death.
+    // With half-close disabled, a client's EOF ends a pending long poll and closes the connection.
+    // The harness waits for that close after it kills a process.
     let _ = http1::Builder::new()
         .half_close(false)
         .serve_connection(TokioIo::new(stream), service)

@@ -1,5 +1,4 @@
-//! The attributes of a queue that a client may set: the defaults and
-//! ranges.
+//! The queue attributes that a client can set, with their defaults and valid ranges.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -9,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::refusal::{Code, Refusal};
 
-/// What a client has set, or the default.
+/// The configurable attributes of a queue. Durations are in seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) delay: u32,
@@ -46,18 +45,19 @@ impl Default for Settings {
     }
 }
 
-/// What only FIFO queues have.
+/// The attributes that only FIFO queues have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FifoSettings {
-    /// `ContentBasedDeduplication`: the body stands in for a missing deduplication id.
+    /// `ContentBasedDeduplication`: a hash of the body replaces a missing deduplication ID.
     pub(crate) content_based: bool,
-    /// `DeduplicationScope`: ids count within a group only.
+    /// `DeduplicationScope`: IDs are only compared within a message group.
     pub(crate) scope_is_group: bool,
-    /// `FifoThroughputLimit`: it limits nothing here, but must fit the scope.
+    /// `FifoThroughputLimit`: this server does not enforce it, but it must be consistent with the
+    /// scope.
     limit_is_per_group: bool,
 }
 
-/// `RedrivePolicy`: where a message goes that was received too often.
+/// `RedrivePolicy`: the dead-letter queue for messages that were received too often.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Redrive {
@@ -65,7 +65,7 @@ pub(crate) struct Redrive {
     pub(crate) max_receive_count: u32,
 }
 
-/// `RedriveAllowPolicy`: whose dead letters a queue takes.
+/// `RedriveAllowPolicy`: the source queues that may use this queue for dead letters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RedriveAllow {
@@ -82,7 +82,7 @@ pub(crate) enum Permission {
     ByQueue,
 }
 
-/// Every name that `GetQueueAttributes` knows of any queue.
+/// The attribute names that `GetQueueAttributes` supports for every queue.
 pub(crate) const NAMES: [&str; 17] = [
     "ApproximateNumberOfMessages",
     "ApproximateNumberOfMessagesDelayed",
@@ -103,7 +103,7 @@ pub(crate) const NAMES: [&str; 17] = [
     "VisibilityTimeout",
 ];
 
-/// Names that only a FIFO queue has.
+/// The attribute names that only FIFO queues have.
 pub(crate) const FIFO_NAMES: [&str; 4] = [
     "ContentBasedDeduplication",
     "DeduplicationScope",
@@ -112,7 +112,7 @@ pub(crate) const FIFO_NAMES: [&str; 4] = [
 ];
 
 impl Settings {
-    /// Those of a new queue of this type.
+    /// Returns the default settings for a standard or FIFO queue.
     pub(crate) fn of_type(fifo: bool) -> Self {
         Self {
             fifo: fifo.then(FifoSettings::default),
@@ -120,13 +120,12 @@ impl Settings {
         }
     }
 
-    /// How long a message is kept after it was sent.
+    /// Returns how long a message is kept after it was sent.
     pub(crate) fn retention(&self) -> Duration {
         Duration::from_secs(u64::from(self.retention))
     }
 
-    /// These settings with the given attributes set; nothing is set when one of
-    /// them is wrong.
+    /// Returns a copy with the given attributes applied, or an error if any of them is invalid.
     pub(crate) fn with(&self, attributes: &BTreeMap<String, String>) -> Result<Self, Refusal> {
         let mut settings = self.clone();
         for (name, value) in attributes {
@@ -176,7 +175,7 @@ impl Settings {
         Ok(())
     }
 
-    /// The value of one attribute, if it has one.
+    /// Returns the value of an attribute, if it is set.
     pub(crate) fn get(&self, name: &str) -> Option<String> {
         let json = |value: Result<String, _>| value.ok();
         if FIFO_NAMES.contains(&name) {
@@ -259,7 +258,7 @@ impl FifoSettings {
             ("FifoThroughputLimit", _) => {
                 return Err(invalid(name, "it must be perQueue or perMessageGroupId"));
             }
-            // What a queue is, it stays.
+            // `FifoQueue` can only be set to its current value.
             _ if flag(name, value)? => {}
             _ => return Err(invalid(name, "the type of a queue cannot be changed")),
         }
@@ -280,7 +279,7 @@ impl FifoSettings {
 }
 
 fn redrive(value: &str) -> Result<Option<Redrive>, Refusal> {
-    /// Both spellings of the count are met in the wild.
+    /// The receive count. Clients send it as either a number or a string.
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Count {

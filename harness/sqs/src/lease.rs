@@ -1,4 +1,4 @@
-//! The queues of one rehearsal, on any server that speaks SQS.
+//! Creates, uses and deletes the queues of one rehearsal on any SQS-compatible server.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Display;
@@ -35,38 +35,37 @@ use serde_json::{Map, Value};
 use super::refused::why;
 use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
 
-/// How long a server may take to answer what the harness itself asks: none of it waits for
-/// messages.
+/// The timeout for the harness's own requests. None of them is a long poll.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// The largest batch that a receive can ask for.
+/// The maximum number of messages per receive.
 const MAX_BATCH: i32 = 10;
 
-/// The default of SQS, in seconds.
+/// The SQS default, in seconds.
 const DEFAULT_VISIBILITY_TIMEOUT: u64 = 30;
 
-/// A queue service with the queues of one rehearsal.
+/// The queues of one rehearsal on an SQS server.
 pub(crate) struct QueueService {
     address: SocketAddr,
     client: aws_sdk_sqs::Client,
-    /// By the name in the manifest.
+    /// The queues, by their names in the manifest.
     queues: IndexMap<String, OwnQueue>,
-    /// What the system calls its queues.
+    /// The mapping between the system's queue names and the server's.
     names: Arc<QueueNames>,
-    /// Where the server wants requests signed.
+    /// The signer, if the server requires signed requests.
     signer: Option<Arc<Signer>>,
-    /// Whether the server is the harness's own, and answers what [`admin`] describes.
+    /// Whether this is the harness's own server, which has the [`admin`] API.
     is_ours: bool,
     /// Whether the server outlives the rehearsal.
     on_shared_server: bool,
 }
 
-/// A queue of one rehearsal, as its server knows it.
+/// A queue of this rehearsal, with its server-side name and URL.
 #[derive(Clone, Debug)]
 struct OwnQueue {
     name: String,
     url: String,
-    /// In seconds.
+    /// The visibility timeout in seconds.
     visibility_timeout: Option<u64>,
 }
 
@@ -80,7 +79,7 @@ impl QueueService {
         let address = tenancy.server.address();
         let dependency = &site.means.manifest.dependencies[site.name];
         let mut service = Self {
-            // The credentials were checked when the run began.
+            // The credentials were already checked at the start of the run.
             signer: Signer::for_dependency(dependency, &site.means.registry).unwrap_or_default(),
             address,
             client: queue_client(address),
@@ -103,13 +102,14 @@ impl QueueService {
         })
     }
 
-    /// Fails with a queue and the reason.
+    /// Creates and configures all queues. An error contains the queue name and the reason.
     async fn make_all(
         &mut self,
         wanted: &IndexMap<String, Queue>,
         settings: &BTreeMap<String, String>,
     ) -> Result<(), (String, String)> {
-        // A redrive policy names the other queue by its ARN, so all exist before any is set.
+        // Create all queues before setting attributes, because a redrive policy needs the target's
+        // ARN.
         for (queue, definition) in wanted {
             let name = self.names.declare(&definition.name(queue));
             let mut creating = self.client.create_queue().queue_name(&name);
@@ -178,12 +178,12 @@ impl QueueService {
         Ok(answer.attributes.unwrap_or_default())
     }
 
-    /// The queue of the rehearsal that has this name at the server.
+    /// Returns the queue with this server-side name.
     fn named(&self, at_server: &str) -> Option<&OwnQueue> {
         self.queues.values().find(|own| own.name == at_server)
     }
 
-    /// Sends a message; gives its `MessageId`.
+    /// Sends a message and returns its `MessageId`.
     async fn send(
         &self,
         queue: &str,
@@ -193,7 +193,7 @@ impl QueueService {
         let own = &self.queues[queue];
         let mut sending = self.client.send_message().queue_url(&own.url);
         if own.name.ends_with(FIFO_NAME) {
-            // It holds nobody up, and is never taken for another.
+            // With a unique ID, the message neither blocks a group nor counts as a duplicate.
             let alone = uuid::Uuid::new_v4().to_string();
             sending = sending
                 .message_group_id(&alone)
@@ -233,8 +233,9 @@ impl QueueService {
         let of = |name| message.attributes.as_ref()?.get(&name);
         let source = of(MessageSystemAttributeName::DeadLetterQueueSourceArn);
         let Some(source) = source.and_then(|arn| self.named(arn.rsplit(':').next()?)) else {
-            let reason = "a message there came from no queue of the manifest: only a redrive policy tells where one came from";
-            return Err(QueueFailure::of("the redrive")(reason));
+            let reason = "a message has no source queue in the manifest; only messages that a redrive policy \
+             moved here can be redriven";
+            return Err(QueueFailure::of("redrive")(reason));
         };
         let sending = self
             .client
@@ -265,7 +266,8 @@ impl QueueService {
         Ok(())
     }
 
-    /// Sends an admin request to the harness's own server. Returns whether it found its target.
+    /// Sends an admin request to the harness's own server. Returns `false` if the target was not
+    /// found.
     async fn administer(
         &self,
         action: &str,
@@ -282,7 +284,7 @@ impl QueueService {
         }
     }
 
-    /// The ports from which a queue of the harness's own server was called.
+    /// Returns the client ports that called a queue on the harness's own server.
     async fn callers(&self, queue: &str) -> Result<BTreeSet<u16>, reqwest::Error> {
         let place = format!(
             "http://{}{}callers?queue={queue}",
@@ -294,10 +296,10 @@ impl QueueService {
         Ok(answer.json::<admin::Ports>().await?.ports)
     }
 
-    /// Deletes all queues of the rehearsal, those that the system made itself too.
+    /// Deletes all queues of the rehearsal, including those that the system created.
     async fn delete_all(&self, dependency: &DependencyName) -> Vec<String> {
         let failed =
-            |what: &str, reason: String| format!("`{dependency}`: cannot {what}: {reason}");
+            |what: &str, reason: String| format!("cannot {what} on `{dependency}`: {reason}");
         let listing = self.client.list_queues();
         let listing = listing.queue_name_prefix(self.names.prefix());
         let mut pages = listing.max_results(1000).into_paginator().send();
@@ -307,7 +309,7 @@ impl QueueService {
             match page {
                 Ok(page) => urls.extend(page.queue_urls().iter().cloned()),
                 Err(error) => {
-                    troubles.push(failed("list its queues", why(&error)));
+                    troubles.push(failed("list the queues", why(&error)));
                     break;
                 }
             }
@@ -315,7 +317,7 @@ impl QueueService {
         for url in urls {
             let deleted = self.client.delete_queue().queue_url(&url).send().await;
             let Err(error) = deleted else { continue };
-            // The system may delete what it made, or what was made for it.
+            // The system may have deleted the queue itself.
             let gone = error
                 .as_service_error()
                 .is_some_and(DeleteQueueError::is_queue_does_not_exist);
@@ -414,7 +416,7 @@ impl Queues for QueueService {
         queue: &'a str,
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
-        // Visible already, or gone: there is nothing left to expire.
+        // If the message is already visible or deleted, there is nothing to expire.
         let is_over = |error: &ChangeMessageVisibilityError| {
             let code = error.meta().code().unwrap_or_default();
             error.is_message_not_inflight()
@@ -482,7 +484,7 @@ impl Queues for QueueService {
             };
             if !self.is_ours {
                 return Err(admin_failure(
-                    "only the queue server of the harness can be told so",
+                    "this requires the embedded queue server",
                 ));
             }
             let action = match timer {
@@ -510,13 +512,13 @@ impl Queues for QueueService {
             let help = format!("declare it under `queues` of `{dependency}`");
             let told = if taken > 0 {
                 format!(
-                    "the system took {taken} messages from the queue `{queue}`, which the \
-                     manifest does not know: what became of them was not judged; {help}"
+                    "the system received {taken} messages from queue `{queue}`, which is not in \
+                     the manifest, so they were not checked; {help}"
                 )
             } else {
                 format!(
-                    "the system uses a queue `{queue}`, which the manifest does not know: \
-                     what it holds is not counted; {help}"
+                    "the system uses queue `{queue}`, which is not in the manifest, so its \
+                     messages are not counted; {help}"
                 )
             };
             let taken = taken > 0;
@@ -530,7 +532,7 @@ fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
     let credentials =
         aws_credential_types::Credentials::new("rehearsal", "rehearsal", None, None, "rehearsal");
     let own = aws_sdk_sqs::config::AppName::new(OWN_APPLICATION)
-        .expect("the name has no character that it must not have");
+        .expect("the application name should be valid");
     let configuration = aws_sdk_sqs::Config::builder()
         .behavior_version_latest()
         .region(aws_sdk_sqs::config::Region::new("us-east-1"))
@@ -543,7 +545,7 @@ fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::from_conf(configuration)
 }
 
-/// Returns the visibility timeout in seconds that the manifest gives a queue.
+/// Returns the visibility timeout in seconds that the manifest sets for a queue.
 fn visibility_timeout(queue: &Queue, settings: &BTreeMap<String, String>) -> Option<u64> {
     let Some(template) = queue.attributes.get("VisibilityTimeout") else {
         return Some(DEFAULT_VISIBILITY_TIMEOUT);
@@ -573,5 +575,5 @@ fn sdk_failure<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> 
 }
 
 fn admin_failure(reason: impl Display) -> QueueFailure {
-    QueueFailure::of("ending what time would end")(reason)
+    QueueFailure::of("ending a timer early")(reason)
 }

@@ -1,4 +1,4 @@
-//! SQS as a dependency: the embedded server as a process, and queues for each rehearsal.
+//! Provides SQS to a rehearsal: runs the embedded server as a process and leases queues on it.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -19,7 +19,8 @@ use rehearsal_proxy::dependency::{
 
 use super::lease::QueueService;
 
-/// Set for the harness's own program when it is started as the embedded server.
+/// The environment variable that is set when the harness starts its own binary as the embedded
+/// server.
 pub const QUEUE_SERVER_VARIABLE: &str = "REHEARSAL_QUEUE_SERVER";
 
 /// How long the server may take to start.
@@ -99,15 +100,15 @@ struct QueueProcess {
 
 struct Launcher {
     program: PathBuf,
-    /// Its log stands here.
+    /// The directory for the log.
     directory: PathBuf,
-    /// With one it keeps what it acknowledged across a kill.
+    /// The journal directory. With a journal, acknowledged changes survive a kill.
     journal: Option<PathBuf>,
     registry: Registry,
 }
 
 impl Launcher {
-    /// Starts a server at a port, or at a free one for 0.
+    /// Starts a server on `port`, or on a free port if `port` is 0.
     async fn launch(&self, port: u16) -> Result<(Child, SocketAddr), ProvideError> {
         let mut arguments: Vec<OsString> = ["serve", "queue", "--port"].map(OsString::from).into();
         arguments.push(port.to_string().into());
@@ -140,7 +141,7 @@ impl Launcher {
         let address = address.ok_or_else(|| ProvideError::Address {
             dependency: "queue".into(),
             url: said.join(" "),
-            reason: "the embedded server did not tell its address".to_owned(),
+            reason: "the embedded server did not print its address".to_owned(),
         });
         Ok((child, address?))
     }

@@ -1,10 +1,10 @@
-//! Why a server did not do what it was asked, in words for people.
+//! Formats AWS SDK errors for error messages.
 
 use std::error::Error;
 
 use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
 
-/// Its code and message; where it did not answer at all, what the connection met.
+/// Returns the error's code and message, or the connection problem if there was no valid response.
 pub(crate) fn why<E, R>(error: &SdkError<E, R>) -> String
 where
     E: ProvideErrorMetadata + Error + 'static,
@@ -12,11 +12,11 @@ where
 {
     match error {
         SdkError::TimeoutError(_) => {
-            "it takes the connection and does not answer in time".to_owned()
+            "the server accepted the connection but did not respond in time".to_owned()
         }
         SdkError::ServiceError(_) => {
             let Some(code) = error.code() else {
-                return "it answers with an error that has no code, as no SQS server does"
+                return "the server returned an error without a code, so it is probably not an SQS server"
                     .to_owned();
             };
             match error.message() {
@@ -25,13 +25,13 @@ where
             }
         }
         SdkError::ResponseError(_) => {
-            format!("its answer is none of an SQS server ({})", innermost(error))
+            format!("the response is not valid SQS ({})", innermost(error))
         }
-        _ => format!("nobody answers there ({})", innermost(error)),
+        _ => format!("the server is unreachable ({})", innermost(error)),
     }
 }
 
-/// What is beneath all that explains it.
+/// Returns the message of the innermost source error.
 fn innermost(error: &dyn Error) -> String {
     let mut cause = error;
     while let Some(deeper) = cause.source() {

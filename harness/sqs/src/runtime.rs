@@ -1,4 +1,4 @@
-//! Connects the description of SQS to its proxy and its servers.
+//! Connects the SQS protocol definition to its proxy and its provider.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use rehearsal_proxy::tap::{Tap, TapContext};
 use crate::provider::QueueServices;
 use crate::proxy::{QueueNames, Signer, open_signing};
 
-/// The runtime of `protocol: sqs`.
+/// The runtime for `protocol: sqs`.
 pub struct Runtime;
 
 impl ProtocolRuntime for Runtime {
@@ -45,7 +45,7 @@ impl ProtocolRuntime for Runtime {
         dependency: &Dependency,
         registry: &Registry,
     ) -> BoxFuture<'static, io::Result<Tap>> {
-        // Like the proxies of the system, the relay reaches only the queues of this run.
+        // Like the system's proxies, the relay can only reach the queues of this run.
         let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
         let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
         Box::pin(open_signing(context, names, signer))

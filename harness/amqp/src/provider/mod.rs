@@ -1,5 +1,5 @@
-//! `RabbitMQ` as a dependency: a virtual host on a shared server, or a server for each
-//! rehearsal.
+//! Provides `RabbitMQ` to a rehearsal, either as a virtual host on a shared server or as a
+//! dedicated server.
 
 mod server;
 
@@ -29,12 +29,12 @@ use crate::proxy::{AmqpAccess, Broker, Management, open_before};
 
 pub(crate) struct Brokers {
     pub(crate) queues: IndexMap<String, AmqpQueue>,
-    /// Where an external broker has its management API, if not at the usual port.
+    /// The management API port of an external broker, if it is not the default.
     pub(crate) management_port: Option<u16>,
 }
 
 impl Brokers {
-    /// Where the management API of a shared server is.
+    /// Returns the management API address of a shared server.
     fn management(&self, site: &Site<'_>, server: &dyn Server) -> SocketAddr {
         let embedded = (server as &dyn Any).downcast_ref::<RabbitServer>();
         let port = self.management_port.unwrap_or(MANAGEMENT_PORT);
@@ -46,7 +46,7 @@ impl Brokers {
 }
 
 impl Provider for Brokers {
-    /// An image need not have a management API, so no container is shared.
+    /// Containers are never shared, because an image may lack the management API.
     fn shares(&self, provide: &Provide) -> bool {
         *provide == Provide::Embedded
     }
@@ -124,7 +124,7 @@ impl Lease for Broker {
 
     fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async move {
-            let told = |error| format!("`{dependency}`: cannot remove its virtual host: {error}");
+            let told = |error| format!("cannot remove the virtual host of `{dependency}`: {error}");
             self.close().await.err().map(told).into_iter().collect()
         })
     }
@@ -142,7 +142,7 @@ impl Queues for Broker {
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
             let counted = self.counts(queue).await;
-            let (ready, held) = counted.map_err(QueueFailure::of("a count"))?;
+            let (ready, held) = counted.map_err(QueueFailure::of("counting messages"))?;
             Ok((figure(ready), figure(held), 0).into())
         })
     }
@@ -155,7 +155,7 @@ impl Queues for Broker {
         Box::pin(async {
             self.put(queue, body)
                 .await
-                .map_err(QueueFailure::of("a publish"))
+                .map_err(QueueFailure::of("publishing"))
         })
     }
 
@@ -178,8 +178,8 @@ impl Queues for Broker {
         let unlisted = |(queue, taken)| Unlisted {
             taken,
             told: format!(
-                "the system uses a queue `{queue}`, which the manifest does not know: its \
-                 messages were not judged; list it under `queues` of `{dependency}`"
+                "the system uses queue `{queue}`, which is not in the manifest, so its messages \
+                 were not checked; list it under `queues` of `{dependency}`"
             ),
         };
         self.unlisted().into_iter().map(unlisted).collect()

@@ -1,5 +1,7 @@
-//! A `rabbitmq-server` that the harness starts, with a port mapper (`epmd`) of its own. Erlang
-//! would start one as a daemon, which outlives the run.
+//! The embedded `RabbitMQ` server.
+//!
+//! The harness starts the Erlang port mapper (`epmd`) itself. Otherwise Erlang would start it as a
+//! daemon that outlives the run.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -18,14 +20,15 @@ use rehearsal_proxy::dependency::server::{Login, ManagedServer, Server, VisitorL
 
 use crate::proxy::{AmqpAccess, BrokerError};
 
-/// Where distributions keep the real script. What they put into `/usr/sbin` changes the user.
+/// The directory of the real start script. The wrapper that distributions install in `/usr/sbin`
+/// switches to another user.
 const PACKAGED: &str = "/usr/lib/rabbitmq/bin";
 const WRAPPERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 const START: Duration = Duration::from_mins(2);
-/// Two schedulers that do not spin, and no port beyond loopback.
+/// Erlang VM flags: two schedulers, no busy waiting, and distribution on loopback only.
 const ERLANG: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
     -kernel inet_dist_use_interface {127,0,0,1}";
-/// How long the helpers of a killed node may take to notice.
+/// How long to wait for the helper processes of a killed node to exit.
 const HELPERS: Duration = Duration::from_secs(5);
 
 pub(super) struct RabbitServer {
@@ -36,7 +39,7 @@ pub(super) struct RabbitServer {
 
 struct Setup {
     program: PathBuf,
-    /// Its configuration, its cookie and its data.
+    /// The directory for the configuration, the Erlang cookie and the data.
     home: PathBuf,
     log: PathBuf,
     registry: Registry,
@@ -52,7 +55,8 @@ fn local(port: u16) -> SocketAddr {
 }
 
 impl RabbitServer {
-    /// Starts one. Only one that is `shared` by rehearsals has a management API.
+    /// Starts a server. The management API is enabled only if the server is `shared` between
+    /// rehearsals.
     pub(super) async fn start(
         path: Option<&OsStr>,
         log: PathBuf,
@@ -95,7 +99,7 @@ impl RabbitServer {
             .clone()
     }
 
-    /// Where its management API is.
+    /// Returns the address of the management API, if it is enabled.
     pub(super) fn management(&self) -> Option<SocketAddr> {
         self.setup.management_port.map(local)
     }
@@ -135,7 +139,7 @@ impl ManagedServer for RabbitServer {
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
         Box::pin(async {
-            // Its helpers have sessions of their own, and end when their pipes do.
+            // The helper processes run in their own sessions and exit when their pipes close.
             let pids = self.processes().into_iter();
             let all: Vec<_> = pids
                 .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
@@ -149,7 +153,7 @@ impl ManagedServer for RabbitServer {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             };
-            // What stays, the sweep at the end of the run kills and reports.
+            // The cleanup at the end of the run kills and reports any process that remains.
             let _ = tokio::time::timeout(HELPERS, ended).await;
             Ok(format!("{} {outcome}", self.title()))
         })
@@ -165,7 +169,7 @@ impl ManagedServer for RabbitServer {
     }
 }
 
-/// The ports that a server's log says connections to a virtual host came from.
+/// Returns the source ports of all connections to `vhost` in the server's log.
 pub(super) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
     let granted = format!("granted access to vhost '{vhost}'");
     let lines = log.lines().filter(|line| line.contains(&granted));
@@ -199,7 +203,7 @@ impl Setup {
                 ),
             ),
         };
-        // Erlang terms: the newer format takes seconds to translate at each start.
+        // The Erlang term format is used because the newer format adds seconds to each start.
         // The bundled syslog client opens a UDP socket even if it is not used.
         let config = format!(
             r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
@@ -208,14 +212,14 @@ impl Setup {
             self.port
         );
         fs::write(self.home.join("rabbitmq.config"), config)?;
-        // The cookie grants code execution, and the one that Erlang generates can be guessed.
+        // The cookie allows code execution, and the one that Erlang generates is guessable.
         let cookie = self.home.join(".erlang.cookie");
         fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
         fs::write(self.home.join("plugins"), plugins)
     }
 
-    /// Nothing of the machine's own configuration and data is read.
+    /// Returns an environment that isolates the server from the machine's configuration and data.
     fn environment(&self) -> Variables {
         let file = |name: &str| self.home.join(name).into_os_string();
         let variables: [(&str, OsString); 15] = [
@@ -236,13 +240,13 @@ impl Setup {
             ("RABBITMQ_LOG_BASE", file("log")),
             ("RABBITMQ_LOGS", "-".into()),
             ("RABBITMQ_SERVER_ERL_ARGS", ERLANG.into()),
-            // The script then becomes the node, instead of starting it as a child.
+            // Makes the script `exec` the node instead of starting it as a child.
             ("RUNNING_UNDER_SYSTEMD", "true".into()),
         ];
         variables.map(|(name, value)| (name.into(), value)).into()
     }
 
-    /// The node opens its port for clients last of all.
+    /// Starts the node and waits for its client port, which is the last one to open.
     async fn launch_node(&self) -> Result<Child, BrokerError> {
         self.launch("RabbitMQ", &self.program, self.port).await
     }

@@ -1,4 +1,4 @@
-//! What a tap saw of one call and of its outcome.
+//! AMQP requests and replies as the proxy records them.
 
 use bytes::Bytes;
 use rehearsal_core::boundary::Said;
@@ -9,55 +9,56 @@ use rehearsal_proxy::tap::{Reply, Request};
 use super::method::{self, CONSUME, PUBLISH};
 use super::refusal::is_error;
 
-/// How much of a content is kept for people.
+/// The maximum number of payload bytes kept for display.
 const SHOWN: usize = 16 * 1024;
 
-/// One method, or all of a transaction at its `tx.commit`.
+/// One method, or a whole transaction at its `tx.commit`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AmqpRequest {
-    /// `basic.publish`.
+    /// The method name, such as `basic.publish`.
     pub method: &'static str,
-    /// What it does: one operation for each message, or one without any. Never empty.
+    /// One operation per message, or a single operation without a message. Never empty.
     pub operations: Vec<Operation>,
 }
 
-/// What a method does, to one message at most.
+/// The effect of a method on at most one message.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Operation {
-    /// The method; in a transaction not that of the call.
+    /// The method name. In a transaction, this is the buffered method instead of `tx.commit`.
     pub method: &'static str,
-    /// The queues of the manifest that it concerns.
+    /// The manifest queues that the operation affects.
     pub queues: Vec<String>,
-    /// The message. Its fields are its headers and properties.
+    /// The message, with its headers and properties as fields.
     pub item: Option<Item>,
-    /// The delivery that it ends.
+    /// The receipt of the delivery that the operation settles.
     pub receipt: Option<String>,
 }
 
 /// The outcome of a call.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AmqpReply {
-    /// Why it failed, the name of the error first.
+    /// The error text, which starts with the error name.
     pub error: Option<String>,
-    /// Whether no message moved: `basic.get-empty`, or a publish that was returned.
+    /// Whether no message moved, as with `basic.get-empty` or a returned publish.
     pub empty: bool,
-    /// What the reply proves of queues. What has no reply counts once it is forwarded.
+    /// The queue effects that this reply confirms. For a method without a reply, effects are
+    /// recorded when it is forwarded.
     pub effects: Vec<QueueEffect>,
 }
 
 impl AmqpRequest {
-    /// The first queue of the manifest that it concerns.
+    /// Returns the first manifest queue that the request affects.
     pub(crate) fn queue(&self) -> Option<&String> {
         self.operations.iter().find_map(|one| one.queues.first())
     }
 
-    /// The queue of the manifest that it wants messages of.
+    /// Returns the manifest queue that the request consumes or receives from.
     pub(crate) fn asks_of(&self) -> Option<&String> {
         let asks = self.method == CONSUME || method::is_receive(self.method);
         self.queue().filter(|_| asks)
     }
 
-    /// The operations that a method and a queue describe.
+    /// Returns the operations that match `method` and, if given, `queue`.
     pub(super) fn meant<'r>(
         &'r self,
         method: &'r str,
@@ -71,7 +72,7 @@ impl AmqpRequest {
 }
 
 impl AmqpReply {
-    /// An error, its name first.
+    /// Creates an error reply. `error` must start with the error name.
     pub fn failed(error: impl Into<String>) -> Self {
         Self {
             error: Some(error.into()),
@@ -79,7 +80,7 @@ impl AmqpReply {
         }
     }
 
-    /// The messages that it hands over.
+    /// Returns the messages that this reply delivers.
     pub(super) fn delivered(&self) -> impl Iterator<Item = &Item> {
         self.effects.iter().filter_map(|effect| match effect {
             QueueEffect::Delivered(item, _) => Some(item),
@@ -136,12 +137,12 @@ impl Asks for AmqpRequest {
 
     fn refusal(&self, code: &str) -> Result<Reply, String> {
         if !is_error(code) {
-            return Err(format!("`{code}` is no error of AMQP"));
+            return Err(format!("`{code}` is not an AMQP error name"));
         }
         Ok(Reply::new(AmqpReply::failed(code)))
     }
 
-    /// The bodies, headers and properties of its messages.
+    /// Returns the bodies, headers and properties of the request's messages.
     fn texts(&self) -> Vec<Bytes> {
         let items = self.operations.iter().filter_map(|one| one.item.as_ref());
         items.flat_map(super::subject::values).cloned().collect()
@@ -151,7 +152,7 @@ impl Asks for AmqpRequest {
         if self.method == PUBLISH || method::settles(self.method) {
             return Ok(Reply::new(AmqpReply::default()));
         }
-        Err(format!("{} cannot be pretended", self.method))
+        Err(format!("cannot fake a success reply to `{}`", self.method))
     }
 }
 

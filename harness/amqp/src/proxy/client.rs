@@ -1,4 +1,4 @@
-//! The harness's own connection to a broker: it declares, publishes and counts.
+//! The harness's own AMQP client, which declares queues, publishes messages and counts them.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use super::refusal::{NOT_FOUND, RESOURCE_LOCKED};
 
 const CHANNEL: u16 = 1;
 
-/// How one logs in.
+/// The credentials for a broker.
 #[derive(Clone)]
 pub(crate) struct AmqpAccess {
     pub(crate) user: String,
@@ -26,7 +26,7 @@ pub(crate) struct AmqpAccess {
 }
 
 impl AmqpAccess {
-    /// Of a broker that the harness starts.
+    /// Returns the credentials for a broker that the harness starts.
     pub(crate) fn own(password: &str) -> Self {
         Self {
             user: "rehearsal".to_owned(),
@@ -34,7 +34,8 @@ impl AmqpAccess {
         }
     }
 
-    /// The variables that make `RabbitMQ` create this account, in the default virtual host.
+    /// Returns the environment variables that make `RabbitMQ` create this user in the default
+    /// virtual host.
     pub(crate) fn variables(&self) -> [(String, String); 3] {
         [
             ("RABBITMQ_DEFAULT_USER".to_owned(), self.user.clone()),
@@ -44,42 +45,42 @@ impl AmqpAccess {
     }
 }
 
-/// A broker cannot be had, or does not do what the harness asks.
+/// A failure to start or use a broker.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
-    /// A program is missing.
     #[error(
-        "no {0} is on this machine: install the Debian package `rabbitmq-server`, or write `provide: container` or `provide: external`"
+        "cannot find `{0}`; install the Debian package `rabbitmq-server`, or set `provide: \
+         container` or `provide: external`"
     )]
     NoProgram(&'static str),
-    /// It has no directory.
+    /// The server's directory could not be created.
     #[error(transparent)]
     Directory(#[from] RegistryError),
-    /// It cannot be started.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// It did not come up.
     #[error(transparent)]
     NotReady(#[from] Box<NotReady>),
-    /// A file or a connection failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The harness cannot log in.
     #[error(
-        "cannot log in at {0}: {1}; check that a broker runs there and knows the user and the password"
+        "cannot log in to {0}: {1}; check that the broker is running and that the user name and \
+         password are correct"
     )]
     Login(SocketAddr, String),
-    /// It closed the channel or the connection.
+    /// The broker closed the channel or the connection with this reply code and text.
     #[error("{0} {1}")]
     Closed(u16, String),
-    /// No queue took a message.
+    /// No queue accepted a published message.
     #[error(
-        "the queue `{0}` does not exist or is full; if no process has declared it by now, write `declare: true` at it"
+        "queue `{0}` does not exist or is full; if no process has declared it yet, set \
+         `declare: true` on the queue"
     )]
     NotTaken(String),
-    /// Its management API failed.
+    /// A request to the management API failed.
     #[error(
-        "the management API at {0} {1}. Each rehearsal gets a virtual host from it: enable the plugin `rabbitmq_management`, give the user of `url` the tag `administrator`, and set `management_port` if it is not 15672 (15671 with TLS)"
+        "the management API at {0} {1}; rehearse needs it to create a virtual host for each \
+         rehearsal. Enable the plugin `rabbitmq_management`, give the user in `url` the tag \
+         `administrator`, and set `management_port` if the port is not 15672 (15671 with TLS)"
     )]
     Management(SocketAddr, String),
 }
@@ -87,7 +88,7 @@ pub enum BrokerError {
 pub(super) struct AmqpClient {
     side: BufferedSocket,
     commands: AmqpCommands,
-    /// Whether its channel is open. An error closes it.
+    /// Whether the channel is open. The broker closes it after an error.
     open: bool,
 }
 
@@ -123,7 +124,7 @@ impl AmqpClient {
         Ok(client)
     }
 
-    /// Whether the broker has neither ended the connection nor said anything unasked.
+    /// Returns `true` if the connection is open and the broker has sent no unexpected data.
     pub(super) fn is_usable(&self) -> bool {
         self.side
             .stream
@@ -194,7 +195,7 @@ impl AmqpClient {
             .map(drop)
     }
 
-    /// How many messages are ready in a queue; none in one that is not there, or exclusive.
+    /// Returns the number of ready messages in a queue, or 0 if the queue is missing or exclusive.
     pub(super) async fn ready(&mut self, queue: &str) -> Result<usize, BrokerError> {
         let channel = self.channel().await?;
         let passive = |it: Writer| it.u16(0).name(queue).u8(0b1).table(&[]);

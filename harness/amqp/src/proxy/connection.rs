@@ -1,4 +1,5 @@
-//! One tapped connection. Each direction keeps its order and goes on while the other is held.
+//! One proxied AMQP connection. Each direction preserves its order and keeps flowing while the
+//! other is held.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -28,13 +29,13 @@ use super::refusal::{AmqpRefusal, INTERNAL_ERROR, NACK};
 use super::session::{Channel, Moved};
 use super::view::{BrokerView, Disconnector};
 
-/// How many bytes may wait in one direction. More wait in their socket.
+/// The maximum number of bytes buffered in one direction. Further bytes stay in the socket.
 const LARGEST_AHEAD: usize = 16 << 20;
 
-/// How many commands of the broker may wait.
+/// The maximum number of broker commands queued for the client.
 const MOST_AHEAD: usize = 4096;
 
-/// Half of the shortest heartbeat timeout.
+/// The interval of the proxy's own heartbeats: half of the shortest heartbeat timeout.
 const SILENCE: Duration = Duration::from_millis(500);
 
 pub(super) enum Decision {
@@ -42,14 +43,14 @@ pub(super) enum Decision {
     After(After),
 }
 
-/// A call on which the director decides.
+/// A call that is waiting for the `Director`'s decision.
 pub(super) struct Held {
     pub(super) call: Arc<Call>,
     pub(super) side: Boundary,
     pub(super) decision: BoxFuture<'static, Decision>,
 }
 
-/// Waits for the decision, for ever if nothing is held. Dropping the future loses nothing.
+/// Waits for the decision on the held call, or forever if there is none. This is cancel safe.
 async fn decided(slot: &mut Option<Held>) -> (Arc<Call>, Decision) {
     let Some(held) = slot else {
         return std::future::pending().await;
@@ -59,7 +60,9 @@ async fn decided(slot: &mut Option<Held>) -> (Arc<Call>, Decision) {
     decided
 }
 
-/// Resolves if a held call is swallowed. It is polled behind the decisions, which wake it.
+/// Resolves when a black-hole fault drops a held call.
+///
+/// This future registers no waker. It must be polled after the decisions, which wake the task.
 fn swallowed(director: &dyn Director, held: [Option<CallId>; 2]) -> impl Future<Output = ()> {
     poll_fn(move |_| {
         if held
@@ -78,9 +81,9 @@ fn swallowed(director: &dyn Director, held: [Option<CallId>; 2]) -> impl Future<
 pub(super) struct Peer {
     pub(super) side: BufferedSocket,
     pub(super) commands: AmqpCommands,
-    /// Channels that the tap has closed, until this end confirms it.
+    /// Channels that the proxy has closed and this peer has not yet confirmed as closed.
     pub(super) closing: BTreeSet<u16>,
-    /// When it last got any bytes.
+    /// The time of the last write to this peer.
     served: Instant,
 }
 
@@ -94,8 +97,10 @@ impl Peer {
         }
     }
 
-    /// Whether it is due a heartbeat of the tap's own. The other end sends none while it sends
-    /// frames, and those may be held, or be answers to barriers.
+    /// Returns `true` and resets the timer if the proxy should send this peer a heartbeat.
+    ///
+    /// The other peer sends no heartbeats while it sends frames. Those frames may never arrive
+    /// here, because they are held or are replies to barriers.
     fn lacks_a_beat(&mut self) -> bool {
         let lacks = self.served.elapsed() >= SILENCE;
         if lacks {
@@ -108,7 +113,8 @@ impl Peer {
         self.side.left.is_none()
     }
 
-    /// Takes a command on a channel that the tap has closed; gives the answer, if it needs one.
+    /// Handles a command on a channel that the proxy has closed. Returns the reply, if one is
+    /// needed.
     fn while_closing(&mut self, command: &AmqpCommand) -> Option<Bytes> {
         if command.id == id::CHANNEL_CLOSE_OK {
             self.closing.remove(&command.channel);
@@ -125,24 +131,24 @@ pub(super) struct AmqpConnection {
     pub(super) client: Peer,
     pub(super) broker: Peer,
     pub(super) channels: BTreeMap<u16, Channel>,
-    /// Whether the client has asked for heartbeats.
+    /// Whether the client enabled heartbeats.
     pub(super) beats: bool,
-    /// The client's commands that wait for their turn, and their size.
+    /// Client commands that are waiting to be processed.
     pub(super) up: VecDeque<AmqpCommand>,
     pub(super) up_bytes: usize,
     pub(super) current: Option<Box<Current>>,
     pub(super) held_call: Option<Held>,
-    /// What waits to go to the client. A delivery that is held is the first of it.
+    /// Frames that are waiting to go to the client. A held delivery stays at the front.
     pub(super) down: VecDeque<Down>,
     pub(super) held_delivery: Option<Held>,
-    /// What the client may have and its socket has not taken yet.
+    /// Bytes that are released to the client but not yet written to its socket.
     pub(super) out: BytesMut,
-    /// The same, as it goes on the wire.
+    /// Output that is already encoded for the transport, such as TLS records, but not yet written.
     pub(super) unsent: BytesMut,
     wrote: bool,
 }
 
-/// Serves one connection to its end on both sides; returns the reason of the end.
+/// Serves a connection until both sides are closed, and returns the reason.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -152,12 +158,12 @@ pub(super) async fn serve(
     let broker = tokio::select! {
         connected = context.tap.connect() => connected,
         reason = client.gone(LARGEST_AHEAD) => return format!("the client {reason}"),
-        () = context.closing.cancelled() => return "the tap was closed".to_owned(),
+        () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
     let broker = match broker {
         Ok(broker) => broker,
         Err(error) => {
-            // As near to a refused connection as an accepted one can come.
+            // A reset is the closest thing to "connection refused" once a connection is accepted.
             let _ = client.stream.set_zero_linger();
             return format!("the dependency could not be reached: {error}");
         }
@@ -207,7 +213,7 @@ impl AmqpConnection {
             tokio::select! {
                 biased;
                 _ = stream.write_buffered(&mut self.out, &mut self.unsent), if unwritten > 0 => {
-                    // If it failed, reading tells that the client is gone.
+                    // If the write failed, the next read detects that the client is gone.
                     self.out.clear();
                     self.unsent.clear();
                     self.client.served = Instant::now();
@@ -230,7 +236,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Takes in all that was read. A write that has to wait reads more meanwhile.
+    /// Processes all buffered input. It loops because a blocked write reads more input while it
+    /// waits.
     async fn catch_up(&mut self) -> Result<(), AmqpEnding> {
         loop {
             self.wrote = false;
@@ -243,7 +250,10 @@ impl AmqpConnection {
         }
     }
 
-    /// What a client sent before it left still goes on, as it would without a tap, unless it is held.
+    /// Returns the reason to close the connection, if it is finished.
+    ///
+    /// Commands that a client sent before it disconnected are still forwarded unless they are held,
+    /// just as they would arrive without a proxy.
     fn is_over(&self) -> Option<AmqpEnding> {
         if let Some(reason) = &self.client.side.left {
             let is_late = |held: &Held| self.director().is_late(&held.call);
@@ -296,8 +306,10 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Passes on what is no call. It is boxed because the write's future is large, and would be
-    /// copied with those of all its callers at every turn of the loop.
+    /// Forwards bytes that are not a call.
+    ///
+    /// The future is boxed because it is large. It would otherwise be copied with the futures of
+    /// all its callers on every loop iteration.
     fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), AmqpEnding>> {
         let passed =
             |(_, stopped): (_, Option<Stopped>)| stopped.map_or(Ok(()), |it| Err(it.into()));
@@ -348,9 +360,10 @@ impl AmqpConnection {
         current.map(|current| current.command.channel)
     }
 
-    /// Passes on what is no call, up to the next call.
+    /// Forwards queued client commands until it reaches one that is a call.
     async fn next_call(&mut self) -> Result<(), AmqpEnding> {
-        // The client may open a channel again that is still closing at the broker.
+        // Wait for pending channel closes, because the client may reopen a channel that the broker
+        // is still closing.
         while self.current.is_none()
             && self.broker.is_there()
             && self.broker.closing.is_empty()
@@ -370,9 +383,9 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Asks the director, or gives the command back if it is no call.
+    /// Starts a call and asks the `Director` about it. Returns the command if it is not a call.
     fn begin(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
-        // A broker ignores what comes on a channel that it has closed.
+        // The broker ignores commands on a channel that it has closed.
         let channel = self.channels.get_mut(&command.channel);
         let (Some(channel), Some(method)) = (channel, method::name(command.id)) else {
             return Some(command);
@@ -439,12 +452,12 @@ impl AmqpConnection {
         self.forward(&command.bytes).await
     }
 
-    /// Gives the call back if it is to be sent now.
+    /// Applies a decision to the current call. Returns the call if it should be sent now.
     async fn go_on_with_call(
         &mut self,
         decision: Decision,
     ) -> Result<Option<Box<Current>>, AmqpEnding> {
-        let mut current = self.current.take().expect("a held call is the current one");
+        let mut current = self.current.take().expect("a held call should be the current call");
         let (answer, instead) = match decision {
             Decision::After(_) if current.first_of_two => {
                 current.first_of_two = false;
@@ -455,7 +468,8 @@ impl AmqpConnection {
             Decision::Before(Before::Discard(how)) | Decision::After(After::Discard(how)) => {
                 return Err(AmqpEnding::Discarded(how));
             }
-            // The broker's own close of the channel must reach the client.
+            // If the broker closed the channel, the client must receive that close instead of the
+            // replacement.
             Decision::After(After::Replace(_))
                 if !self.channels.contains_key(&current.command.channel) =>
             {
@@ -469,12 +483,13 @@ impl AmqpConnection {
                     matches!(before, Before::ForwardTwice) && current.command.id == id::PUBLISH;
                 if !current.first_of_two && !matches!(before, Before::Forward) {
                     self.director()
-                        .misbehaved(&current.call, Err("no such call of AMQP misbehaves so"));
+                        .misbehaved(&current.call, Err("this protocol mutation is not supported for this AMQP call"));
                 }
                 return Ok(Some(current));
             }
         };
-        // Only an answer has a place, and behind it is only what came while it was held.
+        // Fill the reply's placeholder. Search from the back, because only frames that arrived
+        // during the hold follow it.
         let mut from_last = self.down.iter_mut().rev();
         if current.heard
             && !current.answer.is_empty()
@@ -500,7 +515,7 @@ impl AmqpConnection {
         Ok(None)
     }
 
-    /// Answers with an error as a broker does: it closes the channel or the connection.
+    /// Reports an error the way a broker does, by closing the channel or the connection.
     async fn refuse(&mut self, channel: u16, reply: &Reply) -> Result<(), AmqpEnding> {
         let Some(AmqpReply {
             error: Some(name), ..
@@ -566,7 +581,8 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// No answer can come any more. Whether the broker took a publish stays open.
+    /// Ends the awaited call because no reply can arrive. It is unknown whether the broker accepted
+    /// a publish.
     fn broken(&mut self, reason: &str) {
         if self
             .current
@@ -580,7 +596,7 @@ impl AmqpConnection {
     }
 
     fn conclude(&mut self, reply: Reply, answer: Bytes) {
-        let mut current = self.current.take().expect("a call was awaited");
+        let mut current = self.current.take().expect("a call should be awaiting its reply");
         current.first_of_two &= reply.is_success();
         current.heard = self.client.is_there() && !current.first_of_two;
         let is_open = !self.broker.closing.contains(&current.command.channel);
@@ -592,7 +608,7 @@ impl AmqpConnection {
         self.current = Some(current);
     }
 
-    /// Takes a command of the broker if it belongs to the call that is awaited.
+    /// Consumes a broker command if it belongs to the awaited call, and returns whether it did.
     fn takes_answer(&mut self, answer: &AmqpCommand) -> bool {
         let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
             return false;
@@ -640,7 +656,7 @@ impl AmqpConnection {
         true
     }
 
-    /// Learns from a command that the broker has accepted.
+    /// Updates the channel and the view after the broker has accepted a command.
     fn accepted(
         &mut self,
         call: &Arc<Call>,
@@ -685,7 +701,7 @@ impl AmqpConnection {
         }
         let view = Arc::clone(&self.view);
         let mut in_order = None;
-        let strange = |fault| AmqpEnding::Broker(format!("does not speak AMQP 0-9-1: {fault}"));
+        let strange = |fault| AmqpEnding::Broker(format!("sent invalid AMQP 0-9-1: {fault}"));
         while let Some(command) = self
             .broker
             .commands
@@ -693,7 +709,8 @@ impl AmqpConnection {
             .map_err(strange)?
         {
             let is_beat = command.method == Method::Heartbeat;
-            // A confirm tells of its own connection's publish, which is noted by now.
+            // A confirm needs no lock. It refers to a publish on this connection, which is already
+            // recorded.
             let is_confirm = matches!(command.method, Method::Settle { .. });
             if !is_beat && !is_confirm && in_order.is_none() {
                 in_order = Some(view.order.write().await);
@@ -702,7 +719,7 @@ impl AmqpConnection {
                 self.out.extend_from_slice(HEARTBEAT);
             }
             if self.broker.closing.contains(&command.channel) {
-                // A call that was under way there still gets its outcome.
+                // A call that was in flight on this channel still gets its reply.
                 self.takes_answer(&command);
                 if let Some(answer) = self.broker.while_closing(&command) {
                     self.forward(&answer).await?;
@@ -744,7 +761,7 @@ impl AmqpConnection {
         else {
             return self.down.push_back(Down::Bytes(command.bytes));
         };
-        // On a channel that the client is closing the broker takes it back.
+        // The broker requeues a delivery on a channel that the client is closing.
         let Some(channel) = self.channels.get(&command.channel) else {
             return;
         };
@@ -758,7 +775,7 @@ impl AmqpConnection {
         self.down.push_back(Down::Delivery(Box::new(delivery)));
     }
 
-    /// A message has left its queue; gives its receipt if the manifest lists that queue.
+    /// Records that a message left its queue. Returns its receipt if the queue is in the manifest.
     fn receive(&mut self, source: &Source, command: &AmqpCommand) -> Option<String> {
         let Method::Delivery {
             tag,
@@ -784,7 +801,8 @@ impl AmqpConnection {
         receipt
     }
 
-    /// A channel ends, or with 0 all: the broker requeues what was not acknowledged there.
+    /// Removes a channel, or all channels if `channel` is 0, and records that the broker requeues
+    /// their unacknowledged deliveries.
     pub(super) fn release(&mut self, channel: u16) {
         for (call, receipt) in self.forget(channel) {
             self.director()
@@ -792,7 +810,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Like [`Self::release`], without recording it. Gives the deliveries that were recorded.
+    /// Works like [`Self::release`], but returns the recorded deliveries instead of reporting their
+    /// release.
     pub(super) fn forget(&mut self, channel: u16) -> Vec<(Arc<Call>, String)> {
         let ended: Vec<_> = match channel {
             0 => std::mem::take(&mut self.channels).into_values().collect(),
@@ -808,7 +827,7 @@ impl AmqpConnection {
             .collect()
     }
 
-    /// Lets go what is free to go, up to the next delivery.
+    /// Moves queued frames to the output buffer until it reaches a delivery or a held reply.
     fn next_delivery(&mut self) {
         while self.held_delivery.is_none() && self.client.is_there() {
             match self.down.front() {
@@ -825,7 +844,7 @@ impl AmqpConnection {
         }
     }
 
-    /// Nothing if the broker has taken the delivery back while it waited.
+    /// Builds the request for a delivery. Returns `None` if the broker requeued it in the meantime.
     fn request_of(&self, delivery: &Delivery) -> Option<AmqpRequest> {
         let item = match &delivery.receipt {
             Some(receipt) => self.view.queues().held(receipt)?,
@@ -849,7 +868,7 @@ impl AmqpConnection {
         decision: Decision,
     ) -> Result<(), AmqpEnding> {
         let Some(Down::Delivery(delivery)) = self.down.front_mut() else {
-            unreachable!("a held delivery is the first that waits");
+            unreachable!("a held delivery should be at the front of the queue");
         };
         match decision {
             Decision::Before(Before::Discard(how)) | Decision::After(After::Discard(how)) => {
@@ -858,7 +877,7 @@ impl AmqpConnection {
             Decision::Before(Before::Answer(reply)) | Decision::After(After::Replace(reply)) => {
                 let (channel, receipt) = (delivery.command.channel, delivery.receipt.clone());
                 self.refuse(channel, &reply).await?;
-                // One that needs no acknowledgement is not among those of its channel.
+                // The channel does not track `no_ack` deliveries, so release this one explicitly.
                 receipt.and_then(|receipt| self.view.queues().release(&receipt));
             }
             Decision::After(After::Deliver) => self.out.extend_from_slice(&delivery.command.bytes),
@@ -890,13 +909,14 @@ impl AmqpConnection {
     async fn end(&mut self, ending: &AmqpEnding) {
         let _over = self.link.over.clone().drop_guard();
         if let AmqpEnding::Revoked = ending {
-            // The fault that asked for it may be at a call of this very connection.
+            // Close the broker side first. The fault that requested the close may be holding a call
+            // on this connection.
             self.end_broker(false).await;
             self.finish_decisions().await;
             return self.end_client(ending).await;
         }
         if let AmqpEnding::Swallowed = ending {
-            // Without heartbeats neither side ever learns that nothing passes any more.
+            // Without heartbeats, neither side ever notices that traffic is being dropped.
             tokio::select! {
                 () = tokio::time::sleep(MISSED_HEARTBEATS), if self.beats => {}
                 () = self.client.side.drained() => {}
@@ -910,7 +930,7 @@ impl AmqpConnection {
         }
         self.abandon();
         if let AmqpEnding::GateClosed = ending {
-            // A client that is about to be killed must not see its connection end before.
+            // A client that is about to be killed must not see its connection close first.
             tokio::select! {
                 () = self.client.side.drained() => {}
                 () = self.context.closing.cancelled() => {}
@@ -921,7 +941,7 @@ impl AmqpConnection {
         self.end_client(ending).await;
     }
 
-    /// Lets the director finish what it does at held calls, for as long as the client stays.
+    /// Waits for the decisions on held calls, unless the client disconnects first.
     async fn finish_decisions(&mut self) {
         while self.held_call.is_some() || self.held_delivery.is_some() {
             tokio::select! {
@@ -939,7 +959,7 @@ impl AmqpConnection {
             .into_iter()
             .flatten()
         {
-            // The stages of a reply are passed when its decision is first polled.
+            // Poll the decision once, because a reply's stage hits are recorded on the first poll.
             if held.side == Boundary::Before || held.decision.now_or_never().is_none() {
                 self.director().abandoned(&held.call, held.side);
             }
@@ -954,7 +974,8 @@ impl AmqpConnection {
             .values()
             .flat_map(|it| it.unacknowledged.values());
         let has_in_hand = unacknowledged.any(Option::is_some);
-        // The history tells what a process died with, so the broker learns of it only then.
+        // The history must show which messages the process had in flight when it exited. Wait for
+        // the exit before the broker requeues them.
         if has_in_hand && may_be_dead && self.director().died(&self.context.tap.author).await {
             self.forget(0);
         }
@@ -971,7 +992,7 @@ impl AmqpConnection {
         self.link.over.cancel();
     }
 
-    /// Records the outcome of a call that the broker has got.
+    /// Waits for the reply to a call that already reached the broker, and records it.
     async fn last_answer(&mut self) {
         let Some(current) = self.current.as_ref().filter(|_| self.awaits_broker()) else {
             return;
@@ -990,7 +1011,7 @@ impl AmqpConnection {
         if self.context.cut.is_cancelled()
             || matches!(ending, AmqpEnding::Discarded(Discard::Reset))
         {
-            // Closing sends a reset when nothing may linger.
+            // With `SO_LINGER` set to zero, closing the socket sends a reset.
             let _ = self.client.side.stream.set_zero_linger();
             return;
         }
@@ -998,7 +1019,7 @@ impl AmqpConnection {
             let stream = &self.client.side.stream;
             let _ = stream.write_buffered(&mut self.out, &mut self.unsent).await;
             self.client.side.finish().await;
-            // Bytes that are left unread would make a reset of it.
+            // Unread bytes would turn the close into a reset.
             self.client.side.drained().await;
         };
         let _ = tokio::time::timeout(FAREWELL, self.context.closing.run_until_cancelled(in_order))
@@ -1006,24 +1027,25 @@ impl AmqpConnection {
     }
 }
 
-/// The consumer that a barrier cancels.
+/// The tag of the nonexistent consumer that a barrier cancels.
 pub(super) const BARRIER: &str = "rehearsal.barrier";
 
-/// The client's call that is under way.
+/// The client call that is in progress.
 pub(super) struct Current {
     pub(super) call: Arc<Call>,
     command: AmqpCommand,
-    /// The number by which the client expects a confirm. Faults make the broker's differ.
+    /// The sequence number that the client expects in the confirm. After a fault, the broker's
+    /// number can differ.
     confirm: Option<u64>,
-    /// Whether this is the first of two times, of which the client hears nothing.
+    /// Whether this is the first send of a duplicated request. Its reply is hidden from the client.
     first_of_two: bool,
-    /// Set while the broker's answer is awaited.
+    /// The pending queue effects. Set only while the broker's reply is awaited.
     awaited: Option<Moved>,
-    /// Whether the broker has returned the message.
+    /// Whether the broker returned the message with `basic.return`.
     returned: bool,
-    /// Whether the client was there when the answer came.
+    /// Whether the reply can be delivered to the client.
     heard: bool,
-    /// What the client gets once the director lets it.
+    /// The reply bytes, which are sent once the `Director` releases them.
     answer: Bytes,
     moving: Option<Arc<()>>,
 }
@@ -1032,45 +1054,46 @@ fn confirm(channel: u16, id: method::Id, number: u64) -> Bytes {
     frame::method(channel, id, |fields| fields.u64(number).u8(0))
 }
 
-/// Something on its way to the client.
+/// An entry in the queue of frames for the client.
 pub(super) enum Down {
     Bytes(Bytes),
-    /// The place of a reply that is held.
+    /// A placeholder for a held reply.
     Reply,
     Delivery(Box<Delivery>),
 }
 
 pub(super) struct Delivery {
     command: AmqpCommand,
-    /// Set if it comes from a queue of the manifest.
+    /// The receipt, if the message comes from a manifest queue.
     pub(super) receipt: Option<String>,
     no_ack: bool,
 }
 
-/// How long a client has to read the rest and close its side. An idle one may never look.
+/// How long a client has to read the remaining bytes and close its side. An idle client may never
+/// do so.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Stands in for the heartbeat timeout, which is often a minute.
+/// A short substitute for the negotiated heartbeat timeout, which is often a minute.
 const MISSED_HEARTBEATS: Duration = Duration::from_secs(2);
 
-/// Why a connection ends.
+/// The reason why a connection closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AmqpEnding {
     #[error("the client {0}")]
     Client(String),
     #[error("the dependency {0}")]
     Broker(String),
-    #[error("the tap was closed")]
+    #[error("the proxy was closed")]
     Closing,
     #[error("{} by a fault", if *.0 == Discard::Reset { "reset" } else { "closed" })]
     Discarded(Discard),
-    #[error("closed to get its deliveries back")]
+    #[error("closed to requeue its deliveries")]
     Revoked,
-    #[error("it fell silent when a call was swallowed")]
+    #[error("closed after a black-hole fault dropped a call")]
     Swallowed,
     #[error("the gate was closed")]
     GateClosed,
-    #[error("the client was refused: {0}")]
+    #[error("the client sent invalid data: {0}")]
     Malformed(MalformedAmqp),
 }
 

@@ -1,22 +1,22 @@
-//! The data types in frames: numbers, strings and field tables.
+//! Reads and writes the AMQP data types: numbers, strings and field tables.
 
 use bytes::{Buf, BufMut, Bytes};
 
-/// A field table with its values as text. An array gives one entry for each element; a
-/// nested table stays as it was sent.
+/// A field table with its values as text. An array becomes one entry per element, and a nested
+/// table keeps its raw bytes.
 pub(super) type Table = Vec<(Bytes, Bytes)>;
 
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The first value of this name.
+/// Returns the first value with this name.
 pub(super) fn get(table: &Table, name: &str) -> Option<String> {
     let found = table.iter().find(|(key, _)| key == name);
     found.map(|(_, value)| text(value))
 }
 
-/// Reads fields one after the other. Each read gives nothing when the bytes end too early.
+/// Reads fields in sequence. Each method returns `None` if the input is too short.
 pub(super) struct FieldReader(pub(super) Bytes);
 
 impl FieldReader {
@@ -40,7 +40,7 @@ impl FieldReader {
         self.0.try_get_u64().ok()
     }
 
-    /// Flags, the first at index 0.
+    /// Reads eight flags, with the lowest bit at index 0.
     pub(super) fn bits(&mut self) -> Option<[bool; 8]> {
         let octet = self.u8()?;
         Some(std::array::from_fn(|bit| octet >> bit & 1 == 1))
@@ -78,7 +78,8 @@ impl FieldReader {
         Some(table)
     }
 
-    /// The type letters are those of `RabbitMQ`, which differ from the specification's.
+    /// Reads a value as text. The type tags are those of `RabbitMQ`, which differ from the
+    /// specification.
     fn value(&mut self, kind: u8) -> Option<Bytes> {
         let written = match kind {
             b'S' | b'x' | b'F' | b'A' => return self.long(),
@@ -101,7 +102,7 @@ impl FieldReader {
     }
 }
 
-/// Writes fields one after the other.
+/// Writes fields in sequence.
 #[derive(Default)]
 pub(super) struct Writer(pub(super) Vec<u8>);
 
@@ -127,14 +128,14 @@ impl Writer {
         self.raw(&number.to_be_bytes())
     }
 
-    /// At most 255 bytes of it.
+    /// Writes a short string, truncated to 255 bytes.
     pub(super) fn name(self, name: &str) -> Self {
         let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
         self.u8(length).raw(&name.as_bytes()[..length.into()])
     }
 
     pub(super) fn long(self, bytes: &[u8]) -> Self {
-        let length = u32::try_from(bytes.len()).expect("the harness writes short frames");
+        let length = u32::try_from(bytes.len()).expect("a frame written by the harness should fit in a u32");
         self.u32(length).raw(bytes)
     }
 

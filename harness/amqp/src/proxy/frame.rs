@@ -1,4 +1,4 @@
-//! Frames, and the commands that they make up: a method with its content.
+//! Parses and builds AMQP frames, and assembles them into commands: a method with its content.
 
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use super::field::{FieldReader, Writer};
 use super::message::AmqpMessage;
 use super::method::{Id, Method, id};
 
-/// What a client begins with, and a broker answers to another version.
+/// The protocol header. A client sends it first, and a broker sends it back to reject another
+/// version.
 pub(super) const GREETING: &[u8] = b"AMQP\x00\x00\x09\x01";
 pub(super) const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, END];
 
@@ -18,23 +19,23 @@ const METHOD: u8 = 1;
 const HEADER: u8 = 2;
 const BODY: u8 = 3;
 const END: u8 = 0xCE;
-/// Type, channel and size.
+/// The length of a frame header: type, channel and size.
 const HEAD: usize = 7;
-/// The largest message that `RabbitMQ` can be set to take.
+/// The largest message size that `RabbitMQ` can be configured to accept.
 const LARGEST: usize = 512 << 20;
-/// Every broker takes frames of 4096 bytes.
+/// The maximum payload of a body frame. Every broker accepts frames of 4096 bytes.
 const BODY_FRAME: usize = 4096 - HEAD - 1;
 
-/// Bytes that are not AMQP 0-9-1.
+/// An AMQP 0-9-1 framing error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MalformedAmqp {
-    #[error("it begins with TLS or another protocol, not with AMQP 0-9-1")]
+    #[error("expected the AMQP 0-9-1 header, found TLS or another protocol")]
     Greeting,
-    #[error("a frame has the unknown type {0}")]
+    #[error("unknown frame type {0}")]
     Kind(u8),
     #[error("a frame or a message is larger than 512 MiB")]
     TooLarge,
-    #[error("a frame is not as long as it says")]
+    #[error("a frame does not match its declared length")]
     Length,
     #[error("the frames of a message are out of order")]
     Order,
@@ -47,20 +48,20 @@ pub(super) struct AmqpCommand {
     pub(super) id: Id,
     pub(super) method: Method,
     pub(super) message: Option<Arc<AmqpMessage>>,
-    /// Its frames as they came.
+    /// The raw bytes of all its frames.
     pub(super) bytes: Bytes,
 }
 
-/// A command whose content is not whole yet.
+/// A command whose content is incomplete.
 struct Partial {
-    /// With the frame of its method alone.
+    /// The command so far. Its `bytes` hold only the method frame.
     command: AmqpCommand,
     content: Option<Content>,
 }
 
-/// What there is of a content once its header has come.
+/// The content received so far, starting with the header frame.
 struct Content {
-    /// Of the body.
+    /// The declared size of the body.
     size: usize,
     properties: Bytes,
     body: Vec<u8>,
@@ -75,7 +76,7 @@ impl Content {
         let size = usize::try_from(size.ok_or(MalformedAmqp::Length)?).ok();
         let size = size.filter(|size| *size <= LARGEST);
         let size = size.ok_or(MalformedAmqp::TooLarge)?;
-        // What is announced need not come.
+        // Do not allocate the declared size up front, because the peer may never send that much.
         let room = size.min(BODY_FRAME);
         let mut frames = Vec::with_capacity(method.len() + header.len() + HEAD + room + 1);
         frames.extend_from_slice(method);
@@ -89,14 +90,15 @@ impl Content {
     }
 }
 
-/// Finds the commands in one direction of a connection. Channels may interleave their frames.
+/// Parses the commands in one direction of a connection. Frames of different channels may be
+/// interleaved.
 #[derive(Default)]
 pub(super) struct AmqpCommands {
     partial: FxHashMap<u16, Partial>,
 }
 
 impl AmqpCommands {
-    /// Takes the next whole command out of the buffer.
+    /// Removes the next complete command from the buffer and returns it.
     pub(super) fn next(
         &mut self,
         buffer: &mut BytesMut,
@@ -191,13 +193,13 @@ fn frame(kind: u8, channel: u16, payload: &[u8]) -> Vec<u8> {
     frame.u8(kind).u16(channel).long(payload).u8(END).0
 }
 
-/// The frame of a method.
+/// Builds a method frame.
 pub(super) fn method(channel: u16, id: Id, fields: impl FnOnce(Writer) -> Writer) -> Bytes {
     let payload = fields(Writer::default().u16(id.0).u16(id.1));
     frame(METHOD, channel, &payload.0).into()
 }
 
-/// The frames that carry a message behind its method.
+/// Builds the header and body frames that follow a method.
 pub(super) fn content(channel: u16, message: &AmqpMessage) -> Bytes {
     let header = Writer::default().u16(id::PUBLISH.0).u16(0);
     let header = header
@@ -210,7 +212,7 @@ pub(super) fn content(channel: u16, message: &AmqpMessage) -> Bytes {
     frames.into()
 }
 
-/// `channel.close`, or on channel 0 `connection.close`.
+/// Builds `channel.close`, or `connection.close` if `channel` is 0.
 pub(super) fn close(channel: u16, code: u16, reason: &str) -> Bytes {
     let id = if channel == 0 {
         id::CONNECTION_CLOSE
@@ -220,7 +222,7 @@ pub(super) fn close(channel: u16, code: u16, reason: &str) -> Bytes {
     method(channel, id, |fields| fields.u16(code).name(reason).u32(0))
 }
 
-/// `connection.open`.
+/// Builds `connection.open`.
 pub(super) fn open(vhost: &str) -> Bytes {
     method(0, id::CONNECTION_OPEN, |fields| fields.name(vhost).u16(0))
 }

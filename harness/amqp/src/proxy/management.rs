@@ -1,4 +1,4 @@
-//! The management API of `RabbitMQ`, which makes and removes virtual hosts.
+//! A client for the `RabbitMQ` management API, which creates and removes virtual hosts.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -54,7 +54,7 @@ impl Management {
         };
         let reason = match asked.await {
             Ok(answer) if answer.status().is_success() => return Ok(()),
-            Ok(answer) => format!("answers {} to {method} /api/{path}", answer.status()),
+            Ok(answer) => format!("returned {} for {method} /api/{path}", answer.status()),
             Err(error) => {
                 let causes = std::iter::successors(error.source(), |cause| (*cause).source());
                 format!("cannot be reached: {}", causes.last().unwrap_or(&error))

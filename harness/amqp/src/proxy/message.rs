@@ -1,4 +1,4 @@
-//! A message: its body, headers and properties.
+//! An AMQP message with its body, headers and properties.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -7,7 +7,7 @@ use rehearsal_proxy::call::Item;
 
 use super::field::{FieldReader, Table, Writer};
 
-/// The properties in the order of their flags, from the highest bit.
+/// The property names in flag order, starting at the highest bit.
 const PROPERTIES: [&str; 13] = [
     "content_type",
     "content_encoding",
@@ -24,21 +24,22 @@ const PROPERTIES: [&str; 13] = [
     "app_id",
 ];
 
-/// What a broker adds or removes on the way, beside headers that begin with `x-`.
+/// Fields that a broker may add or remove in transit, in addition to headers that start with `x-`.
 const UNSTABLE: [&str; 4] = ["expiration", "CC", "BCC", "timestamp_in_ms"];
 
 #[derive(Debug, PartialEq)]
 pub(super) struct AmqpMessage {
     pub(super) body: Bytes,
-    /// Its headers, and its properties that are text.
+    /// The headers and the string properties.
     pub(super) fields: Table,
-    /// Flags and properties as they were sent.
+    /// The raw property flags and values.
     pub(super) properties: Bytes,
 }
 
 impl AmqpMessage {
     pub(super) fn new(properties: &[u8], body: Bytes) -> Self {
-        // A copy: a slice would keep the whole read buffer for as long as the message is known.
+        // Copy the bytes, because a slice would keep the whole read buffer alive as long as the
+        // message.
         let properties = Bytes::copy_from_slice(properties);
         let fields = fields(FieldReader(properties.clone())).unwrap_or_default();
         Self {
@@ -48,13 +49,14 @@ impl AmqpMessage {
         }
     }
 
-    /// A persistent message of the harness's own.
+    /// Creates a persistent JSON message for the harness to publish.
     pub(super) fn json(body: &str) -> Self {
         let properties = Writer::default().u16(0x9000).name("application/json").u8(2);
         Self::new(&properties.0, body.to_owned().into())
     }
 
-    /// The same at its publish and at each delivery. AMQP gives a message no id.
+    /// Returns a hash that is the same when the message is published and each time it is delivered.
+    /// AMQP does not assign message IDs.
     pub(super) fn fingerprint(&self) -> u64 {
         let is_stable = |name: &Bytes| {
             !name.starts_with(b"x-") && !UNSTABLE.iter().any(|unstable| name == unstable)

@@ -1,4 +1,4 @@
-//! Methods: their numbers and names, and the arguments that the harness reads.
+//! Parses the arguments of the AMQP methods that the harness needs to understand.
 
 use super::field::{FieldReader, Table};
 use super::routing::{Binding, BindingTarget, Change};
@@ -6,7 +6,7 @@ pub(super) use rehearsal_manifest::protocol::amqp::method::{
     CONSUME, DELIVER, GET, Id, PUBLISH, id, is_receive, name, settles,
 };
 
-/// Whether `reply` is the broker's answer to `request`.
+/// Returns `true` if `reply` is the broker's response to `request`.
 pub(super) fn answers(request: Id, reply: Id) -> bool {
     match request {
         id::PUBLISH => [id::ACK, id::NACK].contains(&reply),
@@ -17,7 +17,7 @@ pub(super) fn answers(request: Id, reply: Id) -> bool {
     }
 }
 
-/// How a consumer ends a delivery.
+/// The way a consumer settles a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Done,
@@ -25,14 +25,14 @@ pub(super) enum Fate {
     Rejected,
 }
 
-/// Where deliveries come from.
+/// The queue that a consumer reads from, and its acknowledgement mode.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Source {
     pub(super) queue: String,
     pub(super) no_ack: bool,
 }
 
-/// What a method says, as far as the harness reads it.
+/// A method with the arguments that the harness uses.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Method {
     Heartbeat,
@@ -43,7 +43,7 @@ pub(super) enum Method {
     Open {
         vhost: String,
     },
-    /// Of a connection or a channel.
+    /// `connection.close` or `channel.close`.
     Close {
         code: u16,
         reason: String,
@@ -68,14 +68,14 @@ pub(super) enum Method {
         exchange: String,
         key: String,
     },
-    /// `basic.deliver`, or without a consumer `basic.get-ok`.
+    /// `basic.deliver`, or `basic.get-ok` if `consumer` is `None`.
     Delivery {
         consumer: Option<String>,
         tag: u64,
         redelivered: bool,
         key: String,
     },
-    /// From a broker it is a publisher confirm.
+    /// An ack, nack, reject or recover. When the broker sends it, it is a publisher confirm.
     Settle {
         tag: u64,
         multiple: bool,
@@ -87,12 +87,13 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// Arguments that cannot be read are left to the broker, which closes the connection.
+    /// Parses a method. Malformed arguments yield `Other`, which leaves it to the broker to close
+    /// the connection.
     pub(super) fn read(id: Id, mut fields: FieldReader) -> Self {
         arguments(id, &mut fields).unwrap_or(Self::Other { no_wait: false })
     }
 
-    /// The queue that it names.
+    /// Returns the queue name in the arguments, if any.
     pub(super) fn queue_mut(&mut self) -> Option<&mut String> {
         match self {
             Self::Consume { source, .. } | Self::Get(source) => Some(&mut source.queue),
@@ -181,12 +182,12 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
     })
 }
 
-/// The name behind the reserved number with which many methods begin.
+/// Skips the reserved field at the start of many methods and reads the name after it.
 fn first_name(fields: &mut FieldReader) -> Option<String> {
     fields.u16().and(fields.name())
 }
 
-/// What a method does to exchanges and queues, and whether it wants no answer.
+/// Parses a topology method. Returns the change and the `no-wait` flag.
 fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
     let name = first_name(fields)?;
     Some(match id {

@@ -1,4 +1,4 @@
-//! AMQP 0-9-1, as `RabbitMQ` speaks it.
+//! The proxy for AMQP 0-9-1, as implemented by `RabbitMQ`.
 //!
 //! ```text
 //! client ─▶ method ─▶ before? ─▶ gate ─▶ broker      one call at a time, in order
@@ -6,15 +6,16 @@
 //! client ◀─ after? ◀─ before? ◀─ basic.deliver ─     one delivery at a time, in order
 //! ```
 //!
-//! **What a call is.** One method of the client with its content; of a transaction its
-//! `tx.commit`. A delivery that the broker pushes counts as a call of its consumer. Opening and
-//! closing connections and channels are no calls.
+//! **Calls.** A call is one client method with its content. For a transaction, the call is its
+//! `tx.commit`. A delivery that the broker pushes counts as a call by the consumer. Opening or
+//! closing a connection or channel is not a call.
 //!
-//! **Methods without a reply** (`basic.ack`, a publish without confirms) are followed by a
-//! barrier: the tap cancels a consumer that does not exist. A channel works in order, so the
-//! answer proves that the method was handled. The client never sees it.
+//! **Barriers.** Some methods have no reply, such as `basic.ack` or a publish without confirms. The
+//! proxy follows each with a barrier, which cancels a consumer that does not exist. A channel
+//! processes methods in order, so the barrier's reply proves that the method was handled. The
+//! client never sees the barrier.
 //!
-//! **Heartbeats** pass at once, also while a call is held.
+//! **Heartbeats** are forwarded immediately, even while a call is held.
 
 mod call;
 mod client;
@@ -46,15 +47,15 @@ pub(crate) use self::management::Management;
 pub(crate) use self::service::Broker;
 pub(crate) use self::view::BrokerView;
 
-/// Opens a tap before a broker of whose queues nothing is known.
+/// Opens a proxy that does not track any queues.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port can be bound.
 pub async fn open(context: TapContext) -> io::Result<Tap> {
     open_before(context, Arc::default()).await
 }
 
-/// Opens a tap that tells what becomes of the messages of queues.
+/// Opens a proxy that tracks queue messages in `view`.
 pub(crate) async fn open_before(context: TapContext, view: Arc<BrokerView>) -> io::Result<Tap> {
     Tap::open(context, move |client, connection| {
         connection::serve(client, connection, Arc::clone(&view))

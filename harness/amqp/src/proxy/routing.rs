@@ -1,5 +1,7 @@
-//! Exchanges, queues and bindings as they were declared on the wire. No reply says which
-//! queues took a message, so the harness routes it too.
+//! A model of the exchanges, queues and bindings that clients have declared.
+//!
+//! The broker never reports which queues received a message, so the harness computes the route
+//! itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +24,11 @@ pub(super) struct Binding {
     pub(super) target: BindingTarget,
 }
 
-/// What a method does to exchanges and queues.
+/// A change to the topology.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Change {
-    /// Without a kind it only asks whether the exchange exists.
+    /// An exchange declaration. `kind` is `None` for a passive one, which only checks for
+    /// existence.
     Exchange {
         name: String,
         kind: Option<String>,
@@ -60,29 +63,31 @@ impl Change {
 
 #[derive(Default)]
 pub(super) struct DeclaredQueue {
-    /// Exclusive or auto-delete: for replies and broadcasts, not for jobs.
+    /// Whether the queue is exclusive or auto-delete. Such queues carry replies and broadcasts, not
+    /// jobs.
     pub(super) temporary: bool,
     pub(super) arguments: Table,
 }
 
-/// Where a message goes.
+/// The destinations of a message.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Routing {
     pub(super) queues: BTreeSet<String>,
-    /// An exchange on its way that is of a plugin's kind, or that nobody was seen to declare.
+    /// An exchange on the route that cannot be modeled, because a plugin defines its type or its
+    /// declaration was not observed.
     pub(super) unknown: Option<String>,
 }
 
 #[derive(Default)]
 pub(super) struct Topology {
-    /// Kind and alternate exchange, by name.
+    /// The type and the alternate exchange of each exchange, by name.
     exchanges: BTreeMap<String, (String, Option<String>)>,
     pub(super) queues: BTreeMap<String, DeclaredQueue>,
     bindings: BTreeSet<Binding>,
 }
 
 impl Topology {
-    /// Takes in what the broker has accepted.
+    /// Applies a change that the broker has accepted.
     pub(super) fn apply(&mut self, change: Change) {
         match change {
             Change::Exchange { kind: None, .. } | Change::Purge(_) => {}
@@ -174,14 +179,14 @@ impl Topology {
         route
     }
 
-    /// Where a queue sends a message that was rejected.
+    /// Returns the route of a message that is rejected from `queue`.
     pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Routing {
         let Some(exchange) = self.argument(queue, DEAD_LETTER_EXCHANGE) else {
             return Routing::default();
         };
         let instead = self.argument(queue, DEAD_LETTER_KEY);
         let mut route = self.route(&exchange, instead.as_deref().unwrap_or(key), headers);
-        // A broker drops dead letters silently when their exchange does not exist.
+        // The broker silently drops dead letters if their exchange does not exist.
         route
             .unknown
             .take_if(|exchange| !self.exchanges.contains_key(exchange));
@@ -189,13 +194,13 @@ impl Topology {
     }
 }
 
-/// `*` stands for one word, `#` for any number of them.
+/// Matches a topic pattern, in which `*` matches one word and `#` matches zero or more.
 fn topic_fits(pattern: &str, key: &str) -> bool {
     fn words(text: &str) -> impl Iterator<Item = &str> {
         text.split('.').filter(move |_| !text.is_empty())
     }
     let key: Vec<&str> = words(key).collect();
-    // How many words of the key the pattern so far can stand for.
+    // The possible numbers of key words that the pattern has matched so far.
     let mut taken = vec![0];
     for word in words(pattern) {
         let fits = |at: &&usize| {

@@ -1,4 +1,4 @@
-//! The virtual host of one rehearsal, as the harness itself uses it.
+//! The harness's own access to the virtual host of one rehearsal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,10 +17,12 @@ use super::message::AmqpMessage;
 use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
 use super::view::BrokerView;
 
-/// A broker counts no message that is on its way between queues or to a consumer. One that
-/// stays away for so long while nothing else happens is gone.
+/// How long to wait for a message that is in transit between queues or to a consumer.
+///
+/// The broker does not count such messages. One that is missing for this long while nothing else
+/// changes is considered lost.
 const ON_ITS_WAY: Duration = Duration::from_secs(3);
-/// Between two counts.
+/// The pause between two attempts to count.
 const TICK: Duration = Duration::from_millis(10);
 const LOGIN: Duration = Duration::from_secs(30);
 
@@ -31,25 +33,25 @@ pub(crate) struct Broker {
     pub(crate) queues: IndexMap<String, AmqpQueue>,
     access: AmqpAccess,
     vhost: String,
-    /// Set if the virtual host was made for this rehearsal.
+    /// The management API, if the virtual host was created for this rehearsal.
     management: Option<Management>,
     known: Mutex<Known>,
 }
 
 #[derive(Default)]
 struct Known {
-    /// A connection that is not in use. One that fails or is interrupted is not put back.
+    /// An idle connection for reuse. A connection that fails or is interrupted is discarded.
     client: Option<AmqpClient>,
-    /// The ports of the harness's own connections.
+    /// The local ports of the harness's own connections.
     ports: BTreeSet<u16>,
-    /// How many messages are gone although nobody took them.
+    /// The number of messages that disappeared without being consumed.
     vanished: usize,
-    /// How many messages were under way or in delay queues at the last count.
+    /// The number of messages in transit or in delay queues at the last count.
     coming: usize,
 }
 
 impl Broker {
-    /// Makes a virtual host on a shared broker, or else uses the default one.
+    /// Creates a virtual host if the broker is shared, and otherwise uses the default one.
     pub(crate) async fn open(
         dependency: &str,
         (address, access): (SocketAddr, AmqpAccess),
@@ -101,7 +103,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Removes the virtual host, if one was made.
+    /// Removes the virtual host, if one was created.
     pub(crate) async fn close(&self) -> Result<(), BrokerError> {
         self.known().client = None;
         match &self.management {
@@ -128,7 +130,7 @@ impl Broker {
         client.map_err(|error| BrokerError::Login(self.address, error.to_string()))
     }
 
-    /// The values of its placeholders for one who reaches it at `at`, but for host and port.
+    /// Returns the placeholder values, except host and port, for a client that connects to `at`.
     pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
         let AmqpAccess { user, password } = &self.access;
         let url = format!(
@@ -151,18 +153,19 @@ impl Broker {
         &self.vhost
     }
 
-    /// The ports of the harness's own connections.
+    /// Returns the local ports of the harness's own connections.
     pub(crate) fn own_ports(&self) -> BTreeSet<u16> {
         self.known().ports.clone()
     }
 
-    /// Lasting queues that got messages and that the manifest lacks, and whether messages go
-    /// on from there.
+    /// Returns the non-temporary queues that received messages but are not in the manifest. The
+    /// value is `true` if messages are consumed or dead-lettered from the queue.
     pub(crate) fn unlisted(&self) -> BTreeMap<String, bool> {
         self.view.queues().unlisted.clone()
     }
 
-    /// Gets a delivery back as a broker does from a silent consumer: its connection ends.
+    /// Requeues a delivery by closing its connection, as a broker does with an unresponsive
+    /// consumer.
     pub(crate) async fn expire(&self, receipt: &str) {
         let link = self.view.queues().link(receipt);
         if let Some(link) = link {
@@ -171,8 +174,8 @@ impl Broker {
         }
     }
 
-    /// Publishes a message to a queue and names the copy. A body that was seen before gets the
-    /// headers and properties that it had.
+    /// Publishes a message to a queue and returns its queue message ID. If the body was seen
+    /// before, the original headers and properties are reused.
     pub(crate) async fn put(&self, queue: &str, body: &str) -> Result<String, BrokerError> {
         let mut client = self.client().await?;
         let seen = self.view.queues().with_body(body);
@@ -184,7 +187,7 @@ impl Broker {
         Ok(self.view.queues().item(copy).copy)
     }
 
-    /// How many messages of a queue are ready, and how many are not acknowledged.
+    /// Returns the numbers of ready and unacknowledged messages in a queue.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(usize, usize), BrokerError> {
         let mut client = self.client().await?;
         let (begun, first) = (Instant::now(), self.view.queues().version);
@@ -216,14 +219,14 @@ impl Broker {
         }
     }
 
-    /// Whether a queue is no dead-letter queue.
+    /// Returns `true` unless `queue` is a dead-letter queue.
     fn is_live(&self, queue: &str) -> bool {
         self.queues
             .values()
             .all(|other| other.dead_letter.as_deref() != Some(queue))
     }
 
-    /// How many messages will move without anybody's doing, as of the last count.
+    /// Returns the number of messages that the broker will move by itself, as of the last count.
     pub(crate) fn coming(&self) -> usize {
         self.known().coming + Arc::strong_count(&self.view.moving) - 1
     }

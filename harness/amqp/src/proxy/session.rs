@@ -1,4 +1,4 @@
-//! The state of one channel, and what its methods do to queues.
+//! Tracks the state of one channel and the effects of its methods on queues.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,30 +12,30 @@ use super::view::Queues;
 /// An open channel.
 #[derive(Default)]
 pub(super) struct Channel {
-    /// In confirm mode, how many messages the client has published.
+    /// The number of messages that the client has published, if confirm mode is on.
     pub(super) published: Option<u64>,
-    /// In transaction mode, what waits for the commit.
+    /// The commands that are waiting for the commit, if transaction mode is on.
     pub(super) transaction: Option<Vec<AmqpCommand>>,
     pub(super) consumers: HashMap<String, Source>,
-    /// By delivery tag; with a receipt if it comes from a queue of the manifest.
+    /// Unacknowledged deliveries by tag. Those from a manifest queue have a receipt.
     pub(super) unacknowledged: BTreeMap<u64, Option<String>>,
-    /// The queue that was declared last, which an empty name means.
+    /// The most recently declared queue. An empty queue name refers to it.
     pub(super) last_queue: String,
 }
 
-/// What a command that was forwarded does to queues.
+/// The queue effects of a forwarded command.
 #[derive(Default)]
 pub(super) struct Moved {
-    /// What counts from now on.
+    /// Effects that apply immediately.
     pub(super) effects: Vec<QueueEffect>,
-    /// Copies that count once the broker confirms them.
+    /// Indexes of queue messages that count as sent once the broker confirms them.
     pub(super) unconfirmed: Vec<usize>,
-    /// Doubts that count if the broker accepts the command.
+    /// Ambiguous observations to record if the broker accepts the command.
     pub(super) doubts: Vec<QueueEffect>,
 }
 
 impl Channel {
-    /// Whether the broker answers a command.
+    /// Returns `true` if the broker replies to `command`.
     pub(super) fn is_answered(&self, command: &AmqpCommand) -> bool {
         match &command.method {
             Method::Publish { .. } => self.published.is_some(),
@@ -47,8 +47,10 @@ impl Channel {
         }
     }
 
-    /// The deliveries that an acknowledgement means. A broker refuses a tag that it does not know.
-    /// One of several leaves out the earlier ones below `from`.
+    /// Returns the delivery tags that an acknowledgement covers, or none if `tag` is unknown,
+    /// because the broker rejects it.
+    ///
+    /// With `multiple`, earlier tags below `from` are skipped.
     fn tags(&self, tag: u64, multiple: bool, from: u64) -> Vec<u64> {
         let range = match (tag, multiple) {
             (0, true) => from..=u64::MAX,
@@ -62,7 +64,7 @@ impl Channel {
             .collect()
     }
 
-    /// What a command would do, for each message.
+    /// Returns the operations that a command would perform, one per message.
     pub(super) fn operations(&self, command: &AmqpCommand, queues: &Queues) -> Vec<Operation> {
         let method = method::name(command.id).unwrap_or_default();
         match (&command.method, &command.message) {
@@ -102,7 +104,7 @@ impl Channel {
 
     fn committing(&self, queues: &Queues) -> Vec<Operation> {
         let mut all = Vec::new();
-        // An acknowledgement of several covers those that an earlier one has ended.
+        // An ack with `multiple` also covers deliveries that the transaction has already settled.
         let (mut ended, mut all_up_to) = (HashSet::new(), 0);
         for command in self.transaction.iter().flatten() {
             let Method::Settle { tag, multiple, .. } = command.method else {
@@ -121,7 +123,7 @@ impl Channel {
         all
     }
 
-    /// A command has gone to the broker.
+    /// Updates the channel and the queues after a command was forwarded to the broker.
     pub(super) fn forwarded(
         &mut self,
         command: &AmqpCommand,

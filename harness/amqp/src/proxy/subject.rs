@@ -1,9 +1,9 @@
-//! Whom calls concern: which stages they pass, with which ids.
+//! Extracts IDs from AMQP calls and matches the calls against stages.
 
 use bytes::Bytes;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::shape::Asked;
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::{CapturePlace, Manifest, Pattern, Place, Recognise, Stage};
 use rehearsal_proxy::call::{Concerns, IdCandidate, Item, Subject, Wire, subjects_of};
 use rehearsal_proxy::tap::Reply;
@@ -42,7 +42,7 @@ impl Concerns for AmqpRequest {
 
     fn matches(&self, _: Wire<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // The first receive of a consumer, which all protocols spell like SQS.
+            // Every protocol uses the SQS action name to match a consumer's first receive.
             Pattern::Action { action, queue } if action == "ReceiveMessage" => self
                 .asks_of()
                 .is_some_and(|asked| queue.as_ref().is_none_or(|it| it == asked)),
@@ -115,7 +115,7 @@ fn passed(
             });
         let ids = ids(wire.manifest, wire.dependency, item);
         match subjects.first_mut() {
-            // A commit is passed once, however much it does for one message.
+            // A commit is a single stage hit, regardless of how many operations it contains.
             Some(commit) if operation.method != action => {
                 commit.ids.extend(ids);
                 commit.captured.extend(captured);
@@ -138,7 +138,7 @@ fn passed(
     })
 }
 
-/// The message of an operation. That of a `basic.get` stands in its reply.
+/// Returns the message of an operation. For `basic.get`, the message is in the reply.
 fn item<'c>(operation: &'c Operation, reply: Option<&'c Reply>) -> Option<&'c Item> {
     match reply.and_then(Reply::get::<AmqpReply>) {
         Some(reply) if operation.method == GET => reply.delivered().next(),
@@ -153,7 +153,7 @@ fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) ->
     ids
 }
 
-/// The ids that stand in a message.
+/// Returns the candidate IDs in a message.
 fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
     match manifest.messages.recognise.get(dependency) {
         Some(Recognise::AnyValue) => values(item).map(|text| IdCandidate::text(text)).collect(),
@@ -175,10 +175,10 @@ pub(super) fn values(item: &Item) -> impl Iterator<Item = &Bytes> {
 
 fn at_place(item: &Item, wanted: &Place) -> Vec<String> {
     let Place::Attribute(name, _) = wanted else {
-        return place::lookup_content(wanted, &item.text);
+        return lookup::lookup_content(wanted, &item.text);
     };
     let named = item.fields.iter().filter(|(field, _)| field == name);
     named
-        .flat_map(|(_, value)| place::lookup_content(wanted, value))
+        .flat_map(|(_, value)| lookup::lookup_content(wanted, value))
         .collect()
 }

@@ -1,7 +1,7 @@
-//! What becomes of the messages in the queues of the manifest, as all taps of a broker see it.
+//! Tracks the messages in the manifest's queues, based on the traffic of all proxies for a broker.
 //!
-//! A copy is known by its queue and its content. Equal copies are taken in the order in which
-//! they were published.
+//! A queue message is identified by its queue and its content. Identical messages are assumed to be
+//! delivered in the order in which they were published.
 
 mod copies;
 
@@ -20,16 +20,17 @@ use super::message::AmqpMessage;
 use super::method::Fate;
 use super::routing::{BindingTarget, Change, DEAD_LETTER_EXCHANGE, Routing, Topology};
 
-/// What the taps of one virtual host share.
+/// The state shared by all proxies for one virtual host.
 #[derive(Default)]
 pub(crate) struct BrokerView {
-    /// Every connection is led to this virtual host.
+    /// The virtual host that every connection is redirected to.
     pub(super) vhost: Option<String>,
-    /// Shared from forwarding a method until its effects are recorded; held alone while the
-    /// broker's frames are taken in, confirms and heartbeats aside. So a redelivery is never
-    /// recorded before the nack that caused it.
+    /// Ensures that a redelivery is never recorded before the nack that caused it.
+    ///
+    /// The read lock is held from forwarding a method until its effects are recorded. The write
+    /// lock is held while processing broker frames other than confirms and heartbeats.
     pub(super) order: tokio::sync::RwLock<()>,
-    /// Each call that moves messages holds a clone until its outcome is recorded.
+    /// A counter of calls that move messages. Each holds a clone until its outcome is recorded.
     pub(super) moving: Arc<()>,
     queues: Mutex<Queues>,
 }
@@ -53,23 +54,23 @@ impl BrokerView {
     }
 }
 
-/// How the harness ends a connection to get its deliveries back.
+/// A handle for closing a connection so that the broker requeues its deliveries.
 #[derive(Clone, Default)]
 pub(super) struct Disconnector {
     pub(super) revoked: CancellationToken,
-    /// Cancelled once the broker has seen the connection end.
+    /// Canceled once the broker has seen the connection close.
     pub(super) over: CancellationToken,
 }
 
-/// A delivery that is not acknowledged.
+/// A delivery that has not been acknowledged yet.
 struct Unacknowledged {
     copy: usize,
-    /// Its routing key, which a dead letter keeps.
+    /// The routing key, which is reused if the message is dead-lettered.
     key: String,
     link: Disconnector,
-    /// The call that handed it over, once that is recorded.
+    /// The call that delivered the message, once it is recorded.
     call: Option<Arc<Call>>,
-    /// An earlier delivery of the copy, which the broker has taken back by itself.
+    /// The receipt of an earlier delivery of this message that the broker requeued by itself.
     displaced: Option<String>,
 }
 
@@ -80,14 +81,15 @@ pub(super) struct Queues {
     pub(super) topology: Topology,
     copies: Copies,
     holds: HashMap<String, Unacknowledged>,
-    /// Lasting queues that the manifest lacks, and whether messages go on from there.
+    /// Non-temporary queues that are not in the manifest. The value is `true` if messages are
+    /// consumed or dead-lettered from the queue.
     pub(super) unlisted: BTreeMap<String, bool>,
-    /// Goes up with every change of a copy.
+    /// Incremented whenever a message is added or changes state.
     pub(super) version: u64,
 }
 
 impl Queues {
-    /// What the manifest calls a queue of the broker.
+    /// Returns the manifest's name for a broker queue.
     pub(super) fn listed_as(&self, queue: &str) -> Option<String> {
         let found = self.listed.iter().find(|(_, listed)| listed.name == queue);
         found.map(|(name, _)| name.clone())
@@ -108,7 +110,7 @@ impl Queues {
         }
     }
 
-    /// The queues of the manifest on a route that a message takes.
+    /// Returns the manifest queues on a route, and records any other queues as unlisted.
     fn reached(&mut self, route: &Routing) -> Vec<String> {
         let mut listed = Vec::new();
         for queue in &route.queues {
@@ -135,36 +137,38 @@ impl Queues {
         message.item(queue, &format!("{}#{}", self.dependency, copy + 1))
     }
 
-    /// One new copy for each queue of the manifest on the route.
+    /// Adds one message to each manifest queue on the route, and returns their indexes.
     pub(super) fn publish(&mut self, route: &Routing, message: &Arc<AmqpMessage>) -> Vec<usize> {
         let queues = self.reached(route).into_iter();
         queues.map(|queue| self.add(queue, message)).collect()
     }
 
-    /// A copy's confirm tells what it holds, and may come when the copy is gone.
+    /// Marks whether a message awaits its confirm. The confirm is recorded with the body and can
+    /// arrive after the message was consumed, so the body is kept until then.
     pub(super) fn awaits_confirm(&mut self, copy: usize, awaits: bool) {
         self.copies.change(copy, |copy| copy.unconfirmed = awaits);
     }
 
-    /// The broker did not take this copy after all.
+    /// Removes a message that the broker did not accept.
     pub(super) fn withdraw(&mut self, copy: usize) {
         if self.copies[copy].state == CopyState::Fresh {
             self.set(copy, CopyState::Gone);
         }
     }
 
-    /// A doubt, if a route cannot be followed and may end in a queue of the manifest.
+    /// Returns an ambiguous observation if the route is unknown and could lead to a manifest queue.
     pub(super) fn doubt(&self, route: &Routing) -> Option<QueueEffect> {
         Some(QueueEffect::Unseen {
             command: format!(
-                "the exchange `{}`, whose routing is not known, with a message",
+                "a publish to exchange `{}` (routing unknown)",
                 route.unknown.as_ref()?
             ),
             queue: self.listed.keys().next()?.clone(),
         })
     }
 
-    /// The broker has accepted a change. Gives a doubt if it drops messages without naming them.
+    /// Applies a change that the broker accepted. Returns an ambiguous observation if the change
+    /// drops messages without identifying them.
     pub(super) fn change(&mut self, change: Change, method: &str) -> Option<QueueEffect> {
         let emptied = match &change {
             Change::Purge(queue) | Change::Delete(BindingTarget::Queue(queue)) => {
@@ -180,7 +184,7 @@ impl Queues {
         })
     }
 
-    /// A message comes from a queue of the broker; gives its receipt if the manifest lists it.
+    /// Records a delivery from a broker queue. Returns its receipt if the queue is in the manifest.
     pub(super) fn deliver(
         &mut self,
         (queue, key): (&str, &str),
@@ -221,16 +225,17 @@ impl Queues {
         let rank = |copy: &BrokerCopy| match (&copy.state, copy.queue == queue) {
             (CopyState::Fresh, true) => Some(u8::from(redelivered)),
             (CopyState::Requeued, true) => Some(u8::from(!redelivered)),
-            // The broker moved it: its time was over, or it was delivered too often.
+            // The broker dead-lettered it because it expired or exceeded the delivery limit.
             (CopyState::Fresh | CopyState::Requeued, false) if died => {
                 let from = &self.listed[&copy.queue].name;
                 self.topology
                     .argument(from, DEAD_LETTER_EXCHANGE)
                     .and(Some(2))
             }
-            // The broker closed its owner's channel, and that tap has not read it yet.
+            // The broker closed the previous consumer's channel, but that proxy has not seen the
+            // close yet.
             (CopyState::Held(_), true) if redelivered => Some(3),
-            // The broker died before the acknowledgement was on its disk.
+            // The broker crashed before it persisted the acknowledgement.
             (CopyState::Gone, true) if redelivered => Some(4),
             _ => None,
         };
@@ -239,7 +244,7 @@ impl Queues {
         ranked.min().map(|(_, copy)| copy)
     }
 
-    /// The message of a delivery that is not over.
+    /// Returns the message of an unsettled delivery.
     pub(super) fn held(&self, receipt: &str) -> Option<Item> {
         Some(self.item(self.holds.get(receipt)?.copy))
     }
@@ -248,7 +253,8 @@ impl Queues {
         Some(self.holds.get(receipt)?.link.clone())
     }
 
-    /// A call hands a delivery to its consumer, unless the delivery is over.
+    /// Records that `call` passes a delivery to its consumer. Returns `None` if the delivery has
+    /// already ended.
     pub(super) fn hand_over(
         &mut self,
         receipt: &str,
@@ -266,14 +272,14 @@ impl Queues {
         Some(effects)
     }
 
-    /// The channel of a delivery has ended. Gives the call that had handed it over.
+    /// Requeues a delivery. Returns the call that delivered it, if one was recorded.
     pub(super) fn release(&mut self, receipt: &str) -> Option<Arc<Call>> {
         let hold = self.holds.remove(receipt)?;
         self.set(hold.copy, CopyState::Requeued);
         hold.call
     }
 
-    /// A consumer ends a delivery. A dead letter stays the same copy, as in SQS.
+    /// Settles a delivery. A dead-lettered message keeps its ID, as in SQS.
     pub(super) fn settle(&mut self, receipt: &str, fate: Fate) -> Vec<QueueEffect> {
         let released = QueueEffect::Released(receipt.to_owned());
         if fate == Fate::Requeued {
@@ -307,7 +313,7 @@ impl Queues {
         further.chain([released]).collect()
     }
 
-    /// How many messages should be ready in all queues together.
+    /// Returns the expected total of ready messages across all queues.
     pub(super) fn ready(&self) -> usize {
         self.copies.waiting()
     }
@@ -316,7 +322,8 @@ impl Queues {
         self.copies.tally(queue).held
     }
 
-    /// Whether messages wait in this queue for a time, after which the broker sends them on.
+    /// Returns `true` if this is a delay queue, whose messages are dead-lettered when their TTL
+    /// expires.
     pub(super) fn delays(&self, queue: &str) -> bool {
         let has = |name| {
             self.topology
@@ -327,7 +334,7 @@ impl Queues {
         has(DEAD_LETTER_EXCHANGE) && (has("x-message-ttl") || expires)
     }
 
-    /// The first message that had this body, with its headers and properties.
+    /// Returns the first message that had this body, including its headers and properties.
     pub(super) fn with_body(&self, body: &str) -> Option<Arc<AmqpMessage>> {
         self.copies.with_body(body)
     }

@@ -1,5 +1,5 @@
-//! Redis and Valkey as a dependency: a server for each rehearsal, or an empty database of
-//! somebody else's.
+//! Provides Redis or Valkey to a rehearsal, either as a dedicated server or as an empty database on
+//! an external one.
 
 mod server;
 
@@ -29,7 +29,7 @@ pub(crate) struct RedisServices {
 }
 
 impl Provider for RedisServices {
-    /// The databases of one server share channels, scripts and FLUSHALL.
+    /// Servers are never shared, because channels, scripts and `FLUSHALL` affect all databases.
     fn shares(&self, _: &Provide) -> bool {
         false
     }
@@ -110,7 +110,7 @@ impl Lease for RedisService {
 
     fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async move {
-            let told = |error| format!("`{dependency}`: its database cannot be emptied: {error}");
+            let told = |error| format!("cannot empty the database of `{dependency}`: {error}");
             self.release().await.err().map(told).into_iter().collect()
         })
     }
@@ -136,7 +136,7 @@ impl Queues for RedisService {
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
             let counted = self.counts(queue).await;
-            counted.map(Into::into).map_err(QueueFailure::of("a count"))
+            counted.map(Into::into).map_err(QueueFailure::of("counting messages"))
         })
     }
 
@@ -148,7 +148,7 @@ impl Queues for RedisService {
         Box::pin(async {
             self.put(queue, body)
                 .await
-                .map_err(QueueFailure::of("a push"))
+                .map_err(QueueFailure::of("adding a message"))
         })
     }
 
@@ -163,7 +163,7 @@ impl Queues for RedisService {
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
         Box::pin(async {
             let expired = self.expire(receipt).await;
-            expired.map_err(QueueFailure::of("the end of a delivery"))
+            expired.map_err(QueueFailure::of("expiring a delivery"))
         })
     }
 

@@ -1,4 +1,4 @@
-//! A Redis server that the harness starts. It keeps what it acknowledged across a kill.
+//! The embedded Redis server. Acknowledged writes survive a kill.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -17,9 +17,9 @@ use rehearsal_process::{
 };
 use rehearsal_proxy::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
 
-/// Programs that serve, the preferred first.
+/// The server programs, in order of preference.
 const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
-/// Where distributions keep them, also where `PATH` does not lead there.
+/// Directories to search in addition to `PATH`.
 const PLACES: [&str; 4] = [
     "/usr/bin",
     "/usr/sbin",
@@ -28,44 +28,39 @@ const PLACES: [&str; 4] = [
 ];
 const CONFIG: &str = "redis.conf";
 pub(super) const CONTAINER_CONFIG: &str = "/rehearse-redis.conf";
-/// How long it may take to start, with what it kept.
+/// How long the server may take to start, including loading its data.
 const START: Duration = Duration::from_secs(30);
-/// What it says once it serves.
+/// The log text that signals readiness. The first letter is omitted because its case varies.
 const SERVES: &str = "eady to accept connections";
-/// What it says of each connection.
+/// The log text that precedes the address of each new connection.
 const ACCEPTED: &str = "Accepted ";
 
-/// No server of the harness's own.
+/// A failure to start the embedded server.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ServerError {
-    /// There is no program.
     #[error(
-        "no {} is on this machine: install the Debian package `redis-server` (or `valkey-server`), or write `provide: container` or `provide: external`",
-        PROGRAMS.join(" and no ")
+        "cannot find `{}`; install the Debian package `redis-server` (or `valkey-server`), or set \
+         `provide: container` or `provide: external`",
+        PROGRAMS.join("` or `")
     )]
     NoProgram,
-    /// No port can be had.
-    #[error("no port for it: {0}")]
+    #[error("cannot find a free port: {0}")]
     Port(#[source] std::io::Error),
-    /// Its directory cannot be created.
     #[error(transparent)]
     Directory(#[from] RegistryError),
-    /// Its configuration cannot be written.
-    #[error("cannot write its configuration: {0}")]
+    #[error("cannot write the server configuration: {0}")]
     Config(#[source] std::io::Error),
-    /// It cannot be started.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// It did not come up.
     #[error(transparent)]
     NotReady(#[from] Box<NotReady>),
 }
 
 pub(super) struct RedisServer {
     program: PathBuf,
-    /// Holds the log.
+    /// The directory for the log.
     directory: PathBuf,
-    /// Holds the configuration and the data, which must stay out of the reports.
+    /// The directory for the configuration and the data, which must stay out of the reports.
     data: PathBuf,
     password: String,
     registry: Registry,
@@ -74,7 +69,7 @@ pub(super) struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts one in a directory of its own.
+    /// Starts a server with its own data directory.
     pub(super) async fn start(
         path: Option<&OsStr>,
         directory: PathBuf,
@@ -162,7 +157,7 @@ impl ManagedServer for RedisServer {
     }
 }
 
-/// The ports that a server's log says it accepted connections from.
+/// Returns the source ports of all connections in the server's log.
 pub(super) fn accepted(log: &str) -> BTreeSet<u16> {
     let ports = log.lines().filter_map(|line| {
         let (_, address) = line.split_once(ACCEPTED)?;
@@ -212,15 +207,15 @@ fn arguments(port: u16) -> Vec<OsString> {
     let settings: [(&str, &OsStr); 9] = [
         ("--port", port.as_ref()),
         ("--bind", "127.0.0.1".as_ref()),
-        // It is started there.
+        // The working directory is the data directory.
         ("--dir", ".".as_ref()),
-        // Written before it answers: what it acknowledged outlives its own death, if not
-        // that of the machine.
+        // Redis appends to the file before it replies. Without fsync, acknowledged writes survive a
+        // process crash but not a machine crash.
         ("--appendonly", "yes".as_ref()),
         ("--appendfsync", "no".as_ref()),
         ("--save", "".as_ref()),
         ("--daemonize", "no".as_ref()),
-        // It then says who connected.
+        // At this level, Redis logs each connection.
         ("--loglevel", "verbose".as_ref()),
         ("--logfile", "".as_ref()),
     ];
@@ -233,12 +228,13 @@ fn arguments(port: u16) -> Vec<OsString> {
         .collect()
 }
 
-/// The password goes into a file, because other users can read command-line arguments.
+/// Returns the configuration file. The password goes there because other users can read
+/// command-line arguments.
 pub(super) fn config(password: &str) -> String {
     format!("requirepass {password}\n")
 }
 
-/// What an image of Redis or Valkey is started with.
+/// Returns the arguments for a Redis or Valkey container.
 pub(super) fn container_arguments() -> Vec<String> {
     [
         "--appendonly",
@@ -249,7 +245,7 @@ pub(super) fn container_arguments() -> Vec<String> {
         "",
         "--loglevel",
         "verbose",
-        // Taps come from outside the container.
+        // The proxies connect from outside the container.
         "--protected-mode",
         "no",
         "--include",

@@ -1,4 +1,4 @@
-//! What a tap saw of one call and of its answer.
+//! Redis requests and replies as the proxy records them.
 
 use bytes::Bytes;
 use rehearsal_core::boundary::Said;
@@ -12,28 +12,28 @@ use super::value::RespValue;
 use super::view::QueueEffect;
 use super::{describe, subject};
 
-/// One command, or all of a transaction at its EXEC: nothing of it has an effect before.
+/// One command, or a whole transaction at its `EXEC`. Queued commands have no effect before then.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RedisRequest {
-    /// What takes effect with this call, in order. Never empty.
+    /// The commands that this call executes, in order. Never empty.
     pub commands: Vec<Command>,
-    /// Whether it is the EXEC of a transaction.
+    /// Whether the call is the `EXEC` of a transaction.
     pub transaction: bool,
 }
 
-/// What was answered.
+/// The server's reply to a call.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RedisReply {
-    /// The answer to each command, in order. Empty where none took effect.
+    /// The result of each command, in order. Empty if nothing was executed.
     pub answers: Vec<RespValue>,
-    /// The error, if the whole call has failed.
+    /// The error, if the whole call failed.
     pub error: Option<String>,
-    /// What it did to queues.
+    /// The call's effects on queues.
     pub effects: Vec<QueueEffect>,
 }
 
 impl RedisRequest {
-    /// One command by itself.
+    /// Creates a request for one command outside a transaction.
     pub fn single(command: Command) -> Self {
         Self {
             commands: vec![command],
@@ -41,7 +41,7 @@ impl RedisRequest {
         }
     }
 
-    /// The commands that took effect, each with its answer.
+    /// Returns the commands that took effect, each with its result.
     pub fn effective<'r>(
         &'r self,
         reply: &'r RedisReply,
@@ -52,7 +52,7 @@ impl RedisRequest {
 }
 
 impl RedisReply {
-    /// The answer to a request. A transaction whose watched keys changed answers nothing.
+    /// Builds the reply to `request`. It has no results if a watched key aborted the transaction.
     pub(super) fn of(request: &RedisRequest, value: RespValue) -> Self {
         if let Some(error) = value.error() {
             return Self::failed(error);
@@ -68,7 +68,7 @@ impl RedisReply {
         }
     }
 
-    /// An error, with its code in front.
+    /// Creates an error reply. `error` must start with the error code.
     pub fn failed(error: impl Into<String>) -> Self {
         Self {
             error: Some(error.into()),
@@ -76,7 +76,7 @@ impl RedisReply {
         }
     }
 
-    /// As the protocol writes it; nothing where it is neither an error nor a short answer.
+    /// Encodes the reply as RESP. Returns `None` unless it is an error, an integer or a status.
     pub(super) fn written(&self) -> Option<Bytes> {
         let line = match (&self.error, self.answers.as_slice()) {
             (Some(error), _) => format!("-{}", error.replace(['\r', '\n'], " ")),
@@ -88,14 +88,13 @@ impl RedisReply {
     }
 }
 
-/// What a server answers that did what a command asks for, as far as that can be told
-/// without it.
+/// Returns the reply that a server would send on success, if it can be predicted from the request.
 pub(super) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
     let [command] = request.commands.as_slice() else {
-        return Err("a transaction is not pretended".to_owned());
+        return Err("cannot fake a success reply to a transaction".to_owned());
     };
     if request.transaction {
-        return Err("a transaction is not pretended".to_owned());
+        return Err("cannot fake a success reply to a transaction".to_owned());
     }
     let after = |keys: usize| {
         let items = command.arguments.len().saturating_sub(keys);
@@ -107,7 +106,7 @@ pub(super) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
         ("XACK", _) => after(2),
         ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => RespValue::Integer(1),
         ("SET", 2) => RespValue::Status(Bytes::from_static(b"OK")),
-        (name, _) => return Err(format!("what {name} would be answered cannot be told")),
+        (name, _) => return Err(format!("cannot predict the success reply to `{name}`")),
     };
     Ok(RedisReply {
         answers: vec![answer],

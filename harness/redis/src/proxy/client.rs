@@ -1,5 +1,5 @@
-//! The harness's own questions to a server. They go around the taps: the harness is no part
-//! of the system.
+//! The harness's own Redis client. It bypasses the proxies, because the harness is not part of the
+//! system under test.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,10 +11,10 @@ use tokio::net::TcpStream;
 
 use super::value::{RespValue, Scanner};
 
-/// How long a server on this machine may take to answer.
+/// The timeout for each connect, write and read.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How to log in at a server, and where the rehearsal's keys are.
+/// The credentials for a server, and the database that the rehearsal uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RedisAccess {
     pub(crate) user: Option<String>,
@@ -22,20 +22,20 @@ pub(crate) struct RedisAccess {
     pub(crate) database: u32,
 }
 
-/// A connection of the harness's own.
+/// A direct connection from the harness to a server.
 pub(crate) struct RedisClient {
     side: BufferedSocket,
     scanner: Scanner,
 }
 
-/// A server could not be asked.
+/// A failed request to a server.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// It cannot be reached, or is silent.
+    /// The server is unreachable or did not reply in time.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// It answered with an error.
-    #[error("it answered {0}")]
+    /// The server replied with an error.
+    #[error("the server replied with an error: {0}")]
     Refused(String),
 }
 
@@ -63,7 +63,7 @@ impl RedisClient {
         Ok(client)
     }
 
-    /// The port that it comes from.
+    /// Returns the local port of the connection.
     pub(crate) fn port(&self) -> Option<u16> {
         self.side.stream.local_addr().ok().map(|own| own.port())
     }
@@ -95,7 +95,7 @@ impl RedisClient {
     }
 }
 
-/// A command as the protocol writes it.
+/// Encodes a command as RESP.
 pub(super) fn written(words: &[&[u8]]) -> Vec<u8> {
     let mut request = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {

@@ -1,4 +1,4 @@
-//! Commands: how a client writes them, which keys they name, and what they do.
+//! Parses Redis commands and describes their keys and effects.
 
 #[cfg(test)]
 mod tests;
@@ -13,29 +13,28 @@ use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
 use super::elements::{Element, Part, pairs};
 use super::value::{MalformedResp, RespValue, Scanner};
 
-/// How long a command in one line may be, as the server has it.
+/// The maximum length of an inline command. Redis has the same limit.
 const LONGEST_INLINE: usize = 64 * 1024;
 
-/// One command.
+/// A Redis command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// In upper case: `LPUSH`.
+    /// The name in upper case, such as `LPUSH`.
     pub name: String,
-    /// What follows the name.
     pub arguments: Vec<Bytes>,
 }
 
-/// Finds commands in what a client sends.
+/// Parses commands from a client's byte stream.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
     scanner: Scanner,
 }
 
-/// What a client sent: its bytes, and the command; none where it asks for nothing.
+/// The raw bytes of a request and its command, which is `None` for an empty request.
 pub(super) type Sent = (Bytes, Option<Command>);
 
 impl Commands {
-    /// Takes the first whole command off the buffer.
+    /// Removes the first complete command from the buffer and returns it.
     pub(super) fn next(
         &mut self,
         buffer: &mut bytes::BytesMut,
@@ -72,7 +71,7 @@ impl Commands {
     }
 }
 
-/// The words of a command in one line.
+/// Splits an inline command into its arguments.
 fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     let mut words = Vec::new();
     let mut bytes = line.iter().copied().peekable();
@@ -98,14 +97,15 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     Ok(words)
 }
 
-/// Scripts that name a queue may take from it.
+/// Commands that run a script. A script that names a queue may take elements from it.
 const SCRIPTS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 
-/// So many may come where no limit is asked for.
+/// The assumed number of elements for a command that sets no limit.
 const MANY: u32 = 1_000;
 
 impl Command {
-    /// Returns the maximum number of elements that it requests from a queue, if it requests any.
+    /// Returns the maximum number of elements that the command requests from `queue`, if it
+    /// requests any.
     pub fn asks(&self, queue: &RedisQueue) -> Option<u32> {
         let named = self.reaches(queue.key());
         let asks = match &queue.kind {
@@ -120,12 +120,13 @@ impl Command {
         (named && asks).then(|| self.at_most())
     }
 
-    /// Whether it runs a script that may write.
+    /// Returns `true` if the command runs a script that may write.
     pub(super) fn is_script(&self) -> bool {
         SCRIPTS.contains(&self.name.as_str())
     }
 
-    /// Whether it names a key. A script may name only a namespace, and make its keys of that.
+    /// Returns `true` if the command names `key`. For a script, a namespace prefix also counts,
+    /// because scripts can build keys from it.
     pub(super) fn reaches(&self, key: &str) -> bool {
         self.keys().into_iter().any(|named| {
             key.as_bytes()
@@ -137,7 +138,7 @@ impl Command {
         })
     }
 
-    /// How many elements it asks for at most.
+    /// Returns the maximum number of elements that the command requests.
     fn at_most(&self) -> u32 {
         let after = |option: &str| self.option(option).map(|at| at + 1);
         let count = match self.name.as_str() {
@@ -161,25 +162,25 @@ impl Command {
         })
     }
 
-    /// A command of the harness's own, or of a test.
+    /// Creates a command from its name and arguments.
     pub fn new(words: &[&[u8]]) -> Self {
         let words = words.iter().map(|word| Bytes::copy_from_slice(word));
-        Self::of(words.collect()).expect("a command has a name")
+        Self::of(words.collect()).expect("a command should have a name")
     }
 
-    /// An argument in upper case: an option or a subcommand.
+    /// Returns an argument in upper case, for matching options and subcommands.
     pub(super) fn word(&self, place: usize) -> Option<String> {
         let argument = self.arguments.get(place)?;
         Some(String::from_utf8_lossy(argument).to_ascii_uppercase())
     }
 
-    /// Where the argument stands that is this option.
+    /// Returns the position of `option` among the arguments, ignoring case.
     pub(super) fn option(&self, option: &str) -> Option<usize> {
         let is = |argument: &Bytes| argument.eq_ignore_ascii_case(option.as_bytes());
         self.arguments.iter().position(is)
     }
 
-    /// Where it names the group for which it takes or acknowledges entries of a stream.
+    /// Returns the position of the consumer group argument of a stream command.
     pub(super) fn group_place(&self) -> Option<usize> {
         match self.name.as_str() {
             "XREADGROUP" => self.option("GROUP").map(|at| at + 1),
@@ -192,7 +193,7 @@ impl Command {
         self.arguments.get(self.group_place()?)
     }
 
-    /// In ascending order.
+    /// Returns the positions of the key arguments in ascending order.
     fn key_places(&self) -> Vec<usize> {
         let count = self.arguments.len();
         let counted = |at: usize| {
@@ -218,13 +219,13 @@ impl Command {
         places.into_iter().filter(|at| *at < count).collect()
     }
 
-    /// The keys that it names.
+    /// Returns the arguments that are Redis keys.
     pub fn keys(&self) -> Vec<&Bytes> {
         let places = self.key_places().into_iter();
         places.map(|at| &self.arguments[at]).collect()
     }
 
-    /// What it carries beside its keys.
+    /// Returns the arguments that are not Redis keys.
     pub fn values(&self) -> Vec<&Bytes> {
         let keys = self.key_places();
         let arguments = self.arguments.iter().enumerate();
@@ -234,17 +235,17 @@ impl Command {
             .collect()
     }
 
-    /// Whether it changes nothing, whatever it answers.
+    /// Returns `true` if the command is read-only.
     pub fn is_read(&self) -> bool {
         READS.contains(&self.name.as_str())
     }
 
-    /// Whether it takes elements: what it is about stands in its answer.
+    /// Returns `true` if the command takes elements, which are only known from its reply.
     pub fn is_receive(&self) -> bool {
         is_receive(&self.name)
     }
 
-    /// Whether it did something, or told something, by its answer.
+    /// Returns `true` if the reply shows that the command read or changed something.
     pub fn took_effect(&self, answer: &RespValue) -> bool {
         match answer {
             RespValue::Error(_) => false,
@@ -254,7 +255,7 @@ impl Command {
         }
     }
 
-    /// What it makes of its keys, whatever was there before: the same again changes nothing.
+    /// Returns a fingerprint of the write if it is idempotent, with timestamps masked.
     pub(crate) fn settles(&self) -> Option<String> {
         let adds = self
             .arguments
@@ -269,13 +270,13 @@ impl Command {
         })
     }
 
-    /// Whether it changed something for good.
+    /// Returns `true` if the command changed data.
     pub fn wrote(&self, answer: &RespValue) -> bool {
         !self.is_read() && self.took_effect(answer)
     }
 
-    /// What it says by itself, one part for each message that it may be about. Of what it
-    /// receives nothing is known before it is answered.
+    /// Splits the command into parts that may each belong to a different message. Received elements
+    /// are not included, because they are only known from the reply.
     pub(crate) fn parts(&self) -> Vec<Part> {
         if self.is_receive() {
             return match self.name.as_str() {
@@ -342,7 +343,7 @@ impl Command {
         .collect()
     }
 
-    /// The members of a ZADD with their scores.
+    /// Returns the members of a `ZADD` with their scores.
     pub(crate) fn scored(&self) -> Vec<(Bytes, f64)> {
         let is_option = |word: &Bytes| {
             ["NX", "XX", "GT", "LT", "CH", "INCR"]
@@ -362,7 +363,7 @@ impl Command {
             .collect()
     }
 
-    /// The id that an XADD asks for, and its fields.
+    /// Returns the requested entry ID and the fields of an `XADD`.
     pub(crate) fn added(&self) -> Option<(Bytes, Vec<(Bytes, Bytes)>)> {
         let mut at = 1;
         loop {
@@ -385,7 +386,7 @@ impl Command {
         Some((id, pairs(self.arguments.iter().skip(at + 1).cloned())))
     }
 
-    /// What its answer hands over, if it is a command that receives.
+    /// Returns the elements in the reply to a receive command.
     pub(crate) fn received(&self, answer: &RespValue) -> Vec<Element> {
         let key = self
             .keys()
@@ -453,7 +454,8 @@ pub(super) fn number(text: &[u8]) -> Option<usize> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Members of an answer that lists them with their scores, as pairs or one after the other.
+/// Returns the members of a reply that lists them with scores, either as nested pairs or as a flat
+/// list.
 fn members(answer: &RespValue) -> Vec<RespValue> {
     match answer.items().first() {
         Some(RespValue::List(_)) => {
@@ -493,7 +495,7 @@ fn of_entries(key: &Bytes, entries: &RespValue) -> Vec<Element> {
         .filter_map(|entry| {
             let (id, fields) = match entry {
                 RespValue::List(parts) => match parts.as_slice() {
-                    // What was deleted meanwhile has no fields.
+                    // An entry that was deleted in the meantime has no fields.
                     [id, RespValue::List(fields)] => (id.text()?, fields.as_slice()),
                     _ => return None,
                 },

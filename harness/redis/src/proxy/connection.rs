@@ -1,4 +1,5 @@
-//! One tapped connection: command after command, each with its answer.
+//! One proxied Redis connection. Commands are forwarded one at a time, each after the previous
+//! reply.
 
 use std::sync::Arc;
 
@@ -20,24 +21,24 @@ use super::session::{Class, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
 use super::view::View;
 
-/// How much a client may send ahead. Beyond, its bytes wait in its socket, and the tap
-/// learns that it left only when it reads again.
+/// The maximum number of client bytes to buffer. Further bytes stay in the socket, so the proxy
+/// only notices a disconnect once it resumes reading.
 const LARGEST_AHEAD: usize = 16 << 20;
 
-/// Why a connection ends.
+/// The reason why a connection closed.
 #[derive(Debug)]
 pub(super) enum RedisEnding {
-    /// The client left.
+    /// The client disconnected.
     Client(String),
-    /// The tap is being closed.
+    /// The proxy is shutting down.
     Closing,
-    /// The dependency ended the connection.
+    /// The dependency closed the connection.
     Upstream(String),
-    /// The director wants it so.
+    /// The `Director` decided to drop the connection.
     Discarded(Discard),
-    /// The gate is closed, and the client may not notice.
+    /// The gate is closed. The client must not notice.
     GateClosed,
-    /// The client does not speak the protocol.
+    /// The client sent invalid RESP.
     Malformed(MalformedResp),
 }
 
@@ -51,16 +52,16 @@ impl From<Stopped> for RedisEnding {
     }
 }
 
-/// A tapped connection.
+/// A proxied connection.
 pub(super) struct RedisConnection {
     pub(super) context: ConnectionContext,
     pub(super) client: BufferedSocket,
     pub(super) upstream: BufferedSocket,
     pub(super) session: Session,
     pub(super) scanner: Scanner,
-    /// A call that was forwarded, and whose answer was not seen yet.
+    /// The forwarded call that is waiting for its reply.
     pub(super) outstanding: Option<Arc<Call>>,
-    /// Where that call is a script between two readings.
+    /// Set if the outstanding call is a script that is wrapped in two snapshots.
     pub(super) script: Option<Script>,
     pub(super) view: Arc<View>,
     commands: Commands,
@@ -68,7 +69,7 @@ pub(super) struct RedisConnection {
     password: Option<Arc<str>>,
 }
 
-/// Serves one connection to its end on both sides; returns the reason of the end.
+/// Serves a connection until both sides are closed, and returns the reason.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -93,12 +94,12 @@ pub(super) async fn serve(
     let upstream = tokio::select! {
         connected = context.tap.connect() => connected,
         reason = client.gone(LARGEST_AHEAD) => return format!("the client {reason}"),
-        () = context.closing.cancelled() => return "the tap was closed".to_owned(),
+        () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // As near to a refused connection as an accepted one can come.
+            // A reset is the closest thing to "connection refused" once a connection is accepted.
             let _ = client.stream.set_zero_linger();
             return format!("the dependency could not be reached: {error}");
         }
@@ -134,7 +135,7 @@ impl RedisConnection {
                 let Some((sent, command)) = next.map_err(RedisEnding::Malformed)? else {
                     break;
                 };
-                // What a dead process left in its socket is not a call any more.
+                // Commands that a killed process left in its socket do not count as calls.
                 if self.context.tap.gate.is_closed() {
                     return Err(RedisEnding::GateClosed);
                 }
@@ -169,7 +170,7 @@ impl RedisConnection {
                     None => self.forward(&sent).await?,
                 }
             }
-            // What comes without being asked for.
+            // Forward pushed frames, such as pub/sub messages.
             while let Some((frame, value)) = self.next_frame()? {
                 self.session.takes_push(&value);
                 self.deliver(&frame).await?;
@@ -196,8 +197,8 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// Replaces the password in a login as the default user. To its clients, the server looks
-    /// like one without a password, which accepts any.
+    /// Replaces the password in a login as the default user. To clients, the server then looks like
+    /// one without a password, which accepts any login.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut words = vec![command.name.as_bytes()];
@@ -228,7 +229,7 @@ impl RedisConnection {
         match wire::decided(&call, &self.context, &mut self.client, LARGEST_AHEAD).await? {
             Before::Forward | Before::ForwardInstead(_) => {}
             Before::ForwardAgain(_) | Before::TakeBack | Before::AnswerFirst(_) | Before::Spoil => {
-                let reason = "no call of Redis misbehaves so";
+                let reason = "this protocol mutation is not supported for Redis";
                 self.director().misbehaved(&call, Err(reason));
             }
             Before::ForwardTwice => self.first_of_two(&call, sent, transaction).await?,
@@ -239,7 +240,7 @@ impl RedisConnection {
                 }
                 return self.tell(reply).await;
             }
-            // Another protocol's reply says nothing that this client would understand.
+            // The client could not understand a reply from another protocol.
             Before::Answer(_) => return Err(RedisEnding::Discarded(Discard::Close)),
         }
         self.send(&call, sent).await?;
@@ -258,7 +259,7 @@ impl RedisConnection {
         }
     }
 
-    /// The copy of a call that nobody hears of.
+    /// Sends a duplicated request for the first time. Its reply is hidden from the client.
     async fn first_of_two(
         &mut self,
         call: &Arc<Call>,
@@ -283,7 +284,7 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// A transaction that is not to be executed: the dependency forgets it too.
+    /// Discards the open transaction on the server.
     async fn drop_transaction(&mut self) -> Result<(), RedisEnding> {
         self.forward(b"*1\r\n$7\r\nDISCARD\r\n").await?;
         self.answer().await.map(|_| ())
@@ -303,7 +304,7 @@ impl RedisConnection {
         Err(ending)
     }
 
-    /// Forwards a call, which is outstanding from then on.
+    /// Forwards a call and marks it as outstanding.
     async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), RedisEnding> {
         let wrapped = self.wrap(call, sent).await;
         let sent = wrapped.as_deref().unwrap_or(sent);
@@ -321,7 +322,7 @@ impl RedisConnection {
         stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
     }
 
-    /// A script between two readings of the queues, where that is needed and can be done.
+    /// Wraps a script in two snapshots of the queues, if that is necessary and possible.
     async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.watches || !request.commands[0].is_script() {
@@ -344,7 +345,7 @@ impl RedisConnection {
         wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD)
     }
 
-    /// The answer to the outstanding call.
+    /// Waits for the reply to the outstanding call.
     async fn outcome(&mut self) -> Result<(Bytes, RespValue), RedisEnding> {
         match self.answer().await {
             Ok(answer) => {
@@ -356,7 +357,7 @@ impl RedisConnection {
         }
     }
 
-    /// Reads until an answer is whole. What is pushed meanwhile goes on.
+    /// Reads one complete reply, and forwards any frames that are pushed in the meantime.
     async fn answer(&mut self) -> Result<(Bytes, RespValue), RedisEnding> {
         loop {
             while let Some((frame, value)) = self.next_frame()? {
@@ -377,7 +378,7 @@ impl RedisConnection {
         }
     }
 
-    /// The dependency ended the connection while a call was outstanding.
+    /// Handles the dependency closing the connection while a call is outstanding.
     async fn broken(&mut self, reason: String) -> RedisEnding {
         let Some(call) = self.outstanding.take() else {
             return RedisEnding::Upstream(reason);
@@ -404,7 +405,7 @@ impl RedisConnection {
         next_frame(&mut self.upstream.buffer, &mut self.scanner)
     }
 
-    /// Gives the client an answer of the harness's own.
+    /// Sends the client a reply that the harness generated.
     async fn tell(&mut self, reply: &RedisReply) -> Result<(), RedisEnding> {
         match reply.written() {
             Some(bytes) => self.deliver(&bytes).await,
@@ -422,26 +423,26 @@ impl RedisConnection {
         }
     }
 
-    /// Ends both sides, and says why.
+    /// Closes both sides and returns the reason.
     async fn end(mut self, ending: RedisEnding) -> String {
         match &ending {
             RedisEnding::Malformed(malformed) => {
                 let answer = format!("-ERR Protocol error: {malformed}\r\n");
-                // It may be gone, or not listening; its connection ends either way.
+                // Ignore errors, because the connection closes either way.
                 let _ = self.client.stream.write(answer.as_bytes()).now_or_never();
                 self.client.finish().await;
             }
             RedisEnding::Upstream(_) | RedisEnding::Discarded(Discard::Close) => {
                 self.client.finish().await;
             }
-            // A client that is about to be killed must not see its connection end before.
+            // A client that is about to be killed must not see its connection close first.
             RedisEnding::GateClosed => tokio::select! {
                 () = self.client.drained() => {}
                 () = self.context.closing.cancelled() => {}
             },
             RedisEnding::Closing if !self.context.cut.is_cancelled() => {}
             RedisEnding::Closing | RedisEnding::Discarded(Discard::Reset) => {
-                // Closing sends a reset when nothing may linger.
+                // With `SO_LINGER` set to zero, closing the socket sends a reset.
                 let _ = self.client.stream.set_zero_linger();
             }
             RedisEnding::Client(_) => {}
@@ -463,7 +464,7 @@ impl RedisConnection {
             view,
             ..
         } = self;
-        // Whoever need not read to the end is closed at once.
+        // Drop the client socket now, unless it must be drained for a graceful close.
         let mut client = stays.then_some(client);
         let director = &context.tap.director;
         if let Some(call) = &late {
@@ -495,7 +496,7 @@ impl RedisConnection {
             }
             tokio::select! {
                 biased;
-                // Nobody gets this reply, so nothing waits for what is decided on it.
+                // This reply is never delivered, so the decision on it is ignored.
                 _ = &mut told, if telling => telling = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
                 () = drained(&mut client) => client = None,
@@ -505,7 +506,7 @@ impl RedisConnection {
     }
 }
 
-/// The next whole frame of the dependency.
+/// Removes the next complete frame from the dependency's buffer and returns it.
 fn next_frame(
     buffer: &mut BytesMut,
     scanner: &mut Scanner,
@@ -513,7 +514,7 @@ fn next_frame(
     if buffer.is_empty() {
         return Ok(None);
     }
-    let strange = |fault| RedisEnding::Upstream(format!("does not speak RESP: {fault}"));
+    let strange = |fault| RedisEnding::Upstream(format!("sent invalid RESP: {fault}"));
     let Some(length) = scanner.frame(buffer).map_err(strange)? else {
         return Ok(None);
     };
@@ -522,7 +523,7 @@ fn next_frame(
     Ok(Some((frame, value)))
 }
 
-/// The answer that the client gets, if this frame completes one.
+/// Returns the reply for the client, if this frame completes one.
 fn for_client(
     script: Option<&mut Script>,
     answer: (Bytes, RespValue),
@@ -535,7 +536,7 @@ fn for_client(
 
 async fn reply_to(call: &Call, value: RespValue, view: &View, script: Option<&Script>) -> Reply {
     let Some(request) = call.request.get::<RedisRequest>() else {
-        unreachable!("a tap makes calls of its own protocol");
+        unreachable!("a Redis proxy should only create Redis calls");
     };
     let at = (call.id, call.connection);
     if let Some(script) = script {
@@ -552,7 +553,7 @@ async fn reply_to(call: &Call, value: RespValue, view: &View, script: Option<&Sc
     Reply::new(reply)
 }
 
-/// Waits for the client's own end, so that closing in order does not become a reset.
+/// Waits for the client to close its side, so that unread bytes do not turn the close into a reset.
 async fn drained(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drained().await,
@@ -563,11 +564,11 @@ async fn drained(client: &mut Option<BufferedSocket>) {
 fn reason(ending: &RedisEnding) -> String {
     match ending {
         RedisEnding::Client(reason) => format!("the client {reason}"),
-        RedisEnding::Closing => "the tap was closed".to_owned(),
+        RedisEnding::Closing => "the proxy was closed".to_owned(),
         RedisEnding::Upstream(reason) => format!("the dependency {reason}"),
         RedisEnding::Discarded(Discard::Close) => "closed by a fault".to_owned(),
         RedisEnding::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
         RedisEnding::GateClosed => "the gate was closed".to_owned(),
-        RedisEnding::Malformed(malformed) => format!("the client was refused: {malformed}"),
+        RedisEnding::Malformed(malformed) => format!("the client sent invalid data: {malformed}"),
     }
 }

@@ -1,13 +1,13 @@
-//! Calls in words: for people who read a history, and as shapes.
+//! Formats Redis calls as text for the history.
 
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
 use super::value::RespValue;
 
-/// How much of a content is kept for people.
+/// The maximum number of payload bytes kept for display.
 const SHOWN: usize = 16 * 1024;
 
-/// `LPUSH jobs`, each command of a transaction.
+/// Formats each command of a request with its keys, such as `LPUSH jobs`.
 pub(crate) fn request(request: &RedisRequest) -> String {
     let commands: Vec<String> = request.commands.iter().map(command).collect();
     commands.join("; ")
@@ -22,7 +22,7 @@ pub(crate) fn command(command: &Command) -> String {
         .join(" ")
 }
 
-/// The commands with all their arguments.
+/// Formats the commands with all their arguments.
 pub(crate) fn content(request: &RedisRequest) -> Vec<u8> {
     let mut content = Vec::new();
     for command in &request.commands {
@@ -37,7 +37,7 @@ pub(crate) fn content(request: &RedisRequest) -> Vec<u8> {
     content
 }
 
-/// The outcome in a line.
+/// Summarizes a reply in one line.
 pub(crate) fn reply(reply: &RedisReply) -> String {
     match &reply.error {
         Some(error) => format!("error {error}"),
@@ -63,7 +63,7 @@ fn answer(value: &RespValue) -> String {
     }
 }
 
-/// What was answered, as far as it is text.
+/// Returns the strings in a reply, one per line.
 pub(crate) fn reply_content(reply: &RedisReply) -> Vec<u8> {
     let mut content = Vec::new();
     for answer in &reply.answers {

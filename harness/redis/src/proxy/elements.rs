@@ -1,27 +1,27 @@
-//! What a command and its answer hold for each message that they may be about.
+//! The pieces of a command or reply that may each belong to a different message.
 
 use bytes::Bytes;
 
 use super::command::Command;
 
-/// One part of a command, or one element of an answer.
+/// One part of a command, or one element of a reply.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Part {
     pub(crate) keys: Vec<Bytes>,
-    /// Elements, members, arguments.
+    /// List elements, set members or plain arguments.
     pub(crate) texts: Vec<Bytes>,
-    /// Fields of a hash or of a stream's entry.
+    /// The fields of a hash or a stream entry.
     pub(crate) fields: Vec<(Bytes, Bytes)>,
-    /// The entry of a stream.
+    /// The ID of a stream entry.
     pub(crate) entry: Option<Bytes>,
-    /// The group whose copy of that entry is meant.
+    /// The consumer group. Each group has its own queue message for an entry.
     pub(crate) group: Option<Bytes>,
 }
 
-/// One element that an answer hands over.
+/// One element that a reply delivers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Element {
-    /// Where it waited.
+    /// The Redis key that the element came from.
     pub(crate) key: Bytes,
     pub(crate) text: Bytes,
     pub(crate) entry: Option<Bytes>,
@@ -29,7 +29,7 @@ pub(crate) struct Element {
 }
 
 impl Element {
-    /// As a part of the command that received it.
+    /// Converts the element into a part of the command that received it.
     pub(super) fn into_part(self, command: &Command) -> Part {
         let texts = if self.entry.is_none() {
             vec![self.text]

@@ -1,28 +1,28 @@
-//! Redis and Valkey: RESP2 and RESP3.
+//! The proxy for Redis and Valkey, which supports RESP2 and RESP3.
 //!
 //! ```text
 //! client bytes ─▶ command ─▶ before? ─▶ gate ─▶ dependency
-//! client ◀── after? ◀── whole answer ◀───────── dependency
+//! client ◀── after? ◀── whole reply ◀────────── dependency
 //! ```
 //!
-//! **What a call is.** One command; of a transaction its EXEC, with all commands that were
-//! queued: none of them has an effect before. A pipeline is taken command by command, each
-//! forwarded when the one before it was answered, as the server does it too. MULTI, what is
-//! queued, and what only sets a connection up (AUTH, HELLO, SELECT, CLIENT, COMMAND) are
-//! passed on and are no calls.
+//! **Calls.** A call is one command. For a transaction, the call is its `EXEC` together with all
+//! queued commands, because they have no effect before then. A pipeline is forwarded one command at
+//! a time, each after the previous reply, which matches how the server runs it. `MULTI`, queued
+//! commands and connection setup (`AUTH`, `HELLO`, `SELECT`, `CLIENT`, `COMMAND`) are forwarded but
+//! are not calls.
 //!
-//! **What waits.** A BLPOP or an XREADGROUP that blocks is a call that was forwarded and not
-//! answered. If its client goes away the tap ends its connection to the dependency and waits
-//! for the dependency's own end; what is answered meanwhile is told as an answer that nobody
-//! got.
+//! **Blocking commands.** A blocked `BLPOP` or `XREADGROUP` is a forwarded call without a reply
+//! yet. If the client disconnects, the proxy closes its side of the upstream connection and waits
+//! for the server to close the other. A reply that arrives in the meantime is recorded as
+//! undelivered.
 //!
-//! **What comes unasked.** Messages of channels and pushes of RESP3 go by as they come.
+//! **Pushes.** Pub/sub messages and RESP3 pushes are forwarded as they arrive.
 //!
-//! **What is refused.** MONITOR, replication and CLIENT REPLY: behind them commands and
-//! answers cannot be told apart any more.
+//! **Unsupported commands.** `MONITOR`, replication and `CLIENT REPLY` are rejected, because the
+//! proxy could no longer match replies to commands.
 //!
-//! **Scripts** are calls like others, known by the keys that they name. What they do to queues
-//! is read from the server (`script`).
+//! **Scripts** are ordinary calls, identified by the keys that they name. The `script` module reads
+//! their effects on queues from the server.
 
 mod call;
 mod client;
@@ -57,19 +57,19 @@ pub use rehearsal_manifest::protocol::redis::{
 };
 use rehearsal_proxy::tap::{Tap, TapContext};
 
-/// Opens a tap before a server of whose queues nothing is known.
+/// Opens a proxy that does not track any queues.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port can be bound.
 pub async fn open(context: TapContext) -> io::Result<Tap> {
     open_before(context, Arc::default(), None).await
 }
 
-/// Opens a tap that tells what becomes of the elements of queues. With a `password`, the proxy
-/// logs in on behalf of clients that belong to the run.
+/// Opens a proxy that tracks queue elements in `view`. With a `password`, the proxy logs in on
+/// behalf of clients that belong to the run.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port can be bound.
 pub(crate) async fn open_before(
     context: TapContext,
     view: Arc<View>,

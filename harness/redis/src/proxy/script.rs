@@ -1,9 +1,11 @@
-//! Scripts, whose effects no wire shows. The tap runs each between two readings of the queues'
-//! keys, in one transaction, so the difference is the work of this script and of nothing else.
+//! Observes the effects of Lua scripts, which are not visible in the network traffic.
+//!
+//! The proxy runs each script in one transaction between two snapshots of the queues' keys. Any
+//! difference between the snapshots must come from the script.
 //!
 //! ```text
-//! MULTI, reading, the client's script, reading, EXEC ─▶ server
-//! client ◀── the script's own answer, byte for byte
+//! MULTI, snapshot, the client's script, snapshot, EXEC ─▶ server
+//! client ◀── the script's own reply, byte for byte
 //! ```
 
 use bytes::Bytes;
@@ -12,39 +14,40 @@ use tokio::sync::OwnedMutexGuard;
 use super::client::written;
 use super::value::{RespValue, Scanner};
 
-/// Lists key, type, member and score or value of everything in the keys that match its arguments.
-const READING: &str = include_str!("reading.lua");
-/// MULTI, three commands that are queued, and EXEC.
+/// A script that lists the key, type, member, and score or value of every member of the keys that
+/// match its arguments.
+const READING: &str = include_str!("snapshot.lua");
+/// The number of replies to a wrapped script: `MULTI`, three queued commands and `EXEC`.
 const ANSWERS: usize = 5;
 
-/// One member of a key. A string is a key with one empty member.
+/// One member of a Redis key. A string counts as a key with one empty member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Member {
     pub(super) key: Bytes,
-    /// As TYPE calls it.
+    /// The key's type, as reported by `TYPE`.
     pub(super) kind: Bytes,
     pub(super) name: Bytes,
-    /// Its score in a sorted set, its value in a hash.
+    /// The score in a sorted set, or the value in a hash.
     pub(super) value: Bytes,
 }
 
-/// The keys of all queues, before and after a script.
+/// The contents of all queue keys before and after a script.
 pub(super) struct Readings {
     pub(super) before: Vec<Member>,
     pub(super) after: Vec<Member>,
 }
 
-/// A script that was sent between two readings.
+/// A script that was sent between two snapshots.
 pub(super) struct Script {
     answers: Vec<(Bytes, RespValue)>,
-    /// None where the server refused them.
+    /// `None` if the server rejected the snapshots.
     pub(super) readings: Option<Readings>,
-    /// Held until the script's effects are recorded.
+    /// The script lock, held until the script's effects are recorded.
     _turn: OwnedMutexGuard<()>,
 }
 
 impl Script {
-    /// What to send in place of a script, and what takes the answers.
+    /// Wraps a script. Returns the bytes to send instead, and the state that collects the replies.
     pub(super) fn around(
         sent: &[u8],
         globs: &[String],
@@ -65,11 +68,11 @@ impl Script {
         )
     }
 
-    /// Takes one answer of the server. With the last it gives back the answer for the client.
+    /// Collects one server reply. After the last one, returns the reply for the client.
     pub(super) fn take(&mut self, answer: (Bytes, RespValue)) -> Option<(Bytes, RespValue)> {
         self.answers.push(answer);
         let [opened, _, queued, _, executed] = self.answers.first_chunk::<ANSWERS>()?;
-        // Without a transaction it ran by itself.
+        // `MULTI` failed, so the script ran outside a transaction.
         if opened.1.error().is_some() {
             return Some(queued.clone());
         }
@@ -89,7 +92,7 @@ impl Script {
     }
 }
 
-/// The bytes of the second of three items.
+/// Returns the raw bytes of the second item in an array of three.
 fn second(list: &Bytes) -> Option<Bytes> {
     let length = |bytes: &[u8]| Scanner::default().frame(bytes).ok().flatten();
     let items = list.strip_prefix(b"*3\r\n")?;

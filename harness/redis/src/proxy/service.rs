@@ -1,4 +1,4 @@
-//! The Redis of one rehearsal, as the harness itself uses it.
+//! The harness's own access to the Redis database of one rehearsal.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,34 +14,33 @@ use super::client::{ClientError, RedisAccess, RedisClient};
 use super::value::RespValue;
 use super::view::{Orphan, View};
 
-/// The key by which a rehearsal holds a database of a server that is not its own.
+/// The Redis key that reserves a database on an external server for one rehearsal.
 const CLAIM: &[u8] = b"rehearsal:claimed-by";
-/// How many databases a server has unless it is told otherwise.
+/// The default number of databases on a server.
 const DATABASES: u32 = 16;
 
-/// The Redis of one rehearsal.
+/// The Redis database of one rehearsal.
 pub(crate) struct RedisService {
     address: SocketAddr,
     access: RedisAccess,
     pub(crate) queues: IndexMap<String, RedisQueue>,
-    /// What becomes of their elements.
+    /// The tracked state of the queues' elements.
     pub(crate) view: Arc<View>,
-    /// Ports of the harness's own connections.
+    /// The local ports of the harness's own connections.
     own: Mutex<BTreeSet<u16>>,
     client: tokio::sync::Mutex<Option<RedisClient>>,
-    /// Whether the database was claimed, and is to be emptied.
+    /// Whether the database was claimed on an external server and must be emptied afterward.
     claimed: bool,
 }
 
-/// No database of a rehearsal's own can be had.
+/// A failure to claim a database on an external server.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// It cannot be asked.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Something is in each of its databases.
+    /// Every database contains data.
     #[error(
-        "none of its {DATABASES} databases is empty, and what is in them is not this run's: empty one"
+        "none of the server's {DATABASES} databases is empty; empty one so that rehearse can use it"
     )]
     NoneEmpty,
 }
@@ -63,7 +62,7 @@ impl RedisService {
         }
     }
 
-    /// Takes an empty database of a server that is somebody else's.
+    /// Claims an empty database on an external server.
     pub(crate) async fn claim(
         address: SocketAddr,
         access: &RedisAccess,
@@ -87,7 +86,7 @@ impl RedisService {
             if claim.is_nothing() {
                 continue;
             }
-            // Somebody may have written between the two.
+            // Another client may have written between `DBSIZE` and `SET`.
             if !matches!(client.ask(&[b"DBSIZE"]).await?, RespValue::Integer(1)) {
                 client.ask(&[b"DEL", CLAIM]).await?;
                 continue;
@@ -99,7 +98,7 @@ impl RedisService {
         Err(ClaimError::NoneEmpty)
     }
 
-    /// Empties a database that was claimed.
+    /// Empties the database if it was claimed.
     pub(crate) async fn release(&self) -> Result<(), ClientError> {
         if self.claimed {
             self.ask(&[b"FLUSHDB"]).await?;
@@ -107,14 +106,14 @@ impl RedisService {
         Ok(())
     }
 
-    /// The password of a server that the harness started. The proxy logs in with it, so that
-    /// processes need only a host and a port.
+    /// Returns the password of a server that the harness started. The proxy logs in with it, so
+    /// that processes need only a host and a port.
     pub(crate) fn generated_password(&self) -> Option<Arc<str>> {
         let password = self.access.password.as_deref();
         password.filter(|_| !self.claimed).map(Arc::from)
     }
 
-    /// Its URL for one who reaches it at `at`.
+    /// Returns the URL for a client that connects to `at`.
     pub(crate) fn url(&self, at: SocketAddr) -> String {
         let RedisAccess {
             user,
@@ -132,7 +131,7 @@ impl RedisService {
         format!("redis://{login}{at}/{database}")
     }
 
-    /// Ports of the harness's own connections.
+    /// Returns the local ports of the harness's own connections.
     pub(crate) fn own_ports(&self) -> BTreeSet<u16> {
         self.own
             .lock()
@@ -140,7 +139,7 @@ impl RedisService {
             .clone()
     }
 
-    /// Asks the server, on a connection that is kept.
+    /// Sends a command over a cached connection, and reconnects if that connection is broken.
     pub(crate) async fn ask(&self, words: &[&[u8]]) -> Result<RespValue, ClientError> {
         let mut kept = self.client.lock().await;
         if let Some(client) = kept.as_mut() {
@@ -161,8 +160,8 @@ impl RedisService {
         own.extend(client.port());
     }
 
-    /// What becomes of a delivery whose owner is gone: made visible now, lost with the call
-    /// that took it, or left to the system.
+    /// Handles a delivery whose consumer is gone. The element becomes visible again, is lost with
+    /// the call that popped it, or stays for the system to recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
         match self.view.orphaned(receipt) {
             Orphan::Stays => Ok(Expiry::Stays),
@@ -174,7 +173,7 @@ impl RedisService {
         }
     }
 
-    /// Puts an element on a queue; what it is called.
+    /// Adds an element to a queue and returns its queue message ID.
     pub(crate) async fn put(&self, queue: &str, body: &str) -> Result<String, ClientError> {
         let queue = &self.queues[queue];
         let key = queue.key().as_bytes();
@@ -196,7 +195,7 @@ impl RedisService {
         }
     }
 
-    /// What a queue holds: what waits, what somebody works on, what waits for a time.
+    /// Returns the numbers of waiting, in-flight and delayed elements in a queue.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), ClientError> {
         let Some(queue) = self.queues.get(queue) else {
             return Ok((0, 0, 0));
@@ -239,12 +238,12 @@ impl RedisService {
         }
     }
 
-    /// What a group has not read yet, and what it read and did not acknowledge.
+    /// Returns the numbers of unread and of pending entries for a consumer group.
     async fn of_group(&self, stream: &[u8], group: &[u8]) -> Result<(i64, i64), ClientError> {
         let length = self.count(&[b"XLEN", stream]).await?;
         let groups = match self.ask(&[b"XINFO", b"GROUPS", stream]).await {
             Ok(groups) => groups,
-            // There is no such stream yet.
+            // The stream does not exist yet.
             Err(ClientError::Refused(_)) => return Ok((0, 0)),
             Err(error) => return Err(error),
         };
@@ -268,7 +267,7 @@ impl RedisService {
             let waiting = if let Some(RespValue::Integer(lag)) = of(b"lag") {
                 *lag
             } else {
-                // It cannot tell once entries were deleted: then they are looked at.
+                // Redis does not report the lag once entries have been deleted, so count them.
                 let last = of(b"last-delivered-id").and_then(RespValue::text).cloned();
                 let from = last.map(|last| [&b"("[..], &last].concat());
                 let from = from.unwrap_or_else(|| b"-".to_vec());

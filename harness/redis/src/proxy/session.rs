@@ -1,5 +1,4 @@
-//! What one connection is in the middle of: a transaction, a subscription, a version of
-//! the protocol.
+//! Tracks the state of one connection: its transaction, subscriptions and protocol version.
 
 use bytes::{Bytes, BytesMut};
 
@@ -7,15 +6,15 @@ use super::call::RedisRequest;
 use super::command::Command;
 use super::value::RespValue;
 
-/// What becomes of a command that a client sent.
+/// The way the proxy handles a client command.
 #[derive(Debug, PartialEq)]
 pub(super) enum Class {
     Call(RedisRequest),
-    /// It is passed on with its answer, and is no call: it has no effect by itself.
+    /// Forwarded together with its reply, but not a call, because it has no effect by itself.
     Aside(Command),
-    /// It is passed on; what is answered comes like everything that is pushed.
+    /// Forwarded without waiting, because its replies arrive as pushes.
     Subscription(Command),
-    /// It is not passed on: behind it nothing could be told of the connection any more.
+    /// Rejected with this message, because the proxy could not follow the connection afterward.
     Refused(&'static str),
 }
 
@@ -23,24 +22,24 @@ pub(super) enum Class {
 #[derive(Debug, Default)]
 pub(super) struct Session {
     version3: bool,
-    /// Whether keys are watched: a transaction of the tap's own would end that.
+    /// Whether keys are being watched. Wrapping a script in a transaction would cancel the watch.
     pub(super) watches: bool,
-    /// Commands between MULTI and EXEC, if a transaction is open.
+    /// The commands since `MULTI`, if a transaction is open.
     queued: Option<Vec<Command>>,
-    /// A command could not be queued: the transaction will fail as a whole.
+    /// Whether a command failed to queue, which makes the whole transaction fail.
     aborted: bool,
-    /// What opened and filled the transaction, as it was sent.
+    /// The raw bytes of `MULTI` and the queued commands.
     opened: BytesMut,
-    /// Answers to MULTI and what was queued.
+    /// The number of replies to `MULTI` and the queued commands.
     queue_answers: usize,
-    /// Channels that are subscribed, by the last confirmation.
+    /// The number of subscribed channels, according to the last confirmation.
     channels: i64,
-    /// Confirmations that are still to come.
+    /// The number of subscription confirmations that are still expected.
     unconfirmed: usize,
 }
 
 impl Session {
-    /// What becomes of a command.
+    /// Decides how to handle a command.
     pub(super) fn class(&self, command: Command) -> Class {
         let name = command.name.as_str();
         if let Some(queued) = &self.queued {
@@ -54,10 +53,10 @@ impl Session {
         }
         match name {
             "MONITOR" | "SYNC" | "PSYNC" | "REPLCONF" => {
-                Class::Refused("the tap of a rehearsal passes no replication and no MONITOR on")
+                Class::Refused("the rehearse proxy does not support replication or MONITOR")
             }
             "CLIENT" if command.word(0).as_deref() == Some("REPLY") => Class::Refused(
-                "the tap of a rehearsal needs the replies: CLIENT REPLY is not passed on",
+                "the rehearse proxy does not support CLIENT REPLY, because it needs the replies",
             ),
             "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE" | "PUNSUBSCRIBE" | "SSUBSCRIBE"
             | "SUNSUBSCRIBE" => Class::Subscription(command),
@@ -67,12 +66,12 @@ impl Session {
         }
     }
 
-    /// A subscription, or its end, was passed on.
+    /// Records that a subscribe or unsubscribe command was forwarded.
     pub(super) fn subscribing(&mut self, command: &Command) {
         self.unconfirmed += command.arguments.len().max(1);
     }
 
-    /// A command was answered.
+    /// Updates the state after the server replied to a command.
     pub(super) fn answered(&mut self, command: &Command, sent: &Bytes, answer: &RespValue) {
         let failed = matches!(answer, RespValue::Error(_));
         match command.name.as_str() {
@@ -110,7 +109,6 @@ impl Session {
         }
     }
 
-    /// The transaction is over.
     pub(super) fn close_transaction(&mut self) {
         self.queued = None;
         self.watches = false;
@@ -119,12 +117,13 @@ impl Session {
         self.queue_answers = 0;
     }
 
-    /// What opens and fills the same transaction again, and how many answers that has.
+    /// Returns the bytes that queue the same transaction again, and the number of replies to
+    /// expect.
     pub(super) fn once_more(&self) -> (Bytes, usize) {
         (Bytes::copy_from_slice(&self.opened), self.queue_answers)
     }
 
-    /// Whether a frame of the dependency answers nothing; if so, it is noted.
+    /// Returns `true` if a frame is a push instead of a reply, and updates the subscription state.
     pub(super) fn takes_push(&mut self, frame: &RespValue) -> bool {
         let subscribed = self.channels > 0 || self.unconfirmed > 0;
         let kind = match frame {
@@ -234,7 +233,7 @@ mod tests {
         };
         assert!(
             !session.takes_push(&list(&["message", "c", "text"], None)),
-            "a list that says so"
+            "without a subscription, this is an ordinary reply"
         );
         session.subscribing(&command("SUBSCRIBE c"));
         assert!(session.takes_push(&list(&["subscribe", "c"], Some(1))));

@@ -1,10 +1,10 @@
-//! Shapes of commands: `LPUSH jobs`, `HSET job:{}`.
+//! Normalizes commands by replacing the IDs in their keys, as in `HSET job:{}`.
 
 use rehearsal_core::shape::commands::without_ids;
 
 use super::RedisRequest;
 
-/// The commands of a request, each with its keys without ids.
+/// Returns each command of a request in normalized form.
 pub(super) fn shapes(request: &RedisRequest) -> Vec<String> {
     let commands = request.commands.iter().map(|command| {
         let keys = command.keys().into_iter();

@@ -1,4 +1,4 @@
-//! Whom calls concern: which stages they pass, with which ids.
+//! Extracts IDs from Redis calls and matches the calls against stages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::shape::Asked;
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::protocol::redis::RedisConfig;
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
@@ -63,7 +63,7 @@ impl Concerns for RedisRequest {
 
     fn matches(&self, wire: Wire<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // The first receive of a consumer.
+            // An action pattern matches a consumer's first receive.
             Pattern::Action { queue, .. } => {
                 let mut meant = wire.queues.iter().filter(|((dependency, name), _)| {
                     let wanted = queue.as_ref().is_none_or(|queue| queue == name);
@@ -132,7 +132,7 @@ impl Concerns for RedisRequest {
     }
 }
 
-/// Which commands a pattern means.
+/// Returns `true` if a command has this name and, if `key` is given, a matching key.
 pub(crate) fn is(command: &Command, name: &str, key: Option<&KeyPattern>) -> bool {
     command.name == name
         && key.is_none_or(|pattern| {
@@ -141,7 +141,7 @@ pub(crate) fn is(command: &Command, name: &str, key: Option<&KeyPattern>) -> boo
         })
 }
 
-/// The ids of everything that a request names.
+/// Returns the candidate IDs in all commands of a request.
 pub(crate) fn ids(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -153,7 +153,7 @@ pub(crate) fn ids(
         .collect()
 }
 
-/// The ids of what took effect.
+/// Returns the candidate IDs in the commands that took effect.
 pub(crate) fn effective_ids(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -168,7 +168,7 @@ pub(crate) fn effective_ids(
         .collect()
 }
 
-/// What a command was about, now that it was answered.
+/// Returns the parts of a command, including the elements that it received.
 fn answered(command: &Command, answer: &RespValue) -> Vec<Part> {
     if !command.is_receive() {
         return command.parts();
@@ -177,7 +177,7 @@ fn answered(command: &Command, answer: &RespValue) -> Vec<Part> {
     received.map(|element| element.into_part(command)).collect()
 }
 
-/// One subject for each message that a request may be about.
+/// Returns one subject for each message that a request may belong to.
 pub(crate) fn subjects(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -200,8 +200,8 @@ pub(crate) fn subjects(
         .collect()
 }
 
-/// The subjects of the commands that a stage is bound to, if there are any, and if one took
-/// effect where an answer is there.
+/// Returns the subjects of the commands that match a stage, or `None` if no command matches. If
+/// there is a reply, only commands that took effect count.
 fn passed(
     wire: Wire<'_>,
     stage: &Stage,
@@ -225,7 +225,7 @@ fn passed(
         return None;
     }
     let (manifest, dependency) = (wire.manifest, wire.dependency);
-    // A transaction is about the messages of all its commands where the matching name none.
+    // A matching command without an ID inherits the IDs of the whole transaction.
     let inherited: Arc<[IdCandidate]> = if request.transaction {
         ids(manifest, dependency, request).into()
     } else {
@@ -236,7 +236,7 @@ fn passed(
         let settles = command.settles().map(Arc::<str>::from);
         for part in parts {
             let mut ids = part_ids(manifest, dependency, &part);
-            // Of a key pattern that names the id only the keys that match are meant.
+            // If the key pattern contains the ID, extract it from the matching keys.
             if let Some(pattern) = key.filter(|pattern| pattern.has_id()) {
                 let keys = part.keys.iter().map(|key| String::from_utf8_lossy(key));
                 ids.extend(
@@ -272,7 +272,7 @@ fn captured(stage: &Stage, part: &Part) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The ids that stand in one part of a command.
+/// Returns the candidate IDs in one part of a command.
 pub(crate) fn part_ids(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -295,8 +295,10 @@ pub(crate) fn part_ids(
     ids
 }
 
-/// The copy of the entry that a part names. Where its group has none, any other tells as well
-/// whose entry it is.
+/// Returns the queue message ID of the stream entry that a part names.
+///
+/// If the part's group is not a queue in the manifest, another group of the stream is used. It
+/// identifies the same message.
 fn copy_named(manifest: &Manifest, dependency: &DependencyName, part: &Part) -> Option<String> {
     let (entry, stream) = (part.entry.as_ref()?, part.keys.first()?);
     let known = manifest.dependencies.get(dependency);
@@ -314,7 +316,7 @@ fn copy_named(manifest: &Manifest, dependency: &DependencyName, part: &Part) -> 
     Some(entry_id(&name, entry))
 }
 
-/// The ids in an element of a queue.
+/// Returns the candidate IDs in a queue element.
 pub(crate) fn ids_in_item(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -332,8 +334,8 @@ pub(crate) fn ids_in_item(
     part_ids(manifest, dependency, &part)
 }
 
-/// The queues that a request asks for elements, as they are called at their dependency, and
-/// for how many at most.
+/// Returns the server-side name of each queue that a request receives from, with the maximum number
+/// of elements.
 fn asks(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -352,7 +354,7 @@ fn asks(
         .collect()
 }
 
-/// Whether a request asks the queue of this name at its dependency for elements.
+/// Returns `true` if a request receives from the queue with this server-side name.
 pub(crate) fn asks_of(name: &str, request: &RedisRequest) -> bool {
     request.commands.iter().any(|command| {
         let keys = command.keys().into_iter();
@@ -372,14 +374,14 @@ pub(crate) fn asks_of(name: &str, request: &RedisRequest) -> bool {
     })
 }
 
-/// What a queue's copy of an entry is called. The entry's own id is one of its stream alone, and
-/// the same for all groups.
+/// Returns the queue message ID for a stream entry. The entry ID alone is not enough, because it is
+/// only unique within its stream and is shared by all groups.
 pub(super) fn entry_id(queue: &str, entry: &[u8]) -> String {
     format!("{queue}/{}", String::from_utf8_lossy(entry))
 }
 
 fn at_place(part: &Part, wanted: &Place) -> Vec<String> {
-    let read = |content: &Bytes| place::lookup_content(wanted, content);
+    let read = |content: &Bytes| lookup::lookup_content(wanted, content);
     match wanted {
         Place::Body(_) => part.texts.iter().flat_map(read).collect(),
         Place::Attribute(name, _) => {

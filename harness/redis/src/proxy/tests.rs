@@ -1,4 +1,4 @@
-//! The tap before a real server, as a published client's bytes come to it.
+//! Tests the proxy against a real server, using the raw bytes that a client library would send.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::process::{Child, Command as Program};
 
 use super::{RedisReply, describe, open_before};
 
-/// What a recorder heard, in lines: calls by their commands, and of forwarding only what went wrong.
+/// Formats the recorded events as lines. Forwarding events appear only if they were incomplete.
 fn lines(events: &[Told]) -> Vec<String> {
     let commands = |id: &CallId| {
         let call = events.iter().find_map(|told| match told {
@@ -26,7 +26,7 @@ fn lines(events: &[Told]) -> Vec<String> {
     };
     let line = |told: &Told| {
         Some(match told {
-            Told::Disconnected(_, reason) => format!("over: {reason}"),
+            Told::Disconnected(_, reason) => format!("closed: {reason}"),
             Told::Before(call) => format!("before {}", commands(&call.id)),
             Told::Forwarded(id, extent) if *extent != Extent::Whole => {
                 format!("{extent:?} of {}", commands(id))
@@ -54,7 +54,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Nothing where no server is on this machine.
+    /// Starts a server and a proxy. Returns `None` if `redis-server` is not installed.
     async fn new() -> Option<Self> {
         let home = TempDir::new().unwrap();
         let port = rehearsal_process::free_port().unwrap();
@@ -76,7 +76,7 @@ impl Bench {
             let required = required.split(',').any(|wanted| wanted.trim() == "redis");
             assert!(
                 !required,
-                "REHEARSE_REQUIRE names redis, and there is no redis-server"
+                "REHEARSE_REQUIRE includes redis, but redis-server is not installed"
             );
             let _ = std::io::Write::write_all(
                 &mut std::io::stderr(),
@@ -121,7 +121,7 @@ impl Bench {
         self.recorder.decide_after(after);
     }
 
-    /// What the server itself says, past the tap.
+    /// Sends a command directly to the server, bypassing the proxy.
     async fn asked(&self, line: &str) -> String {
         let mut direct = TcpStream::connect(self.server).await.unwrap();
         says(
@@ -142,7 +142,7 @@ impl Bench {
     }
 }
 
-/// Sends something and reads until the answer ends so.
+/// Sends `sent` and reads until the reply ends with `end`.
 async fn says(stream: &mut TcpStream, sent: &str, end: &str) -> String {
     stream.write_all(sent.as_bytes()).await.unwrap();
     let mut seen = Vec::new();
@@ -155,7 +155,7 @@ async fn says(stream: &mut TcpStream, sent: &str, end: &str) -> String {
     };
     let done = tokio::time::timeout(Duration::from_secs(20), reading).await;
     let seen = String::from_utf8_lossy(&seen).into_owned();
-    assert!(done.is_ok(), "{sent:?} was answered {seen:?}");
+    assert!(done.is_ok(), "timed out after sending {sent:?}; received {seen:?}");
     seen
 }
 
@@ -193,7 +193,7 @@ async fn a_transaction_is_one_call_at_exec() {
     let answer = says(&mut client, sent, "*2\r\n:1\r\n+OK\r\n").await;
     assert_eq!(answer, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n+OK\r\n");
     assert_eq!(bench.seen(), ["before LPUSH jobs; SET k", "after 1; OK"]);
-    // It is refused, and the server has forgotten it.
+    // A rejected transaction is discarded on the server.
     bench.decide(Before::Answer(Reply::new(RedisReply::failed(
         "LOADING rehearsal answers LOADING",
     ))));
@@ -203,7 +203,7 @@ async fn a_transaction_is_one_call_at_exec() {
         "{answer}"
     );
     assert_eq!(says(&mut client, "LLEN jobs\r\n", ":1\r\n").await, ":1\r\n");
-    // Passed on twice, it is executed twice, and answered once.
+    // A duplicated transaction runs twice, but the client gets one reply.
     bench.decide(Before::ForwardTwice);
     let answer = says(&mut client, sent, ":3\r\n+OK\r\n").await;
     assert_eq!(answer, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:3\r\n+OK\r\n");
@@ -214,7 +214,7 @@ async fn a_transaction_is_one_call_at_exec() {
             .count(),
         1
     );
-    // Watched keys that changed: nothing is executed.
+    // Nothing is executed if a watched key has changed.
     says(&mut client, "WATCH k\r\n", "+OK\r\n").await;
     bench.asked("SET k w").await;
     assert!(
@@ -262,11 +262,11 @@ async fn a_pop_that_waits_takes_nothing_once_its_client_is_gone() {
     client.write_all(b"BLPOP jobs 0\r\n").await.unwrap();
     bench.sees("before BLPOP jobs").await;
     drop(client);
-    bench.sees("over: the client closed its connection").await;
+    bench.sees("closed: the client closed its connection").await;
     bench.sees("abandoned BLPOP jobs After").await;
     assert!(bench.asked("LPUSH jobs a").await.starts_with(":1"));
     assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
-    // One that is there gets it.
+    // A client that is still connected receives the element.
     let mut client = bench.client().await;
     let popped = says(&mut client, "BLPOP jobs 0\r\n", "a\r\n").await;
     assert_eq!(popped, "*2\r\n$4\r\njobs\r\n$1\r\na\r\n");
@@ -301,7 +301,7 @@ async fn nothing_passes_a_closed_gate() {
     drop(client);
     bench.tap.drain().await;
     assert!(bench.asked("LLEN jobs").await.starts_with(":0"));
-    assert_eq!(bench.seen().last().unwrap(), "over: the gate was closed");
+    assert_eq!(bench.seen().last().unwrap(), "closed: the gate was closed");
 }
 
 #[tokio::test]
@@ -341,12 +341,12 @@ async fn what_would_hide_the_replies_is_refused() {
     assert!(
         says(&mut client, "MONITOR\r\n", "\r\n")
             .await
-            .starts_with("-ERR the tap")
+            .starts_with("-ERR the rehearse proxy")
     );
     assert!(
         says(&mut client, "CLIENT REPLY OFF\r\n", "\r\n")
             .await
-            .starts_with("-ERR the tap")
+            .starts_with("-ERR the rehearse proxy")
     );
     assert_eq!(says(&mut client, "PING\r\n", "\r\n").await, "+PONG\r\n");
     let mut tls = bench.client().await;

@@ -1,69 +1,63 @@
-//! Frames of RESP2 and RESP3: where one ends, and what it says.
+//! Finds and parses RESP2 and RESP3 frames.
 
 use bytes::Bytes;
 
-/// More levels are nobody's answer.
+/// The maximum nesting depth. No real reply is deeper.
 const DEEPEST: usize = 64;
-/// What the server itself takes at most for one string (`proto-max-bulk-len`).
+/// The maximum length of a bulk string, which matches the server's `proto-max-bulk-len`.
 const LONGEST_STRING: usize = 512 * 1024 * 1024;
-/// What stands in a line: a short string, a number, a length.
+/// The maximum length of a line that holds a simple string, a number or a length.
 const LONGEST_LINE: usize = 1024 * 1024;
 
-/// What one frame says.
+/// A parsed RESP frame.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RespValue {
-    /// A short string: `OK`, `QUEUED`.
+    /// A simple string, such as `OK` or `QUEUED`.
     Status(Bytes),
-    /// An error, with its code in front.
+    /// An error message that starts with its code.
     Error(Bytes),
-    /// A whole number.
+    /// An integer.
     Integer(i64),
-    /// A string.
+    /// A bulk or verbatim string.
     Text(Bytes),
-    /// A double, a truth value or a large number, as written.
+    /// A double, a boolean or a big number, in its raw form.
     Scalar(Bytes),
-    /// No value.
+    /// A null value.
     Null,
     /// An array or a set.
     List(Vec<RespValue>),
-    /// Keys with values.
+    /// A map of keys to values.
     Map(Vec<(RespValue, RespValue)>),
-    /// What comes without being asked for (RESP3).
+    /// An out-of-band RESP3 push.
     Push(Vec<RespValue>),
 }
 
-/// Bytes that are no frame.
+/// A RESP parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedResp {
-    /// A first byte that begins no frame.
-    #[error("a frame cannot begin with the byte {0:#04x}")]
+    #[error("invalid frame type byte {0:#04x}")]
     Kind(u8),
-    /// A length that is none.
-    #[error("a length is malformed")]
+    #[error("invalid length")]
     Length,
-    /// A string that does not end where it says.
-    #[error("a string does not end where it says")]
+    #[error("a string does not match its declared length")]
     End,
-    /// Lists within lists within lists.
     #[error("a frame is nested more than {DEEPEST} levels deep")]
     Depth,
-    /// A line without an end.
-    #[error("a line has no end")]
+    #[error("a line is empty or not terminated")]
     Line,
-    /// A request that is no list of strings.
-    #[error("a command is no list of strings")]
+    #[error("a command must be an array of strings")]
     Command,
-    /// Quotes that are not closed.
     #[error("unbalanced quotes in request")]
     Quotes,
-    /// TLS is spoken.
+    /// The client started a TLS handshake.
     #[error(
-        "TLS is spoken, and the tap speaks plain RESP: use `redis://`, or add `tls: true` to the dependency"
+        "the client uses TLS, but the proxy expects plain RESP; use `redis://`, or add `tls: \
+         true` to the dependency"
     )]
     Tls,
 }
 
-/// Finds the end of a frame that comes in piece by piece, looking at each byte once.
+/// Finds the end of a frame that arrives in pieces, without rescanning complete values.
 #[derive(Debug, Default)]
 pub(super) struct Scanner {
     at: usize,
@@ -73,16 +67,16 @@ pub(super) struct Scanner {
 #[derive(Debug)]
 struct Level {
     left: usize,
-    /// Attributes stand before the value that they describe.
+    /// Whether this level is an attribute map, which precedes the value that it describes.
     attributes: bool,
 }
 
 impl Scanner {
-    /// The length of the first frame of `buffer`, once it is whole. `buffer` has grown, or
-    /// is the same, since the last call.
+    /// Returns the length of the first frame in `buffer` once it is complete. Between calls,
+    /// `buffer` may only grow.
     ///
     /// # Errors
-    /// When there is no frame.
+    /// Fails if the bytes are not valid RESP.
     pub(super) fn frame(&mut self, buffer: &[u8]) -> Result<Option<usize>, MalformedResp> {
         loop {
             let Some((line, after)) = line(buffer, self.at)? else {
@@ -130,7 +124,7 @@ impl Scanner {
         }
     }
 
-    /// One value is whole; says whether the frame is.
+    /// Records a completed value. Returns `true` if it also completes the frame.
     fn ends(&mut self) -> bool {
         while let Some(level) = self.open.last_mut() {
             level.left -= 1;
@@ -145,7 +139,7 @@ impl Scanner {
     }
 }
 
-/// The line that begins at `at` without its end, and where the next byte stands.
+/// Returns the line that starts at `at`, without its CRLF, and the offset of the next byte.
 fn line(buffer: &[u8], at: usize) -> Result<Option<(&[u8], usize)>, MalformedResp> {
     let rest = &buffer[at..];
     match rest.windows(2).position(|pair| pair == b"\r\n") {
@@ -155,7 +149,7 @@ fn line(buffer: &[u8], at: usize) -> Result<Option<(&[u8], usize)>, MalformedRes
     }
 }
 
-/// A length; nothing for -1.
+/// Parses a length. Returns `None` for -1, which means null.
 fn length(text: &[u8]) -> Result<Option<usize>, MalformedResp> {
     if text == b"-1" {
         return Ok(None);
@@ -172,10 +166,10 @@ fn number(text: &[u8]) -> Option<i64> {
 }
 
 impl RespValue {
-    /// Reads a frame whose end a `Scanner` has found.
+    /// Parses a complete frame, as delimited by a `Scanner`.
     ///
     /// # Errors
-    /// When it is none after all.
+    /// Fails if the frame is malformed.
     pub fn read(frame: &Bytes) -> Result<Self, MalformedResp> {
         let mut at = 0;
         Self::read_at(frame, &mut at)
@@ -191,7 +185,7 @@ impl RespValue {
             let Some(count) = length(rest)? else {
                 return Ok(None);
             };
-            // What is announced is read, and not made room for.
+            // Do not allocate the declared count up front, because it is untrusted.
             let mut items = Vec::new();
             for _ in 0..count * per {
                 items.push(Self::read_at(frame, at)?);
@@ -216,7 +210,7 @@ impl RespValue {
                     *at = end + 2;
                     match kind {
                         b'!' => Self::Error(text),
-                        // `txt:` or `mkd:` stands before.
+                        // Skip the format prefix, `txt:` or `mkd:`.
                         b'=' => Self::Text(text.slice(4.min(text.len())..)),
                         _ => Self::Text(text),
                     }
@@ -240,7 +234,7 @@ impl RespValue {
         })
     }
 
-    /// The error, where it is one.
+    /// Returns the message if this is an error.
     pub fn error(&self) -> Option<String> {
         match self {
             Self::Error(text) => Some(String::from_utf8_lossy(text).into_owned()),
@@ -248,7 +242,7 @@ impl RespValue {
         }
     }
 
-    /// The bytes of a string or of a short string.
+    /// Returns the bytes of a bulk or simple string.
     pub fn text(&self) -> Option<&Bytes> {
         match self {
             Self::Text(text) | Self::Status(text) => Some(text),
@@ -263,7 +257,7 @@ impl RespValue {
         }
     }
 
-    /// The elements of a list; none where it is no list.
+    /// Returns the items of a list or push, or an empty slice for any other value.
     pub fn items(&self) -> &[Self] {
         match self {
             Self::List(items) | Self::Push(items) => items,
@@ -271,7 +265,7 @@ impl RespValue {
         }
     }
 
-    /// Pairs, written as a map (RESP3) or one after the other (RESP2).
+    /// Returns the key-value pairs of a map (RESP3) or a flat list (RESP2).
     pub fn pairs(&self) -> Vec<(&Self, &Self)> {
         match self {
             Self::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
@@ -283,7 +277,7 @@ impl RespValue {
         }
     }
 
-    /// Whether nothing was found or done.
+    /// Returns `true` for null, an empty list or an empty map.
     pub fn is_nothing(&self) -> bool {
         match self {
             Self::Null => true,
@@ -293,7 +287,7 @@ impl RespValue {
         }
     }
 
-    /// Every string in it.
+    /// Returns all bulk strings in the value, including nested ones.
     pub fn texts(&self) -> Vec<&Bytes> {
         let mut texts = Vec::new();
         self.gather(&mut texts);

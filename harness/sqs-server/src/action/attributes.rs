@@ -1,4 +1,4 @@
-//! Reading and setting the attributes of a queue.
+//! `GetQueueAttributes` and `SetQueueAttributes`.
 
 use std::collections::BTreeMap;
 

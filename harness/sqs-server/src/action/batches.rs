@@ -1,4 +1,4 @@
-//! Batches: up to ten entries, each with a fate of its own.
+//! Batch actions. A batch has up to ten entries, which succeed or fail independently.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) struct Batch<E> {
     entries: Option<Vec<E>>,
 }
 
-/// What became of each entry.
+/// The result of each entry in a batch.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Outcome<S> {
@@ -48,7 +48,7 @@ impl Failed {
     }
 }
 
-/// An entry that succeeded and has nothing more to say.
+/// A successful entry that has no result data.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Succeeded {
@@ -64,7 +64,7 @@ impl<S> Outcome<S> {
     }
 }
 
-/// What fails a batch as a whole.
+/// Validates the number of entries and their IDs. An error fails the whole batch.
 fn check_ids<'a>(ids: impl ExactSizeIterator<Item = &'a Option<String>>) -> Result<(), Refusal> {
     let count = ids.len();
     if count == 0 {
@@ -185,7 +185,8 @@ impl ReceiptEntry {
     }
 }
 
-/// Does one thing to each entry and keeps what was done for the journal.
+/// Applies `act` to each entry. Returns the batch result, and the successful values for the
+/// journal.
 fn each<D>(
     entries: &[ReceiptEntry],
     mut act: impl FnMut(&ReceiptEntry) -> Result<D, Refusal>,

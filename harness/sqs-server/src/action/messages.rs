@@ -1,4 +1,4 @@
-//! One message: send, delete, change its visibility.
+//! `SendMessage`, `DeleteMessage` and `ChangeMessageVisibility`.
 
 use serde::Deserialize;
 

@@ -1,5 +1,5 @@
-//! The actions of SQS: a request read and checked, the state machine asked, a
-//! reply written.
+//! The SQS actions. Each one parses and validates a request, calls the state machine, and builds
+//! the response.
 
 mod attributes;
 mod batches;
@@ -19,30 +19,31 @@ use crate::json::{parse, render};
 use crate::refusal::{Code, Refusal};
 use crate::state::Deletion;
 
-/// What an action may know of who calls.
+/// The client that sent a request.
 #[derive(Debug)]
 pub(crate) struct Caller {
-    /// What queue URLs start with for this client.
+    /// The scheme and host that queue URLs start with for this client.
     pub(crate) base: String,
-    /// Shows whether the client is still there.
+    /// A probe that detects whether the client is still connected.
     pub(crate) probe: Arc<Probe>,
-    /// The path of the request, which in the query protocol may name the queue.
+    /// The request path, which can name the queue in the query protocol.
     pub(crate) path: String,
 }
 
 impl Caller {
-    /// A queue's URL as this client should use it.
+    /// Returns the URL of a queue for this client.
     fn url(&self, shared: &Shared, name: &str) -> String {
         format!("{}/{}/{name}", self.base, shared.terms.account)
     }
 }
 
-/// A reply, and what it does not say.
+/// The response to an action, with metadata that SQS does not expose.
 #[derive(Debug)]
 pub(crate) struct Answer {
-    /// As JSON.
+    /// The JSON body.
     pub(crate) body: Vec<u8>,
-    /// What became of each deletion that the reply calls a success, in a word.
+    /// The actual outcome of each deletion that the body reports as successful, separated by
+    /// commas.
     pub(crate) deletions: Option<String>,
 }
 
@@ -55,7 +56,8 @@ impl From<Vec<u8>> for Answer {
     }
 }
 
-/// What deletions came to, beside the reply, which calls all of them a success.
+/// The response to a deletion, with the actual outcomes. The response reports all of them as
+/// successful.
 #[derive(Debug)]
 struct Deleted<R> {
     reply: R,
@@ -72,7 +74,7 @@ impl<R: serde::Serialize> Deleted<R> {
     }
 }
 
-/// Performs one action on a JSON request and gives the JSON reply.
+/// Performs one action on a JSON request and returns the JSON response.
 pub(crate) async fn perform(
     shared: &Shared,
     caller: &Caller,
@@ -110,27 +112,29 @@ pub(crate) async fn perform(
         "AddPermission" | "RemovePermission" => Err(Refusal::new(
             Code::UnsupportedOperation,
             format!(
-                "This rehearsal queue checks no permissions, so it has no {action}; set the attribute Policy instead."
+                "The rehearsal queue server does not check permissions, so it does not support \
+                 {action}. Set the Policy attribute instead."
             ),
         )),
         _ => Err(Refusal::new(
             Code::InvalidAction,
-            format!("The action {action} is not one that this rehearsal queue knows."),
+            format!("The rehearsal queue server does not support the action {action}."),
         )),
     };
     body.map(Answer::from)
 }
 
-/// A reply without members.
+/// A response without any fields.
 #[derive(Debug, serde::Serialize)]
 struct Empty {}
 
-/// A parameter that the request must have.
+/// Returns a required parameter, or an error if it is missing.
 fn require<'a, T>(name: &str, value: Option<&'a T>) -> Result<&'a T, Refusal> {
     value.ok_or_else(|| Refusal::missing(name))
 }
 
-/// The name in a queue URL. Only its path counts: the same queue has many hosts.
+/// Returns the queue name in a queue URL. The host is ignored, because a queue can be reached
+/// through many hosts.
 fn queue_in<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&'a str, Refusal> {
     let url = require("QueueUrl", url)?;
     let path = url
@@ -157,7 +161,7 @@ fn queue_in<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&'a str, Ref
     }
 }
 
-/// A whole number within the range that AWS states.
+/// Checks that an optional integer is within the range that AWS specifies.
 fn within(
     name: &str,
     value: Option<i64>,
@@ -183,8 +187,8 @@ fn within(
         })
 }
 
-/// One page of names, and the token of the next. Without a page size there is
-/// no next page, as SQS does it.
+/// Returns one page of names and the token for the next page. As in SQS, a token is only returned
+/// if a page size is given.
 fn page<'a>(
     names: impl Iterator<Item = &'a str>,
     size: Option<u32>,
@@ -200,7 +204,7 @@ fn page<'a>(
     (page, token)
 }
 
-/// The name after which a page starts.
+/// Decodes a page token into the name after which the page starts.
 fn page_start(token: Option<&str>) -> Result<String, Refusal> {
     let Some(token) = token else {
         return Ok(String::new());
@@ -209,5 +213,5 @@ fn page_start(token: Option<&str>) -> Result<String, Refusal> {
         .decode(token)
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok())
-        .ok_or_else(|| Refusal::value(token, "NextToken", "It is not one that was returned."))
+        .ok_or_else(|| Refusal::value(token, "NextToken", "The token was not returned by this server."))
 }

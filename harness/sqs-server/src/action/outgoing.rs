@@ -1,4 +1,4 @@
-//! A message as a client sends it, alone or in a batch.
+//! Validates a message that a client sends, alone or in a batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::refusal::{Code, Refusal};
 use crate::settings::Settings;
 use crate::state::{Outgoing, Sent};
 
-/// The members that `SendMessage` and an entry of its batch share.
+/// The fields that `SendMessage` and a `SendMessageBatch` entry have in common.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Given {
@@ -26,10 +26,10 @@ pub(super) struct Given {
     message_deduplication_id: Option<String>,
 }
 
-/// An attribute's value in the JSON protocol, in requests and replies.
+/// An attribute value in JSON requests and responses.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
-#[expect(clippy::struct_field_names, reason = "the protocol's names")]
+#[expect(clippy::struct_field_names, reason = "the protocol defines these names")]
 pub(super) struct Value {
     #[serde(skip_serializing_if = "Option::is_none")]
     string_value: Option<String>,
@@ -91,14 +91,14 @@ impl Value {
     }
 }
 
-/// A message that passed every check that needs no queue.
+/// A message that passed all checks that do not depend on the queue.
 #[derive(Debug)]
 pub(super) struct Checked {
     pub(super) outgoing: Outgoing,
     pub(super) receipt: Accepted,
 }
 
-/// What the sender learns of an accepted message.
+/// The response fields for an accepted message.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Accepted {
     #[serde(rename = "MessageId")]
@@ -120,7 +120,7 @@ pub(super) struct Accepted {
 }
 
 impl Accepted {
-    /// With the names that the queue gave the message.
+    /// Sets the ID and sequence number that the queue assigned.
     pub(super) fn named(self, sent: Sent) -> Self {
         Self {
             id: sent.id,
@@ -131,7 +131,7 @@ impl Accepted {
 }
 
 impl Given {
-    /// Bytes that count toward the size of a whole batch, checked or not.
+    /// Returns the number of bytes that count toward the batch size limit, before validation.
     pub(super) fn rough_size(&self) -> usize {
         let attributes = self.message_attributes.iter().flatten();
         let attributes: usize = attributes
@@ -196,8 +196,8 @@ impl Given {
 
 const TRACE: &str = "AWSTraceHeader";
 
-/// The trace header and the sum of the system attributes. The header is the only
-/// one there is.
+/// Returns the trace header and the MD5 digest of the system attributes. The trace header is the
+/// only system attribute that can be sent.
 fn trace(mut given: BTreeMap<String, Value>) -> Result<(Option<String>, Option<String>), Refusal> {
     let Some(value) = given.remove(TRACE) else {
         return match given.keys().next() {
@@ -243,7 +243,7 @@ fn check_identifier(parameter: &str, value: Option<&String>) -> Result<(), Refus
     }
 }
 
-/// Makes a message one for this queue, or refuses it.
+/// Validates a message against a queue's settings, and fills in its deduplication ID if necessary.
 pub(super) fn fit(outgoing: &mut Outgoing, settings: &Settings) -> Result<(), Refusal> {
     let limit = MAX_SIZE.min(settings.max_size as usize);
     if outgoing.content.size() > limit {
@@ -264,7 +264,7 @@ pub(super) fn fit(outgoing: &mut Outgoing, settings: &Settings) -> Result<(), Re
     if let Some(delay) = outgoing.delay.take_if(|delay| *delay > 0) {
         return Err(Refusal::value(delay, "DelaySeconds", other_type));
     }
-    // A delay of nothing is none of its own.
+    // A zero delay is treated as unset.
     outgoing.delay = None;
     if outgoing.content.group.is_none() {
         return Err(Refusal::missing("MessageGroupId"));

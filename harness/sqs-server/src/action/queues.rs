@@ -1,4 +1,4 @@
-//! Queues: create, find, list, tag, purge, delete.
+//! Actions that create, find, list, tag, purge and delete queues.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::state::check_tags;
 pub(super) struct Create {
     queue_name: Option<String>,
     attributes: Option<BTreeMap<String, String>>,
-    /// The only lower-case name in the protocol.
+    /// The tags. Unlike the other parameters, this one has a lower-case name.
     #[serde(rename = "tags", alias = "Tags")]
     tags: Option<BTreeMap<String, String>>,
 }
@@ -108,7 +108,8 @@ pub(super) struct ListSources {
     next_token: Option<String>,
 }
 
-/// Here, and only here, the list is always present and in lower case.
+/// The response to `ListDeadLetterSourceQueues`. Unlike other lists, this one is always present and
+/// its name starts in lower case.
 #[derive(Debug, Serialize)]
 pub(super) struct Sources {
     #[serde(rename = "queueUrls")]
@@ -138,7 +139,7 @@ pub(super) fn list_dead_letter_sources(
     })
 }
 
-/// A request that names a queue and nothing else.
+/// A request whose only parameter is the queue URL.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct OneQueue {
@@ -153,7 +154,8 @@ pub(super) fn delete(shared: &Shared, request: &OneQueue) -> Result<Empty, Refus
     Ok(Empty {})
 }
 
-/// The command's allocator would keep what the messages took, for as long as the server is idle.
+/// Returns freed memory to the OS. Otherwise, the allocator would keep it for as long as the server
+/// is idle.
 fn give_memory_back() {
     mimalloc::collect(true);
 }

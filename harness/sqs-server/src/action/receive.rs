@@ -1,4 +1,4 @@
-//! `ReceiveMessage`: what is asked for and what each message shows.
+//! `ReceiveMessage`, including the selection of attributes to return.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(super) struct Receive {
     attribute_names: Option<Vec<String>>,
     message_system_attribute_names: Option<Vec<String>>,
     message_attribute_names: Option<Vec<String>>,
-    /// For FIFO queues; standard queues ignore it.
+    /// The attempt ID for FIFO queues. Standard queues ignore it.
     #[serde(rename = "ReceiveRequestAttemptId")]
     attempt: Option<String>,
 }
@@ -55,8 +55,8 @@ struct Shown<'a> {
     message_attributes: BTreeMap<&'a str, Value>,
 }
 
-/// The system attributes that can be asked for. The last three only FIFO
-/// messages (and, the group, fair ones) have.
+/// The system attributes that can be requested. The last three only exist in FIFO queues, except
+/// that fair queues also have `MessageGroupId`.
 const SYSTEM: [&str; 9] = [
     "AWSTraceHeader",
     "ApproximateFirstReceiveTimestamp",
@@ -88,7 +88,7 @@ pub(super) async fn receive(
         wait: within("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?,
         attempt: request.attempt,
     };
-    // The older name of the parameter is still served; both may be given.
+    // The deprecated parameter name is still supported, and a request may use both.
     let system: Vec<String> = [
         request.attribute_names,
         request.message_system_attribute_names,
@@ -142,7 +142,7 @@ fn show<'a>(
             .filter(|name| all || system.iter().any(|asked| asked == name))
             .filter_map(|name| Some((name, system_value(message, shared, name)?)))
             .collect(),
-        // Over what is shown, so that the client can check it.
+        // The digest covers only the returned attributes, so that the client can verify it.
         attributes_sum: crate::content::attributes_md5(asked.clone()),
         message_attributes: asked
             .into_iter()
@@ -151,7 +151,8 @@ fn show<'a>(
     }
 }
 
-/// `All` and `.*` mean every attribute, `prefix.*` those that start with `prefix`.
+/// Matches an attribute name. `All` and `.*` match every name, and `prefix.*` matches names that
+/// start with `prefix`.
 fn matches(pattern: &str, name: &str) -> bool {
     match pattern {
         "All" | ".*" => true,

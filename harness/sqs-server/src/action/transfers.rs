@@ -1,4 +1,4 @@
-//! Message move tasks: start, list, cancel.
+//! Actions that start, list and cancel message move tasks.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -96,7 +96,7 @@ pub(super) struct ListedTasks {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-#[expect(clippy::struct_field_names, reason = "the protocol's names")]
+#[expect(clippy::struct_field_names, reason = "the protocol defines these names")]
 struct Task {
     #[serde(skip_serializing_if = "Option::is_none")]
     task_handle: Option<String>,
@@ -123,7 +123,7 @@ pub(super) fn list(shared: &Shared, request: &ListTasks) -> Result<ListedTasks, 
             .into_iter()
             .take(count as usize)
             .map(|task| Task {
-                // Only a running task can be cancelled, so only it has a handle.
+                // Only a running task has a handle, because only it can be canceled.
                 task_handle: (task.status == Status::Running).then(|| handle(task.id)),
                 status: task.status.as_str(),
                 source_arn: source.clone(),

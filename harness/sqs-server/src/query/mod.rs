@@ -1,5 +1,5 @@
-//! The older protocol: a form in, XML out. A form becomes the JSON request that
-//! means the same.
+//! The legacy query protocol, with form requests and XML responses. Each form is converted to the
+//! equivalent JSON request.
 
 mod xml;
 
@@ -13,14 +13,14 @@ use crate::refusal::{Code, Refusal};
 
 pub(crate) use self::xml::{error, render};
 
-/// A reply before it becomes XML.
+/// A response before it is rendered as XML.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(super) action: String,
     pub(super) members: Value,
 }
 
-/// Performs the action that a form, or the query of a GET, asks for.
+/// Performs the action in a form body or a query string.
 pub(crate) async fn answer(
     shared: &Shared,
     caller: &Caller,
@@ -34,7 +34,7 @@ pub(crate) async fn answer(
         .take("Action")
         .ok_or_else(|| Refusal::missing("Action"))?;
     let mut request = form.into_request();
-    // In this protocol a queue may also be named by the path of the request.
+    // In this protocol, the request path can also name the queue.
     if !request.contains_key("QueueUrl") && caller.path.trim_matches('/').contains('/') {
         let url = format!("{}{}", caller.base, caller.path);
         request.insert("QueueUrl".to_owned(), Value::String(url));
@@ -44,20 +44,21 @@ pub(crate) async fn answer(
     let members = serde_json::from_slice(&reply.body).map_err(|error| {
         Refusal::new(
             Code::InternalFailure,
-            format!("The reply cannot be written as XML: {error}."),
+            format!("Cannot convert the response to XML: {error}."),
         )
     })?;
     Ok(Reply { action, members })
 }
 
-/// The parameters of a form, as a tree along the dots of their names.
+/// The parameters of a form, as a tree split at the dots in their names.
 #[derive(Debug, Default)]
 struct Form(Node);
 
 #[derive(Debug, Default)]
 struct Node {
     value: Option<String>,
-    /// Numbers sort as numbers: the key is (number or 0, text).
+    /// The children, keyed by numeric value (or 0) and then by text, so that numbers sort
+    /// numerically.
     children: BTreeMap<(u32, String), Node>,
 }
 
@@ -67,7 +68,7 @@ impl Form {
             let mut halves = pair.splitn(2, |byte| *byte == b'=');
             let name = decode(halves.next().unwrap_or_default())?;
             let value = decode(halves.next().unwrap_or_default())?;
-            // No parameter of SQS is deeper than six; a hostile one may be.
+            // Limit the depth against malicious input. No SQS parameter has more than six levels.
             if name.is_empty() || name.split('.').count() > 8 {
                 continue;
             }
@@ -146,7 +147,8 @@ impl Node {
         Value::Object(self.into_members())
     }
 
-    /// A number, or what was sent, for the reader of the request to refuse.
+    /// Converts the value to a number. Any other text stays a string, which the request parser then
+    /// rejects.
     fn into_number(self) -> Value {
         let text = self.value.unwrap_or_default();
         text.parse::<i64>().map_or(Value::String(text), Value::from)
@@ -156,7 +158,7 @@ impl Node {
         Value::Array(self.children.into_values().map(element).collect())
     }
 
-    /// `X.1.Name=a&X.1.Value=b` is `{a: b}`.
+    /// Converts `X.1.Name=a&X.1.Value=b` to `{a: b}`.
     fn into_map(self, key: &str, value: impl Fn(Self) -> Value) -> Value {
         let entries = self.children.into_values().filter_map(|mut entry| {
             let key = entry.children.remove(&(0, key.to_owned()))?.value?;

@@ -1,4 +1,4 @@
-//! Replies of the query protocol.
+//! Renders XML responses for the query protocol.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use super::Reply;
 
 const NAMESPACE: &str = "http://queue.amazonaws.com/doc/2012-11-05/";
 
-/// Writes a reply.
+/// Renders a successful response.
 pub(crate) fn render(reply: &Reply, request_id: &str) -> String {
     let action = &reply.action;
     let mut xml = format!("<?xml version=\"1.0\"?><{action}Response xmlns=\"{NAMESPACE}\">");
@@ -25,7 +25,7 @@ pub(crate) fn render(reply: &Reply, request_id: &str) -> String {
     xml
 }
 
-/// Writes an error.
+/// Renders an error response.
 pub(crate) fn error(refusal: &Refusal, request_id: &str) -> String {
     let mut xml = format!("<?xml version=\"1.0\"?><ErrorResponse xmlns=\"{NAMESPACE}\"><Error>");
     write_text(&mut xml, "Type", refusal.code.blame());
@@ -37,8 +37,8 @@ pub(crate) fn error(refusal: &Refusal, request_id: &str) -> String {
     xml
 }
 
-/// Lists lose their frame and each element takes a name of its own; maps become
-/// pairs of name and value.
+/// Writes the fields of a JSON object. A list becomes repeated elements without a wrapper, and a
+/// map becomes name-value pairs.
 fn write_members(xml: &mut String, action: &str, members: &Value) {
     let Value::Object(members) = members else {
         return;

@@ -1,8 +1,7 @@
-//! What a FIFO queue knows beyond a standard one: which message of a group is next, which
-//! groups are held up, and what was sent already.
+//! The extra state of a FIFO queue: message order within groups, blocked groups, and deduplication.
 //!
-//! A group is open while none of its messages is in flight and its first one is on show.
-//! Only open groups are received from, each from its first message on.
+//! A group is open if none of its messages is in flight and its first message is visible. A receive
+//! only takes messages from open groups, starting with each group's first message.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -14,13 +13,13 @@ use uuid::Uuid;
 use super::super::moment::Moment;
 use super::super::receipt::Receipt;
 
-/// How long a deduplication id, or the id of an attempt to receive, is remembered.
+/// How long a deduplication ID or a receive attempt ID is remembered.
 pub(super) const WINDOW: Duration = Duration::from_mins(5);
 
-/// The first sequence number: twenty digits, as those of AWS.
+/// The first sequence number. It has twenty digits, like those of AWS.
 const FIRST_SEQUENCE: u128 = 18_849_496_460_467_696_128;
 
-/// Order and deduplication of one queue.
+/// The ordering and deduplication state of one queue.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fifo {
     sent: Remembered<Sent>,
@@ -28,16 +27,16 @@ pub(super) struct Fifo {
     numbered: u64,
     #[serde(skip)]
     groups: BTreeMap<String, Group>,
-    /// The first message of each open group, and the group.
+    /// The open groups, keyed by their first message.
     #[serde(skip)]
     open: BTreeMap<u64, String>,
 }
 
-/// A message as its sender knows it.
+/// The identifiers that the sender of a message receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sent {
     pub(crate) id: Uuid,
-    /// Only messages of FIFO queues have one.
+    /// The sequence number. FIFO queues only.
     pub(crate) sequence: Option<String>,
 }
 
@@ -49,13 +48,13 @@ struct Group {
 }
 
 impl Fifo {
-    /// The next sequence number.
+    /// Allocates the next sequence number.
     pub(super) fn number(&mut self) -> String {
         self.numbered += 1;
         (FIRST_SEQUENCE + u128::from(self.numbered) * 256).to_string()
     }
 
-    /// The message that was sent under this deduplication id a short while ago.
+    /// Returns the message that was sent with this deduplication ID within the window.
     pub(super) fn sent_before(&mut self, id: &str, now: Moment) -> Option<Sent> {
         self.sent.get(id, now).cloned()
     }
@@ -64,12 +63,12 @@ impl Fifo {
         self.sent.put(id, sent, now);
     }
 
-    /// Does what the end of the window would do to the ids of this message.
+    /// Ends the deduplication window of a message early. Returns `true` if it was in the window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         self.sent.forget(|sent| sent.id == message)
     }
 
-    /// What an attempt to receive with this id got a short while ago.
+    /// Returns the receipts of an earlier receive with this attempt ID within the window.
     pub(super) fn attempt(&mut self, id: &str, now: Moment) -> Option<Vec<Receipt>> {
         self.attempts.get(id, now).cloned()
     }
@@ -101,8 +100,8 @@ impl Fifo {
         }
     }
 
-    /// Looks whether a group is open now. Returns how many messages it can give if it was
-    /// not open before, or has another first message.
+    /// Updates whether a group is open. Returns its number of messages if it just opened or its
+    /// first message changed, and 0 otherwise.
     pub(super) fn refresh(&mut self, name: &str, on_show: impl Fn(u64) -> bool) -> usize {
         let Some(group) = self.groups.get_mut(name) else {
             return 0;
@@ -126,24 +125,25 @@ impl Fifo {
         })
     }
 
-    /// The open group whose first message follows this one.
+    /// Returns the next open group whose first message comes after `key`.
     pub(super) fn open_after(&self, key: u64) -> Option<(u64, &str)> {
         let mut following = self.open.range((Excluded(key), Unbounded));
         following.next().map(|(key, group)| (*key, group.as_str()))
     }
 
-    /// The message of a group that follows this one.
+    /// Returns the next message of a group after `key`.
     pub(super) fn member_after(&self, group: &str, key: u64) -> Option<u64> {
         let members = &self.groups.get(group)?.members;
         members.range((Excluded(key), Unbounded)).next().copied()
     }
 }
 
-/// What is remembered under an id, for the length of the window.
+/// A map whose entries expire after the window.
 #[derive(Debug, Serialize, Deserialize)]
 struct Remembered<T> {
     by_id: BTreeMap<String, (Moment, T)>,
-    /// Oldest first. One whose moment is not that of its id is out of date.
+    /// The insertion times, oldest first. An entry is stale if its time differs from the one in
+    /// `by_id`.
     ages: VecDeque<(Moment, String)>,
 }
 

@@ -1,4 +1,4 @@
-//! The rules that AWS states of FIFO queues, one test each.
+//! One test for each rule that AWS specifies for FIFO queues.
 
 use super::rules::{asked, at, attributes, bodies, outgoing, terms};
 use super::*;
@@ -17,7 +17,7 @@ fn create(state: &mut QueueStore, name: &str, pairs: &[(&str, &str)]) -> Result<
     state.create(name, &attributes(&pairs), &BTreeMap::new(), at(0))
 }
 
-/// Sends a body to a group, under itself as the deduplication id.
+/// Sends a message to a group, using the body as the deduplication ID.
 fn send(state: &mut QueueStore, group: &str, body: &str, now: Moment) -> Sent {
     send_as(state, group, body, body, now)
 }
@@ -61,7 +61,7 @@ fn a_receive_takes_several_of_one_group_in_order_before_another_group() {
     );
     assert!(
         receive(&mut state, 10, at(0)).is_empty(),
-        "both groups are held up"
+        "both groups should be blocked"
     );
     assert_eq!(state.queue(Q).unwrap().counts().visible, 1);
 }
@@ -92,7 +92,7 @@ fn what_comes_back_stands_where_it_stood() {
         .unwrap();
     assert!(
         receive(&mut state, 10, at(1)).is_empty(),
-        "b is in flight yet"
+        "`b` is still in flight"
     );
     assert_eq!(bodies(&receive(&mut state, 10, at(5))), ["a", "b", "c"]);
 }
@@ -102,7 +102,7 @@ fn the_same_id_is_taken_in_once_in_five_minutes() {
     let mut state = with_queue(&[]);
     let first = send_as(&mut state, "g", "a", "id", at(0));
     let again = send_as(&mut state, "h", "other", "id", at(299));
-    assert_eq!(first, again, "the sender learns of the first message");
+    assert_eq!(first, again, "a duplicate should return the IDs of the first message");
     let got = receive(&mut state, 10, at(299));
     assert_eq!(bodies(&got), ["a"]);
     state.delete(Q, got[0].receipt, at(299)).unwrap();
@@ -214,7 +214,7 @@ fn dead_letters_go_to_a_queue_of_the_same_type_and_the_group_goes_on() {
     assert_eq!(
         bodies(&back),
         ["poison"],
-        "`next` is dead by now, and a group is one"
+        "`next` should be dead-lettered by now"
     );
 }
 
@@ -234,7 +234,7 @@ fn the_same_attempt_gets_the_same_deliveries_while_they_are_held() {
             .collect::<Vec<_>>()
     };
     let first = receipts(at(0));
-    assert_eq!(receipts(at(4)), first, "and they are hidden anew");
+    assert_eq!(receipts(at(4)), first, "a retry should return the same receipts");
     assert_eq!(receipts(at(8)), first);
     let later = receipts(at(13));
     assert_eq!((later.len(), later == first), (1, false));
@@ -296,14 +296,15 @@ mod order {
         prop_oneof![
             1 => (0_u64..8).prop_map(Step::Pass),
             4 => (0_u8..3).prop_map(Step::Send),
-            4 => (1_usize..=10, visibility).prop_map(|(max, hidden)| Step::Receive(max, hidden)),
+            4 => (1_usize..=10, visibility).prop_map(|(max, timeout)| Step::Receive(max, timeout)),
             3 => any::<usize>().prop_map(Step::Delete),
-            1 => (any::<usize>(), 0_u32..9).prop_map(|(which, hidden)| Step::Change(which, hidden)),
+            1 => (any::<usize>(), 0_u32..9).prop_map(|(which, timeout)| Step::Change(which, timeout)),
             1 => any::<usize>().prop_map(Step::Expire),
         ]
     }
 
-    /// What a group holds, in order, and what of it is in somebody's hand until when.
+    /// The messages of each group in order, with the end of their visibility timeout if they are in
+    /// flight.
     type Model = BTreeMap<String, Vec<(Uuid, Option<Moment>)>>;
 
     fn check(model: &mut Model, delivered: &[Delivery], until: Moment, now: Moment) {
@@ -316,7 +317,7 @@ mod order {
             if *place == 0 {
                 assert!(
                     members.iter().all(|(_, held)| free(held)),
-                    "{group} is held up"
+                    "{group} should be blocked"
                 );
             }
             assert_eq!(
@@ -336,7 +337,7 @@ mod order {
 
     proptest! {
         #[test]
-        fn a_group_is_taken_from_its_first_message_on_and_by_one_at_a_time(
+        fn groups_deliver_in_order_to_one_consumer(
             steps in prop::collection::vec(step(), 1..120)
         ) {
             let mut state = with_queue(&[("VisibilityTimeout", "5")]);
@@ -351,10 +352,10 @@ mod order {
                         let sent = send(&mut state, &group.to_string(), &number.to_string(), now);
                         model.entry(group.to_string()).or_default().push((sent.id, None));
                     }
-                    Step::Receive(max, hidden) => {
-                        let got = state.receive(Q, asked(max, hidden), now).unwrap().deliveries;
-                        let hidden = Duration::from_secs(hidden.unwrap_or(5).into());
-                        check(&mut model, &got, now.plus(hidden), now);
+                    Step::Receive(max, timeout) => {
+                        let got = state.receive(Q, asked(max, timeout), now).unwrap().deliveries;
+                        let timeout = Duration::from_secs(timeout.unwrap_or(5).into());
+                        check(&mut model, &got, now.plus(timeout), now);
                         receipts.extend(got.iter().map(|delivery| {
                             let group = delivery.message.group().to_owned();
                             (delivery.receipt, group, delivery.message.id)
@@ -367,11 +368,11 @@ mod order {
                             model.get_mut(&group).unwrap().retain(|(known, _)| *known != id);
                         }
                     }
-                    Step::Change(which, hidden) => {
+                    Step::Change(which, timeout) => {
                         if let Some((receipt, group, id)) = pick(which)
-                            && state.change_visibility(Q, receipt, hidden, now).is_ok()
+                            && state.change_visibility(Q, receipt, timeout, now).is_ok()
                         {
-                            let until = now.plus(Duration::from_secs(hidden.into()));
+                            let until = now.plus(Duration::from_secs(timeout.into()));
                             let members = model.get_mut(&group).unwrap();
                             members.iter_mut().find(|(known, _)| *known == id).unwrap().1 = Some(until);
                         }

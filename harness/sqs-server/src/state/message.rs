@@ -1,4 +1,4 @@
-//! One message in one queue.
+//! A message in a queue and its delivery state.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use super::super::content::{self, Content};
 use super::super::moment::Moment;
 use super::fifo::Sent;
 
-/// A message and how it stands.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Message {
     pub(crate) id: Uuid,
@@ -17,16 +16,18 @@ pub(crate) struct Message {
     pub(crate) content: Arc<Content>,
     pub(crate) sent: Moment,
     pub(crate) first_received: Option<Moment>,
-    /// Receives in all, also those before a move to a dead-letter queue.
+    /// The total number of receives, including those before a move to a dead-letter queue.
     pub(crate) receives: u32,
-    /// Receives before it came into this queue.
+    /// The number of receives before the message entered this queue.
     pub(super) receives_before: u32,
-    /// When it was last received.
+    /// The time of the last receive.
+    #[serde(rename = "taken")]
     pub(super) taken: Moment,
+    #[serde(rename = "standing")]
     pub(super) standing: Standing,
-    /// The ARN of the queue from which it came as a dead letter.
+    /// The ARN of the source queue, if the message was dead-lettered.
     pub(crate) source: Option<String>,
-    /// `MessageDeduplicationId`, given or made of the body. FIFO queues only.
+    /// `MessageDeduplicationId`, either explicit or derived from the body. FIFO queues only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deduplication: Option<String>,
     /// `SequenceNumber`. FIFO queues only.
@@ -34,14 +35,14 @@ pub(crate) struct Message {
     pub(crate) sequence: Option<String>,
 }
 
-/// Where a message stands; each standing has one index in its queue.
+/// The delivery state of a message, which determines the queue index that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Standing {
-    /// Not to be received before this moment.
+    /// Cannot be received before this time.
     Delayed(Moment),
-    /// To be received, in the order of these numbers.
+    /// Can be received. The number is its position in the delivery order.
     Visible(u64),
-    /// Received, and hidden until this moment.
+    /// Received, and invisible until this time.
     InFlight(Moment),
 }
 
@@ -62,7 +63,7 @@ impl Message {
         }
     }
 
-    /// As its sender learns of it.
+    /// Returns the identifiers for the sender.
     pub(super) fn as_sent(&self) -> Sent {
         Sent {
             id: self.id,
@@ -70,7 +71,7 @@ impl Message {
         }
     }
 
-    /// Its message group. Every message of a FIFO queue has one.
+    /// Returns the message group. Every message in a FIFO queue has one.
     pub(super) fn group(&self) -> &str {
         self.content.group.as_deref().unwrap_or_default()
     }

@@ -1,10 +1,9 @@
-//! The queue server without the server: a state machine over moments that are
-//! passed in. It knows no clock, no socket and no file, so that a test can let
-//! twelve hours pass in a microsecond, and a journal can replay it exactly.
+//! The queue state machine. It has no clock, sockets or files, and the caller passes in the current
+//! time. A test can therefore skip twelve hours instantly, and a journal can be replayed exactly.
 //!
-//! Every operation first lets time pass up to its moment; what happened by itself
-//! in between (a visibility that ended, a message too old) happens in the order of
-//! its own moments, whenever somebody looks. That makes a replay exact.
+//! Every operation first advances time. Events that were due in the meantime, such as the end of a
+//! visibility timeout or retention period, are applied in chronological order. The result does not
+//! depend on when they are applied, which keeps replays exact.
 
 mod fifo;
 #[cfg(test)]
@@ -43,19 +42,20 @@ pub(crate) use queue::Queue;
 pub(crate) use terms::Terms;
 pub(crate) use transfer::{Status, Transfer};
 
-/// After a purge or a deletion, SQS wants a minute.
+/// How long SQS blocks another purge after a purge, or reuse of a name after a deletion.
 const COOL_DOWN: Duration = Duration::from_mins(1);
 
-/// All queues.
+/// The state of all queues.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct QueueStore {
+    #[serde(rename = "terms")]
     pub(crate) terms: Terms,
     queues: BTreeMap<String, Queue>,
-    /// Names of deleted queues and when that was.
+    /// The names of recently deleted queues, with the time of deletion.
     deleted: BTreeMap<String, Moment>,
     transfers: Vec<Transfer>,
     next_queue: u64,
-    /// The queues that an operation had to do with since the last look at them.
+    /// The queues that operations have touched since the last `take_touched`.
     #[serde(skip)]
     touched: BTreeSet<String>,
 }
@@ -71,23 +71,23 @@ pub(crate) struct Outgoing {
     pub(crate) deduplication: Option<String>,
 }
 
-/// What a receive asks for.
+/// The parameters of one receive.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Asked<'a> {
     pub(crate) max: usize,
     pub(crate) visibility: Option<u32>,
-    /// Long polls get nothing at the in-flight limit, where others get an error.
+    /// Whether this is a long poll. At the in-flight limit, a long poll gets an empty result
+    /// instead of an error.
     pub(crate) patient: bool,
     /// `ReceiveRequestAttemptId`. Standard queues ignore it.
     pub(crate) attempt: Option<&'a str>,
 }
 
-/// What one receive yields.
+/// The result of one receive.
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     pub(crate) deliveries: Vec<Delivery>,
-    /// Messages went to the dead-letter queue, so something changed even when
-    /// nothing was delivered.
+    /// Whether messages were dead-lettered, which changes the state even if nothing was delivered.
     pub(crate) dead_lettered: bool,
 }
 
@@ -103,14 +103,13 @@ impl QueueStore {
         }
     }
 
-    /// Makes a state that was read from a journal whole again.
+    /// Rebuilds the indexes after the state was read from a journal.
     pub(crate) fn restore(&mut self) {
         for queue in self.queues.values_mut() {
             queue.index();
         }
     }
 
-    /// Puts other terms in force.
     pub(crate) fn agree(&mut self, terms: Terms) {
         self.terms = terms;
     }
@@ -120,7 +119,7 @@ impl QueueStore {
         self.queues.values()
     }
 
-    /// The queues whose names follow `after`, by name.
+    /// Returns the queues whose names sort after `after`, in name order.
     pub(crate) fn queues_after<'a>(&'a self, after: &str) -> impl Iterator<Item = &'a Queue> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.queues
@@ -136,7 +135,6 @@ impl QueueStore {
         self.queues.get_mut(name).ok_or_else(Refusal::no_queue)
     }
 
-    /// The name of the queue with this number.
     #[cfg(test)]
     pub(crate) fn name_of(&self, number: u64) -> Option<&str> {
         self.queues
@@ -145,9 +143,9 @@ impl QueueStore {
             .map(|queue| queue.name.as_str())
     }
 
-    /// Lets time pass in one queue, and in all move tasks.
+    /// Advances time in one queue and in all move tasks.
     pub(crate) fn advance(&mut self, name: &str, now: Moment) {
-        // Tasks first: each of their steps has a moment of its own, at most `now`.
+        // Advance the tasks first, because each of their steps has its own time, up to `now`.
         self.advance_transfers(now);
         if let Some(queue) = self.queues.get_mut(name) {
             queue.advance(now);
@@ -155,7 +153,7 @@ impl QueueStore {
         }
     }
 
-    /// Lets time pass everywhere.
+    /// Advances time in all queues and move tasks.
     pub(crate) fn advance_all(&mut self, now: Moment) {
         self.advance_transfers(now);
         for (name, queue) in &mut self.queues {
@@ -166,18 +164,18 @@ impl QueueStore {
         }
     }
 
-    /// When the next message comes on show in this queue without a call.
+    /// Returns the next time at which a message may become visible in this queue without a call.
     pub(crate) fn next_due(&self, name: &str) -> Option<Moment> {
         let queue = self.queues.get(name).and_then(Queue::next_due);
         queue.into_iter().chain(self.transfer_due()).min()
     }
 
-    /// When a move task may move its next message.
+    /// Returns the next time at which a move task may move a message.
     pub(crate) fn transfer_due(&self) -> Option<Moment> {
         self.transfers.iter().filter_map(Transfer::next_due).min()
     }
 
-    /// What operations had to do with since the last call.
+    /// Returns the queues that were touched since the last call.
     pub(crate) fn take_touched(&mut self) -> Vec<Touched> {
         let touched = std::mem::take(&mut self.touched);
         let look = |name: String| {
@@ -191,8 +189,8 @@ impl QueueStore {
         touched.into_iter().filter_map(look).collect()
     }
 
-    /// Creates a queue, or finds it when it exists with these attributes. True
-    /// when it is new.
+    /// Creates a queue, unless one exists with the same attributes. Returns `true` if the queue is
+    /// new.
     pub(crate) fn create(
         &mut self,
         name: &str,
@@ -233,7 +231,7 @@ impl QueueStore {
         Ok(true)
     }
 
-    /// Deletes a queue with all that is in it, and returns its number.
+    /// Deletes a queue with all its messages, and returns its number.
     pub(crate) fn delete_queue(&mut self, name: &str, now: Moment) -> Result<u64, Refusal> {
         let queue = self.queues.remove(name).ok_or_else(Refusal::no_queue)?;
         self.deleted.insert(name.to_owned(), now);
@@ -365,7 +363,7 @@ impl QueueStore {
             ));
         }
         if was_full && queue.in_flight() < limit {
-            // There is room again for a long poll that got nothing at the limit.
+            // Wake a long poll that got nothing because of the in-flight limit.
             queue.fresh += 1;
         }
         Ok(deletion)
@@ -400,7 +398,8 @@ impl QueueStore {
             })
     }
 
-    /// Ends the delay of a message at once. False when it is not delayed (any more).
+    /// Ends the delay of a message. Returns the name of its queue, or `None` if the message is not
+    /// delayed.
     pub(crate) fn make_due(&mut self, id: Uuid, now: Moment) -> Option<String> {
         let delayed = |(_, queue): &(&String, &Queue)| queue.delays(id);
         let name = self
@@ -413,13 +412,14 @@ impl QueueStore {
         queue.make_due(id).then_some(name)
     }
 
-    /// Ends the deduplication of a message at once. None when nobody remembers it.
+    /// Ends the deduplication window of a message. Returns the name of its queue, or `None` if the
+    /// message is not in a window.
     pub(crate) fn forget_sent(&mut self, id: Uuid) -> Option<String> {
         let mut queues = self.queues.iter_mut();
         queues.find_map(|(name, queue)| queue.forget_sent(id).then(|| name.clone()))
     }
 
-    /// The queue of a call, provided that the handle is one of that queue.
+    /// Returns the named queue after checking that the receipt belongs to it.
     fn addressed(&mut self, name: &str, receipt: Receipt) -> Result<&mut Queue, Refusal> {
         let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
         if queue.number != receipt.queue {
@@ -447,7 +447,7 @@ impl QueueStore {
         Ok(())
     }
 
-    /// Starts a task; without a rate it has ended when this returns.
+    /// Starts a move task. Without a rate, the task finishes before this returns.
     pub(crate) fn start_transfer(
         &mut self,
         id: Uuid,
@@ -508,7 +508,7 @@ impl QueueStore {
         Ok(())
     }
 
-    /// Ends a running task and returns how much it had moved.
+    /// Cancels a running move task and returns the number of messages that it moved.
     pub(crate) fn cancel_transfer(&mut self, id: Uuid, now: Moment) -> Result<u64, Refusal> {
         self.advance_all(now);
         let task = self
@@ -529,7 +529,7 @@ impl QueueStore {
         Ok(task.moved)
     }
 
-    /// The tasks of one source, the latest first.
+    /// Returns the move tasks of a source queue, newest first.
     pub(crate) fn transfers_of(&self, source_arn: &str) -> Result<Vec<&Transfer>, Refusal> {
         let source = self.transfer_source(source_arn)?;
         Ok(self
@@ -552,7 +552,7 @@ impl QueueStore {
             })
     }
 
-    /// Moves what the running tasks may have moved by now.
+    /// Moves the messages that running tasks are due to have moved by now.
     fn advance_transfers(&mut self, now: Moment) {
         if self
             .transfers
@@ -567,7 +567,7 @@ impl QueueStore {
                 self.step(task, now);
             }
         }
-        // Of each source only the latest ended tasks are remembered.
+        // Keep only the most recent finished tasks of each source.
         let mut kept = std::collections::BTreeMap::<String, usize>::new();
         let mut keep: Vec<bool> = transfers
             .iter()
@@ -609,7 +609,7 @@ impl QueueStore {
             .get_mut(&task.source)
             .and_then(Queue::take_front);
         if let (Some(message), Some(queue)) = (taken, self.queues.get_mut(&destination)) {
-            // A moved message is a new one, with an id and a time of its own.
+            // A moved message counts as new, with its own ID and send time.
             let id = derived(task.id, message.id);
             queue.advance(due);
             let deduplication = message.deduplication;
@@ -625,7 +625,7 @@ impl QueueStore {
         }
     }
 
-    /// The target of a queue's redrive policy, if it exists, and the limit.
+    /// Returns the name and receive limit of a queue's dead-letter queue, if that queue exists.
     fn dead_letter_queue(&self, queue: &Queue) -> Option<(String, u32)> {
         let redrive = queue.settings.redrive.as_ref()?;
         let name = self.terms.name_in(&redrive.dead_letter_target_arn)?;
@@ -634,7 +634,7 @@ impl QueueStore {
             .then(|| (name.to_owned(), redrive.max_receive_count))
     }
 
-    /// Puts dead letters into their queue, marked with where they came from.
+    /// Adds messages to a dead-letter queue and records their source.
     fn bury(&mut self, target: &str, source: &str, dead: Vec<Message>, now: Moment) {
         let Some(queue) = self.queues.get_mut(target) else {
             return;
@@ -649,7 +649,7 @@ impl QueueStore {
         }
     }
 
-    /// The queues whose redrive policy names this one, by name.
+    /// Returns the queues whose redrive policy targets this one, in name order.
     pub(crate) fn dead_letter_sources<'a>(
         &'a self,
         name: &str,
@@ -665,7 +665,8 @@ impl QueueStore {
         })
     }
 
-    /// Refuses a redrive policy whose target is missing or does not want it.
+    /// Rejects a redrive policy if its target is missing, has another type, or does not allow the
+    /// source.
     fn check_redrive(&self, source: &str, settings: &Settings) -> Result<(), Refusal> {
         let Some(redrive) = &settings.redrive else {
             return Ok(());
@@ -701,13 +702,13 @@ impl QueueStore {
     }
 }
 
-/// A queue that an operation had to do with.
+/// A queue that an operation touched.
 #[derive(Debug)]
 pub(crate) struct Touched {
     pub(crate) number: u64,
-    /// How many messages can be had that could not before.
+    /// The number of messages that became available.
     pub(crate) fresh: usize,
-    /// When the next comes on show by itself.
+    /// The next time at which a delay or visibility timeout ends.
     pub(crate) due: Option<Moment>,
 }
 
@@ -717,7 +718,7 @@ fn touch(touched: &mut BTreeSet<String>, name: &str) {
     }
 }
 
-/// How many ended tasks of one source are remembered.
+/// The maximum number of finished move tasks to keep per source.
 const REMEMBERED: usize = 10;
 
 fn fail(task: &mut Transfer, reason: &str) {
@@ -725,7 +726,7 @@ fn fail(task: &mut Transfer, reason: &str) {
     task.failure = Some(reason.to_owned());
 }
 
-/// An id that a replay finds again.
+/// Derives the ID of a moved message deterministically, so that a replay produces the same ID.
 fn derived(task: Uuid, message: Uuid) -> Uuid {
     use md5::{Digest as _, Md5};
     let sum = Md5::new()

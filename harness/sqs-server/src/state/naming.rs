@@ -1,10 +1,10 @@
-//! The names and tags of queues, with the limits that AWS states for them.
+//! Validates queue names and tags against the limits that AWS specifies.
 
 use std::collections::BTreeMap;
 
 use crate::refusal::{Code, Refusal};
 
-/// Whether a queue with these attributes is to be a FIFO queue.
+/// Returns `true` if the attributes request a FIFO queue.
 pub(super) fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {
     let asked = attributes.get("FifoQueue");
     asked.is_some_and(|value| value.eq_ignore_ascii_case("true"))
@@ -33,7 +33,6 @@ pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), Refusal> {
     ))
 }
 
-/// The limits of tags that AWS states.
 pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), Refusal> {
     let refuse = |reason: &str| Err(Refusal::new(Code::InvalidParameterValue, reason));
     if tags.len() > 50 {

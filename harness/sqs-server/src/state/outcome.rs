@@ -1,32 +1,32 @@
-//! What operations on one queue came to.
+//! The results of operations on a queue.
 
 use super::super::receipt::Receipt;
 use super::message::Message;
 
-/// A message handed out.
+/// A received message with its receipt.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     pub(crate) receipt: Receipt,
     pub(crate) message: Message,
 }
 
-/// What a deletion did.
+/// The actual outcome of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deletion {
     Deleted,
-    /// The message is no more. SQS calls that a success.
+    /// The message no longer exists. SQS reports success.
     Gone,
-    /// The message lies in another queue by now: a dead letter, most likely. SQS calls that
-    /// a success.
+    /// The message is now in another queue, usually a dead-letter queue. SQS reports success.
     Moved,
-    /// The handle is not the latest; SQS calls that a success as well.
+    /// The handle is not the latest one. SQS reports success.
     Stale,
-    /// The handle's time is over, which a FIFO queue does not let pass.
+    /// The handle's visibility timeout has ended. A FIFO queue reports an error.
     Expired,
 }
 
 impl Deletion {
-    /// In a word, for whoever asks past the protocol, where success says nothing.
+    /// Returns the value for the deletions header, which tells the harness what a successful
+    /// response actually did.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Deleted => "deleted",
@@ -36,7 +36,7 @@ impl Deletion {
     }
 }
 
-/// Why a visibility was not changed.
+/// The reason why a visibility change failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotChanged {
     Gone,

@@ -1,5 +1,5 @@
-//! Whatever clients do, in any order, at any moment: nothing is lost, nothing is
-//! in two hands, and a replay ends where the first run ended.
+//! Property tests over random sequences of calls: no message is lost, no message is in flight
+//! twice, and a replay reaches the same state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,13 +75,12 @@ fn fresh() -> QueueStore {
     state
 }
 
-/// Runs the steps. With `looks`, reads come in between as written; without, they
-/// are left out, as they are from a journal.
+/// Runs the steps. Read steps are skipped unless `with_reads` is set, just as a journal omits them.
 fn run(steps: &[Step], looks: bool) -> QueueStore {
     let mut state = fresh();
     let mut now = at(0);
     let mut receipts: Vec<(Receipt, Uuid)> = Vec::new();
-    // Until when each message is in somebody's hand.
+    // The end of each in-flight message's visibility timeout.
     let mut held: BTreeMap<Uuid, Moment> = BTreeMap::new();
     for (number, step) in (1_u128..).zip(steps) {
         let pick = |which: usize| receipts.get(which % receipts.len().max(1)).copied();
@@ -105,7 +104,7 @@ fn run(steps: &[Step], looks: bool) -> QueueStore {
                     let until = held.insert(id, now.plus(Duration::from_secs(seconds.into())));
                     assert!(
                         until.is_none_or(|until| until <= now),
-                        "{id} is in two hands"
+                        "{id} is in flight twice"
                     );
                     receipts.push((delivery.receipt, id));
                 }
@@ -146,7 +145,7 @@ fn run(steps: &[Step], looks: bool) -> QueueStore {
                     + t.purged
                     + t.dead_lettered
                     + t.moved_out,
-                "{} loses or invents messages after {step:?}",
+                "the message counts of {} do not add up after {step:?}",
                 queue.name
             );
         }
@@ -161,12 +160,12 @@ fn as_json(state: &QueueStore) -> String {
 
 proptest! {
     #[test]
-    fn nothing_is_lost_or_in_two_hands(steps in prop::collection::vec(step(), 1..120)) {
+    fn no_message_is_lost_or_in_flight_twice(steps in prop::collection::vec(step(), 1..120)) {
         run(&steps, true);
     }
 
     #[test]
-    fn what_comes_in_comes_out_of_one_queue_into_the_other(
+    fn moves_between_queues_balance(
         steps in prop::collection::vec(step(), 1..120)
     ) {
         let state = run(&steps, true);
@@ -183,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn a_state_survives_being_written_and_read(steps in prop::collection::vec(step(), 1..60)) {
+    fn state_round_trips_through_json(steps in prop::collection::vec(step(), 1..60)) {
         let state = run(&steps, true);
         let mut read: QueueStore = serde_json::from_str(&as_json(&state)).unwrap();
         read.restore();

@@ -1,4 +1,4 @@
-//! One queue: its messages, and for each standing one index.
+//! One queue, with its messages indexed by delivery state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::moment::Moment;
 use crate::receipt::Receipt;
 use crate::settings::Settings;
 
-/// The longest that a message may stay hidden in all.
+/// The maximum time that a message can stay invisible after a receive.
 const MAX_HIDDEN: Duration = Duration::from_hours(12);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,10 +30,10 @@ pub(crate) struct Queue {
     pub(super) purged: Option<Moment>,
     pub(crate) tally: Tally,
     pub(super) messages: BTreeMap<u64, Message>,
-    /// Order and deduplication, if it is a FIFO queue.
+    /// The ordering and deduplication state, if this is a FIFO queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) fifo: Option<Fifo>,
-    /// Messages that another queue took over.
+    /// The keys of messages that moved to another queue.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     moved: BTreeSet<u64>,
     next_message: u64,
@@ -46,7 +46,7 @@ pub(crate) struct Queue {
     ages: BTreeSet<(Moment, u64)>,
     #[serde(skip)]
     in_flight: usize,
-    /// Messages that came on show and of which no waiting receive knows yet.
+    /// The number of messages that became visible since long polls were last woken.
     #[serde(skip)]
     pub(super) fresh: usize,
 }
@@ -81,7 +81,7 @@ impl Queue {
         }
     }
 
-    /// Rebuilds the indices of a queue that was read from a journal.
+    /// Rebuilds the indexes after the queue was read from a journal.
     pub(super) fn index(&mut self) {
         for (&key, message) in &self.messages {
             if let Some(fifo) = &mut self.fifo {
@@ -110,7 +110,7 @@ impl Queue {
         }
     }
 
-    /// How many messages stand where.
+    /// Returns the number of messages in each state.
     pub(crate) fn counts(&self) -> Counts {
         Counts {
             visible: self.visible.len() as u64,
@@ -123,13 +123,12 @@ impl Queue {
         self.in_flight
     }
 
-    /// When the next message comes on show by itself.
+    /// Returns the next time at which a delay or visibility timeout ends.
     pub(crate) fn next_due(&self) -> Option<Moment> {
         self.timers.first().map(|(due, _)| *due)
     }
 
-    /// Lets time pass: delays and visibilities end, old messages are dropped, each
-    /// in the order of its own moment.
+    /// Advances time. Delays, visibility timeouts and retention periods end in chronological order.
     pub(super) fn advance(&mut self, now: Moment) {
         let retention = self.settings.retention();
         loop {
@@ -155,8 +154,8 @@ impl Queue {
         }
     }
 
-    /// Takes a new message in, and says as what. One that a FIFO queue was sent before is
-    /// not taken in again.
+    /// Adds a message and returns its identifiers. A FIFO queue drops a duplicate and returns the
+    /// identifiers of the original.
     pub(super) fn send(&mut self, outgoing: &Outgoing, now: Moment) -> Sent {
         let mut message = Message::new(outgoing.id, Arc::clone(&outgoing.content), now);
         if let Some(fifo) = &mut self.fifo {
@@ -188,7 +187,7 @@ impl Queue {
         sent
     }
 
-    /// Takes a message in that was taken out of another queue.
+    /// Adds a message that was removed from another queue.
     pub(super) fn adopt(&mut self, mut message: Message) {
         message.receives_before = message.receives;
         if let Some(fifo) = &mut self.fifo {
@@ -199,8 +198,8 @@ impl Queue {
         self.tally.moved_in += 1;
     }
 
-    /// Hands out up to `max` messages. Those received `limit` times already come
-    /// back separately, taken out: they are dead letters.
+    /// Delivers up to `max` messages. Messages that were already received `limit` times are removed
+    /// and returned separately as dead letters.
     pub(super) fn receive(
         &mut self,
         max: usize,
@@ -225,7 +224,7 @@ impl Queue {
                 self.hand_out(key, hidden, now, &mut round);
             }
         }
-        // Only now, so that one receive never holds a message twice.
+        // Do this last, so that one receive never returns a message twice.
         for key in round.on_show_again {
             self.show(key);
         }
@@ -258,7 +257,7 @@ impl Queue {
         round.deliveries.push(delivery);
     }
 
-    /// Deletes a message by one of its handles.
+    /// Deletes the message that a receipt refers to.
     pub(super) fn delete(&mut self, receipt: Receipt, stale_deletes: bool) -> Deletion {
         let key = receipt.message;
         let Some(message) = self.messages.get(&key) else {
@@ -281,7 +280,7 @@ impl Queue {
         Deletion::Deleted
     }
 
-    /// Hides a message for this long from now, or shows it.
+    /// Makes a message invisible for `seconds` from now, or visible if `seconds` is 0.
     pub(super) fn change_visibility(
         &mut self,
         receipt: Receipt,
@@ -314,13 +313,13 @@ impl Queue {
         found.map(|(key, message)| (*key, message))
     }
 
-    /// Whether a message is here and delayed.
+    /// Returns `true` if the message is in this queue and delayed.
     pub(super) fn delays(&self, id: Uuid) -> bool {
         let found = self.find(id);
         found.is_some_and(|(_, message)| matches!(message.standing, Standing::Delayed(_)))
     }
 
-    /// Does at once what the end of a message's delay would have done.
+    /// Ends the delay of a message. Returns `false` if it is not delayed.
     pub(super) fn make_due(&mut self, id: Uuid) -> bool {
         let Some((key, _)) = self.find(id).filter(|_| self.delays(id)) else {
             return false;
@@ -329,7 +328,6 @@ impl Queue {
         true
     }
 
-    /// Drops every message.
     pub(super) fn purge(&mut self, now: Moment) {
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
@@ -339,20 +337,20 @@ impl Queue {
         self.purged = Some(now);
     }
 
-    /// The message that would be received next.
+    /// Returns the message that would be received next.
     pub(super) fn front(&self) -> Option<&Message> {
         let (_, key) = self.visible.first_key_value()?;
         self.messages.get(key)
     }
 
-    /// Takes that message out, for another queue.
+    /// Removes the next message in order to move it to another queue.
     pub(super) fn take_front(&mut self) -> Option<Message> {
         let (_, &key) = self.visible.first_key_value()?;
         self.tally.moved_out += 1;
         self.hand_over(key)
     }
 
-    /// Takes a message out, for another queue.
+    /// Removes a message in order to move it to another queue.
     fn hand_over(&mut self, key: u64) -> Option<Message> {
         self.moved.insert(key);
         self.take(key)
@@ -365,7 +363,7 @@ impl Queue {
             fifo.enter(message.group(), key);
         }
         self.ages.insert((message.sent, key));
-        // A place at the end, until the caller gives it its real standing.
+        // This is a placeholder until the caller sets the real state.
         message.standing = Standing::Visible(self.next_ticket);
         self.messages.insert(key, message);
         key
@@ -382,7 +380,7 @@ impl Queue {
         Some(message)
     }
 
-    /// Removes a message from the index of its standing.
+    /// Removes a message from the index for its current state.
     fn lift(&mut self, key: u64) {
         let Some(message) = self.messages.get(&key) else {
             return;
@@ -405,7 +403,8 @@ impl Queue {
         }
     }
 
-    /// Puts a message at the end of those on show; in a FIFO queue at its old place.
+    /// Makes a message visible at the back of the queue, or at its original position in a FIFO
+    /// queue.
     pub(super) fn show(&mut self, key: u64) {
         self.lift(key);
         let Some(message) = self.messages.get_mut(&key) else {
@@ -442,14 +441,14 @@ impl Queue {
         self.regroup(key);
     }
 
-    /// The next message to hand out: of the group in hand as long as it has any that may
-    /// follow, then of the open group that has waited longest.
+    /// Returns the next FIFO message to deliver. It continues with the current group as long as
+    /// possible, and then moves to the open group that has waited longest.
     pub(super) fn next_in_order(&self, round: &mut Round) -> Option<u64> {
         loop {
             let fifo = self.fifo.as_ref()?;
             if let Some((group, last)) = &mut round.in_hand
                 && let Some(key) = fifo.member_after(group, *last)
-                // What follows one that is not to be had yet has to wait.
+                // A message that is not visible yet blocks the rest of its group.
                 && is_on_show(&self.messages, key)
             {
                 *last = key;
@@ -464,7 +463,7 @@ impl Queue {
         }
     }
 
-    /// Looks again whether the group of a message is open.
+    /// Updates whether a message's group is open.
     pub(super) fn regroup(&mut self, key: u64) {
         if let (Some(fifo), Some(message)) = (&mut self.fifo, self.messages.get(&key)) {
             self.fresh += Self::refreshed(fifo, message.group(), &self.messages);
@@ -479,8 +478,9 @@ impl Queue {
         fifo.refresh(group, |key| is_on_show(messages, key))
     }
 
-    /// What an earlier attempt with this id got, if all of it is still held under those
-    /// handles: hidden anew, and delivered again as the same deliveries.
+    /// Repeats the deliveries of an earlier receive with this attempt ID, and restarts their
+    /// visibility timeouts. Returns `None` unless all of them are still in flight under the same
+    /// handles.
     pub(super) fn attempt_again(
         &mut self,
         id: &str,
@@ -506,7 +506,7 @@ impl Queue {
         Some(deliveries)
     }
 
-    /// Remembers what an attempt got.
+    /// Records the deliveries of a receive attempt.
     pub(super) fn remember_attempt(&mut self, id: String, deliveries: &[Delivery], now: Moment) {
         if let Some(fifo) = self.fifo.as_mut().filter(|_| !deliveries.is_empty()) {
             let receipts = deliveries.iter().map(|delivery| delivery.receipt);
@@ -514,8 +514,8 @@ impl Queue {
         }
     }
 
-    /// Gives the delayed messages the queue's delay of now, counted from when each was
-    /// sent: of a FIFO queue a new delay holds for what is there.
+    /// Applies the queue's current delay to all delayed messages, counted from their send times. In
+    /// a FIFO queue, a new delay is retroactive.
     pub(super) fn delay_anew(&mut self) {
         let delay = Duration::from_secs(u64::from(self.settings.delay));
         let delayed = |(key, message): (&u64, &Message)| {
@@ -527,25 +527,25 @@ impl Queue {
         }
     }
 
-    /// Ends the deduplication of a message at once. False if nothing of it is remembered.
+    /// Ends the deduplication window of a message. Returns `false` if it is not in the window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         let fifo = self.fifo.as_mut();
         fifo.is_some_and(|fifo| fifo.forget_sent(message))
     }
 }
 
-/// One receive under way.
+/// The state of a receive in progress.
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) deliveries: Vec<Delivery>,
     pub(super) dead: Vec<Message>,
-    /// Handed out without being hidden.
+    /// Messages that were delivered with a visibility timeout of zero.
     pub(super) on_show_again: Vec<u64>,
-    /// The group in hand and its last message that was.
+    /// The current group and the last message taken from it.
     in_hand: Option<(String, u64)>,
-    /// Groups that were in hand.
+    /// The groups that this receive has already visited.
     done: BTreeSet<String>,
-    /// The first message of the last group.
+    /// The first message of the most recently visited group.
     after: u64,
 }
 

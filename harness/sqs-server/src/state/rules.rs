@@ -1,4 +1,4 @@
-//! The rules that AWS states, one test each, in moments instead of waiting.
+//! One test for each rule that AWS specifies for standard queues, using simulated time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ fn with_queue(pairs: &[(&str, &str)]) -> QueueStore {
     state
 }
 
-/// A queue `q` whose dead letters go to `dead` after `limit` receives.
+/// Creates a queue `q` that moves messages to the queue `dead` after `limit` receives.
 fn with_dead_letters(limit: u32) -> QueueStore {
     let mut state = QueueStore::new(terms());
     state
@@ -110,14 +110,14 @@ fn a_message_is_hidden_for_its_visibility_and_not_longer() {
 #[test]
 fn a_delay_counts_from_the_send_and_a_message_may_override_the_queue() {
     let mut state = with_queue(&[("DelaySeconds", "10")]);
-    send(&mut state, "queue's", at(0));
+    send(&mut state, "default", at(0));
     state
         .send("q", &[outgoing(2, "none", Some(0))], at(0))
         .unwrap();
     assert_eq!(bodies(&receive(&mut state, "q", at(0))), ["none"]);
     assert_eq!(state.queue("q").unwrap().counts().delayed, 1);
     assert!(receive(&mut state, "q", at(9)).is_empty());
-    assert_eq!(bodies(&receive(&mut state, "q", at(10))), ["queue's"]);
+    assert_eq!(bodies(&receive(&mut state, "q", at(10))), ["default"]);
 }
 
 #[test]

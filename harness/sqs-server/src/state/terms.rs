@@ -1,8 +1,9 @@
-//! What a server was started with and a replay must repeat.
+//! The server configuration that the state machine depends on. The journal stores it, because a
+//! replay must use the same values.
 
 use serde::{Deserialize, Serialize};
 
-/// The fixed conditions of one server.
+/// The settings that are fixed while a server runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Terms {
     pub(crate) account: String,
@@ -13,12 +14,12 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    /// The ARN of a queue.
+    /// Returns the ARN of a queue.
     pub(crate) fn arn(&self, name: &str) -> String {
         format!("arn:aws:sqs:{}:{}:{name}", self.region, self.account)
     }
 
-    /// The name in an ARN of this account and region.
+    /// Returns the queue name in an ARN, if the ARN has this account and region.
     pub(crate) fn name_in<'a>(&self, arn: &'a str) -> Option<&'a str> {
         arn.strip_prefix("arn:aws:sqs:")?
             .strip_prefix(self.region.as_str())?

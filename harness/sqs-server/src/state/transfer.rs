@@ -1,5 +1,5 @@
-//! Message move tasks: out of a dead-letter queue, back to where each message
-//! came from or to one explicit queue, at once or at a given rate.
+//! Message move tasks. A task moves messages from a dead-letter queue to their source queues or to
+//! one destination, optionally at a limited rate.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use uuid::Uuid;
 
 use crate::moment::Moment;
 
-/// One move task.
+/// A message move task.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Transfer {
     pub(crate) id: Uuid,
     /// The dead-letter queue.
     pub(crate) source: String,
-    /// The one queue for all, or each message's own source.
+    /// The destination for all messages. With `None`, each returns to its source queue.
     pub(crate) destination: Option<String>,
-    /// Messages a second; as fast as possible when absent.
+    /// The rate in messages per second, or `None` for no limit.
     pub(crate) rate: Option<u32>,
     pub(crate) started: Moment,
     pub(crate) moved: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Transfer {
     pub(crate) failure: Option<String>,
 }
 
-/// How a move task stands.
+/// The status of a move task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Status {
     Running,
@@ -46,7 +46,7 @@ impl Status {
 }
 
 impl Transfer {
-    /// When a running task may move its next message.
+    /// Returns when the task may move its next message, if it is running.
     pub(super) fn next_due(&self) -> Option<Moment> {
         if self.status != Status::Running {
             return None;

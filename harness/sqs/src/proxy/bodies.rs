@@ -1,5 +1,5 @@
-//! Queue URLs, names and ARNs in bodies, as the other side knows them. Everything else in
-//! a body stays byte for byte.
+//! Rewrites queue URLs, names and ARNs in bodies for the side that will read them. All other values
+//! are preserved byte for byte.
 
 mod usual;
 
@@ -15,22 +15,21 @@ use serde_json::value::{RawValue, to_raw_value};
 use self::usual::Usual;
 use super::names::QueueNames;
 
-/// Who is to read a body.
+/// The side that will read a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Audience {
     Server,
     System,
 }
 
-/// What a body has to be rewritten for: who reads it, where that one finds the service,
-/// and the names of its queues.
+/// Rewrites bodies for one audience, using the origin and queue names that this audience knows.
 pub(super) struct Rewriting<'r> {
     pub(super) reader: Audience,
     pub(super) origin: &'r Origin,
     pub(super) names: &'r QueueNames,
 }
 
-/// Scheme and authority of a server's URLs.
+/// The scheme and authority of a server's URLs.
 pub(super) struct Origin(String);
 
 impl Origin {
@@ -43,13 +42,13 @@ impl Origin {
     }
 }
 
-/// What every member that has to be looked at contains.
+/// Substrings for a quick check. A body that contains none of them needs no rewriting.
 const TRACES: [&str; 3] = ["ueueUrl", "QueueName", "arn:"];
 
-/// The attribute that tells where a dead letter came from.
+/// The attribute that holds the source queue of a dead letter.
 const SOURCE: &str = "DeadLetterQueueSourceArn";
 
-/// How a member of a body names queues.
+/// The way a JSON field refers to queues.
 #[derive(Clone, Copy)]
 enum Naming {
     Url,
@@ -74,7 +73,7 @@ impl Naming {
     }
 }
 
-/// Whether the body that this was read from may have to be rewritten for the system.
+/// Returns `true` if a parsed response may need to be rewritten for the system.
 pub(super) fn may_name_queues(body: &Value) -> bool {
     let Value::Object(members) = body else {
         return true;
@@ -92,7 +91,7 @@ type Names<'b, V> = IndexMap<Cow<'b, str>, V, FxBuildHasher>;
 type Members<'b> = Names<'b, Cow<'b, RawValue>>;
 
 impl Rewriting<'_> {
-    /// Makes a request's body what its reader must see, and tells what it says then.
+    /// Rewrites a request body in place and returns the parsed result.
     pub(super) fn request(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
         if !self.lists(action)
             && let Some(usual) = Usual::read(body)
@@ -106,7 +105,7 @@ impl Rewriting<'_> {
         self.any_request(action, body)
     }
 
-    /// The same, whatever the body is like: it is read twice.
+    /// The slow path of `rewrite_request`, which handles any body by parsing it twice.
     fn any_request(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
         if let Some(new) = self.of(action, body) {
             *body = new;
@@ -121,7 +120,7 @@ impl Rewriting<'_> {
         action == "ListQueues" && self.reader == Audience::Server
     }
 
-    /// The body as its reader must see it; nothing if that is as it is.
+    /// Returns the rewritten body, or `None` if it is unchanged.
     pub(super) fn of(&self, action: &str, body: &Bytes) -> Option<Bytes> {
         let lists = self.lists(action);
         let body = std::str::from_utf8(body).ok()?;
@@ -180,7 +179,7 @@ impl Rewriting<'_> {
         (new != name).then_some(new)
     }
 
-    /// The URL as its reader knows it; nothing if that is as it is.
+    /// Returns the rewritten URL, or `None` if it is unchanged.
     fn url(&self, url: &str) -> Option<String> {
         let rest = url
             .strip_prefix("http://")
@@ -197,7 +196,8 @@ impl Rewriting<'_> {
         (new != url).then_some(new)
     }
 
-    /// Every ARN of a queue in a JSON text. None of its characters needs an escape.
+    /// Rewrites every queue ARN in raw JSON. This is safe because ARNs contain no characters that
+    /// need escaping.
     fn arns(&self, value: &RawValue) -> Option<Box<RawValue>> {
         let mut new = String::new();
         let mut rest = value.get();
@@ -222,7 +222,7 @@ impl Rewriting<'_> {
         Some(format!("{start}:{name}"))
     }
 
-    /// Received messages: only where they came from as dead letters.
+    /// Rewrites the dead-letter source of received messages, and nothing else.
     fn messages(&self, value: &RawValue) -> Option<Box<RawValue>> {
         if !value.get().contains(SOURCE) {
             return None;

@@ -1,4 +1,4 @@
-//! What a tap saw of one action and of its answer, as plain values.
+//! SQS requests and replies as the proxy records them.
 
 use bytes::Bytes;
 use rehearsal_core::boundary::Said;
@@ -9,46 +9,47 @@ use rehearsal_proxy::protocol::ORDERED;
 use rehearsal_proxy::tap::Reply;
 use serde_json::Value;
 
-/// One SQS action.
+/// An SQS request.
 #[derive(Clone, Debug)]
 pub struct SqsRequest {
-    /// `ReceiveMessage`, `DeleteMessage`, …
+    /// The action name, such as `ReceiveMessage`.
     pub action: String,
-    /// The queue's name (the last segment of its URL), where the action has one.
+    /// The queue name, which is the last segment of its URL, if the action has one.
     pub queue: Option<String>,
-    /// The request's JSON with the queue URL as the *dependency* knows it.
+    /// The JSON body, with the server-side queue URL.
     pub body: Value,
-    /// `amz-sdk-invocation-id`: the same for every wire attempt of one call of an SDK.
+    /// `amz-sdk-invocation-id`, which is the same for every retry of one SDK call.
     pub invocation: Option<String>,
-    /// The wire attempt within the invocation, from 1.
+    /// The attempt number within the invocation, starting at 1.
     pub attempt: u32,
 }
 
-/// The answer to an SQS action.
+/// The reply to an SQS request.
 #[derive(Clone, Debug)]
 pub struct SqsReply {
-    /// The status code.
+    /// The HTTP status code.
     pub status: u16,
-    /// The error's short name (`QueueDoesNotExist`), if it is an error.
+    /// The short name of the error, such as `QueueDoesNotExist`.
     pub error: Option<String>,
-    /// The answer's JSON with queue URLs as the *dependency* knows them.
+    /// The JSON body, with server-side queue URLs.
     pub body: Value,
-    /// What became of each deletion that the answer calls a success, where the queue tells.
+    /// The actual outcome of each successful deletion, if the server reports it.
     pub deletions: Vec<Deletion>,
 }
 
-/// What became of a message that was to be deleted: SQS answers with success either way.
+/// The actual outcome of a deletion. SQS reports success in all cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletion {
-    /// It was deleted.
+    /// The message was deleted.
     Deleted,
-    /// It is still there: the receipt was no longer good, or another queue has it.
+    /// The message still exists, because the receipt was stale or the message moved to another
+    /// queue.
     Kept,
-    /// It is in no queue: it was deleted before, or has expired.
+    /// The message was already deleted or had expired.
     Gone,
 }
 
-/// Errors by which SQS blames itself.
+/// Returns `true` for error codes that SQS attributes to the server.
 pub(super) fn is_the_queues_fault(code: &str) -> bool {
     ["InternalError", "InternalFailure", "ServiceUnavailable"].contains(&code)
 }
@@ -97,7 +98,8 @@ impl Asks for SqsRequest {
         self.action == only || self.action.strip_suffix("Batch") == Some(only)
     }
 
-    /// A status code stands for the error that SQS has for it.
+    /// Builds an error reply. A numeric `code` is an HTTP status, which is mapped to the matching
+    /// SQS error.
     fn refusal(&self, code: &str) -> Result<Reply, String> {
         let (status, error) = match (code.parse::<u16>(), code) {
             (Ok(status), _) if status >= 500 => (status, "InternalFailure"),
@@ -152,7 +154,8 @@ impl Asks for SqsRequest {
 }
 
 impl SqsReply {
-    /// Whether it holds nothing but what was sent or handed over.
+    /// Returns `true` if the body only describes sent or delivered messages, which the history
+    /// records separately.
     fn is_told(&self) -> bool {
         const TOLD: [&str; 5] = [
             "Messages",

@@ -1,11 +1,11 @@
-//! What the answer to an action proves. Failed entries of a batch prove nothing.
+//! Derives the queue effects that an SQS reply confirms. Failed batch entries have no effects.
 
 use rehearsal_proxy::call::{IdCandidate, ProvenEffect};
 use serde_json::Value;
 
 use super::{Deletion, SqsReply, SqsRequest};
 
-/// `ids` tells the ids in a message.
+/// Returns the effects that `reply` confirms. `ids` extracts the candidate IDs from a message.
 pub(super) fn proven(
     request: &SqsRequest,
     answer: &SqsReply,
@@ -77,17 +77,17 @@ pub(super) fn proven(
     }
 }
 
-/// What the queue tells of a deletion that it calls a success.
+/// Returns whether a message survived a successful deletion, or `None` if that is unknown.
 fn kept(answer: &SqsReply, place: usize) -> Option<bool> {
     match answer.deletions.get(place)? {
         Deletion::Deleted => Some(false),
         Deletion::Kept => Some(true),
-        // By this call, or by one before it whose answer nobody saw.
+        // The message may have been deleted by an earlier call whose reply was lost.
         Deletion::Gone => None,
     }
 }
 
-/// Only FIFO queues give a sequence number.
+/// Returns the position of a sent message in its group. Only FIFO queues return a sequence number.
 fn placed(queue: &str, sent: &Value, result: &Value) -> Option<ProvenEffect> {
     let text = |item: &Value, member: &str| Some(item.get(member)?.as_str()?.to_owned());
     Some(ProvenEffect::Placed {
@@ -112,7 +112,7 @@ fn items<'v>(body: &'v Value, member: &str) -> impl Iterator<Item = &'v Value> {
         .flatten()
 }
 
-/// The entries of a batch that succeeded, each with its result.
+/// Returns the successful entries of a batch, each with its result.
 fn accepted<'v>(
     request: &'v Value,
     answer: &'v Value,

@@ -1,4 +1,4 @@
-//! Errors as the SQS JSON protocol writes them.
+//! Reads and builds errors in the SQS JSON protocol.
 
 use rehearsal_proxy::http::dialect::Refusal;
 use rehearsal_proxy::http::message::ResponseMessage;
@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::SqsReply;
 
-/// Errors whose older, dotted name stands in `x-amzn-query-error`. SDKs that knew the
-/// query protocol look there first.
+/// The legacy error codes for `x-amzn-query-error`. SDKs that used to speak the query protocol
+/// check that header first.
 const OLDER_NAMES: [(&str, &str); 12] = [
     (
         "BatchEntryIdsNotDistinct",
@@ -53,8 +53,7 @@ const OLDER_NAMES: [(&str, &str); 12] = [
     ("KmsThrottled", "KMS.ThrottlingException"),
 ];
 
-/// An error's short name: that of the modelled shape if the body has one, else the
-/// older name of the header.
+/// Returns the short name of an error, from `__type` in the body or else from the legacy header.
 pub(super) fn name(message: &ResponseMessage, body: &Value) -> Option<String> {
     if message.status < 400 {
         return None;
@@ -66,7 +65,7 @@ pub(super) fn name(message: &ResponseMessage, body: &Value) -> Option<String> {
     shape.or(older).map(str::to_owned)
 }
 
-/// The body and the header of an error that a director ordered.
+/// Returns the body and the `x-amzn-query-error` header for an injected error.
 pub(super) fn body_and_header(name: &str, reply: &SqsReply) -> (String, Option<String>) {
     let mut members = match &reply.body {
         Value::Object(members) => members.clone(),
@@ -91,9 +90,9 @@ pub(super) fn body_and_header(name: &str, reply: &SqsReply) -> (String, Option<S
     )
 }
 
-/// The refusal of a request in the query protocol, in that protocol.
+/// Rejects a request in the query protocol, with an error in that protocol.
 pub(super) fn query_protocol() -> Refusal {
-    let text = "the tap speaks the SQS JSON protocol only; use an SDK from 2024 or later";
+    let text = "the proxy only supports the SQS JSON protocol; use an SDK from 2024 or later";
     let body = format!(
         "<?xml version=\"1.0\"?>\n<ErrorResponse><Error><Type>Sender</Type>\
          <Code>UnsupportedOperation</Code><Message>{text}</Message></Error></ErrorResponse>\n"
@@ -104,11 +103,11 @@ pub(super) fn query_protocol() -> Refusal {
             keeps_alive: false,
             ..response
         }),
-        reason: "a request in the SQS query protocol was not passed on".to_owned(),
+        reason: "rejected a request in the SQS query protocol".to_owned(),
     }
 }
 
-/// The refusal of a target that is not SQS's.
+/// Rejects a request whose `x-amz-target` is not an SQS action.
 pub(super) fn unknown_target(target: &str) -> Refusal {
     refusal(
         "UnknownOperationException",
@@ -116,11 +115,11 @@ pub(super) fn unknown_target(target: &str) -> Refusal {
     )
 }
 
-/// The refusal of a body that is no JSON.
+/// Rejects a request whose body is not JSON.
 pub(super) fn no_json(action: &str, fault: &serde_json::Error) -> Refusal {
     refusal(
         "SerializationException",
-        &format!("the body of this {action} is not JSON: {fault}"),
+        &format!("the body of this {action} request is not valid JSON: {fault}"),
     )
 }
 
@@ -132,6 +131,6 @@ fn refusal(name: &str, text: &str) -> Refusal {
             keeps_alive: false,
             ..response
         }),
-        reason: format!("a request was not passed on: {text}"),
+        reason: format!("rejected a request: {text}"),
     }
 }

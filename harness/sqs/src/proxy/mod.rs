@@ -1,16 +1,17 @@
-//! The SQS tap: the HTTP tap with knowledge of the SQS JSON protocol.
+//! The SQS proxy: the HTTP proxy with support for the SQS JSON protocol.
 //!
-//! Each wire attempt is one call that carries the SDK's invocation id, so that whoever
-//! counts calls can tell a repetition from a new one. Queue URLs, names and ARNs are
-//! rewritten in both directions: clients see the tap's address and the names they gave,
-//! the dependency its own address and the [`QueueNames`] of the scenario. All other bytes of a
-//! request and of a reply stay as they are, so the checksums that SDKs verify hold; a header
-//! by which the embedded queue tells what became of deletions is for the harness alone.
+//! Each HTTP attempt is one call. It carries the SDK's invocation ID, so that a retry can be
+//! distinguished from a new call.
 //!
-//! The older query protocol (form in, XML out) is refused with an error that says so.
-//! Requests that are no SQS action at all (a health check) pass as plain HTTP calls.
+//! Queue URLs, names and ARNs are rewritten in both directions. Clients see the proxy's address and
+//! their own queue names. The server sees its own address and the scenario's [`QueueNames`]. All
+//! other values are unchanged, so the checksums that SDKs verify stay valid. The proxy removes the
+//! header in which the embedded server reports the outcome of deletions.
 //!
-//! Toward AWS itself requests are signed anew, at the moment they are forwarded.
+//! Requests in the legacy query protocol are rejected with an explanation. Requests that are not
+//! SQS actions, such as health checks, are forwarded as plain HTTP calls.
+//!
+//! Requests to real AWS are signed again when they are forwarded.
 
 mod batch;
 mod bodies;
@@ -41,15 +42,15 @@ use rehearsal_proxy::http::message::{RequestMessage, ResponseMessage};
 use rehearsal_proxy::tap::{Call, Reply, Request, Tap, TapContext};
 use rehearsal_sqs_server::admin::DELETIONS;
 
-/// Opens a tap in front of a queue server.
+/// Opens a proxy in front of an SQS server.
 ///
 /// # Errors
-/// When no port can be had.
+/// Fails if no port can be bound.
 pub async fn open(context: TapContext, names: Arc<QueueNames>) -> io::Result<Tap> {
     open_signing(context, names, None).await
 }
 
-/// The same, where the server may want requests signed.
+/// Works like [`open`], but signs requests if `signer` is set.
 pub async fn open_signing(
     context: TapContext,
     names: Arc<QueueNames>,
@@ -60,7 +61,7 @@ pub async fn open_signing(
         async move {
             let own = match stream.local_addr() {
                 Ok(address) => address,
-                Err(error) => return format!("the client was gone at once: {error}"),
+                Err(error) => return format!("the client disconnected immediately: {error}"),
             };
             if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), own).await {
                 return "refused to sign requests for another user".to_owned();
@@ -87,7 +88,7 @@ pub async fn open_signing(
 const TARGET: &str = "AmazonSQS.";
 const MEDIA_TYPE: &str = "application/x-amz-json-1.0";
 
-/// The SQS JSON protocol.
+/// The HTTP dialect for the SQS JSON protocol.
 struct SqsDialect {
     own: Origin,
     dependency: Origin,
@@ -114,7 +115,7 @@ impl SqsDialect {
         rewriting.of(action, body)
     }
 
-    /// Notes what a call that succeeded did with a queue.
+    /// Records that a successful call used a queue.
     fn note(&self, request: &SqsRequest, reply: &Value) {
         let Some(queue) = &request.queue else { return };
         let taken = match request.action.as_str() {
@@ -156,14 +157,14 @@ impl Dialect for SqsDialect {
     }
 
     fn sign(&self, message: &mut RequestMessage) {
-        // Only in actions were the names of queues confined to the run.
+        // Sign only SQS actions, because only their queue names have been restricted to this run.
         if let (Some(signer), Some(_)) = (&self.signer, message.headers.get("x-amz-target")) {
             signer.sign(message);
         }
     }
 
     fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
-        // AWS quotes the request, with its credentials, when it rejects a signature.
+        // When AWS rejects a signature, it echoes the request, including the credentials.
         if self.signer.is_some() && message.status >= 300 {
             message.body = redactor().content(&message.body).into_owned().into();
         }
@@ -264,7 +265,7 @@ fn queue_name(body: &Value) -> Option<String> {
     name.map(str::to_owned)
 }
 
-/// The attempt in `attempt=2; max=3`.
+/// Parses the attempt number from a header such as `attempt=2; max=3`.
 fn wire_attempt(header: &str) -> Option<u32> {
     header
         .split(';')

@@ -1,8 +1,10 @@
-//! The names of queues in one scenario. Scenarios side by side share a server, and a
-//! library that creates or looks up its queues by name must not meet another scenario's:
-//! a queue that the system calls `jobs` is called `RUN-7-jobs` at the server.
+//! Maps queue names between the system and the server.
 //!
-//! The system sees its own names only; the history has those of the server.
+//! Parallel scenarios share a server, so each one gets its own prefix. A queue that the system
+//! calls `jobs` is `RUN-7-jobs` on the server. This keeps a library that creates or looks up queues
+//! by name away from the queues of other scenarios.
+//!
+//! The system only sees its own names. The history records the server-side names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -10,35 +12,35 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use sha2::{Digest as _, Sha256};
 
-/// The longest name of a queue.
+/// The maximum length of a queue name.
 const LONGEST: usize = 80;
 const FIFO: &str = ".fifo";
 
-/// The names of one scenario at one queue service.
+/// The queue names of one scenario on one server.
 #[derive(Debug, Default)]
 pub struct QueueNames {
-    /// What all names at the server begin with; nothing if they are the system's own.
+    /// The prefix of all server-side names. If it is empty, names are not rewritten.
     prefix: String,
     seen: Mutex<SeenNames>,
 }
 
 #[derive(Debug, Default)]
 struct SeenNames {
-    /// The system's name for each name at the server that was made of it.
+    /// The system's name for each server-side name.
     own: BTreeMap<String, String>,
     declared: BTreeSet<String>,
     undeclared: BTreeMap<String, Undeclared>,
 }
 
-/// What the system did with a queue that the manifest does not declare.
+/// The system's use of a queue that the manifest does not declare.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Undeclared {
-    /// How many messages it took from it.
+    /// The number of messages that the system received from it.
     pub taken: usize,
 }
 
 impl QueueNames {
-    /// Names that begin with this at the server.
+    /// Creates a mapping in which server-side names start with `prefix` and a hyphen.
     pub fn beginning_with(prefix: &str) -> Self {
         Self {
             prefix: format!("{prefix}-"),
@@ -50,19 +52,19 @@ impl QueueNames {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What all names at the server begin with.
+    /// Returns the prefix of all server-side names.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// Notes a queue of the manifest, and returns its name at the server.
+    /// Registers a queue from the manifest and returns its server-side name.
     pub fn declare(&self, name: &str) -> String {
         let at_server = self.at_server(name);
         self.seen().declared.insert(at_server.clone());
         at_server
     }
 
-    /// The name at the server of what the system calls so. What is one already stays.
+    /// Returns the server-side name of a queue. A name that already has the prefix is unchanged.
     pub fn at_server(&self, name: &str) -> String {
         if name.starts_with(&self.prefix) {
             return name.to_owned();
@@ -80,7 +82,7 @@ impl QueueNames {
         at_server
     }
 
-    /// What the server would take of a name that is too long with its prefix.
+    /// Shortens a name that would be too long with the prefix, using a hash to keep it unique.
     fn shortened(&self, name: &str) -> String {
         let ending = if name.ends_with(FIFO) { FIFO } else { "" };
         let digest = Sha256::digest(name)
@@ -95,7 +97,7 @@ impl QueueNames {
         format!("{}{stem}-{digest}{ending}", self.prefix)
     }
 
-    /// What the system calls a queue of the server; nothing if it is another scenario's.
+    /// Returns the system's name for a queue, or `None` if it belongs to another scenario.
     pub fn of_system(&self, at_server: &str) -> Option<String> {
         if let Some(name) = self.seen().own.get(at_server) {
             return Some(name.clone());
@@ -104,7 +106,7 @@ impl QueueNames {
         Some(name.to_owned())
     }
 
-    /// Notes what the system did to a queue, by its name at the server.
+    /// Records that the system used the queue with this server-side name.
     pub(super) fn note(&self, at_server: &str, taken: usize) {
         if self.prefix.is_empty() {
             return;
@@ -117,7 +119,7 @@ impl QueueNames {
         seen.undeclared.entry(name).or_default().taken += taken;
     }
 
-    /// What the system made or used and nobody declared, by its name at the server.
+    /// Returns the undeclared queues that the system created or used, by server-side name.
     pub fn undeclared(&self) -> BTreeMap<String, Undeclared> {
         self.seen().undeclared.clone()
     }

@@ -1,4 +1,4 @@
-//! Actions that misbehave: answered though the queue never got them, or hiding for too long.
+//! Protocol mutations for SQS: fake success replies and extended visibility timeouts.
 
 use bytes::Bytes;
 use rehearsal_proxy::call::Reply;
@@ -26,7 +26,7 @@ pub(super) fn pretended(request: &SqsRequest) -> Result<Reply, String> {
             });
             json!({ "Successful": done.collect::<Vec<_>>(), "Failed": [] })
         }
-        other => return Err(format!("{other} cannot be pretended")),
+        other => return Err(format!("cannot fake a success reply to `{other}`")),
     };
     Ok(Reply::new(SqsReply {
         status: 200,
@@ -36,7 +36,7 @@ pub(super) fn pretended(request: &SqsRequest) -> Result<Reply, String> {
     }))
 }
 
-/// What a queue answers that took a message.
+/// Returns the result that a server sends for an accepted message.
 fn taken(entry: &Value) -> Value {
     let body = entry.get("MessageBody").and_then(Value::as_str);
     json!({
@@ -60,7 +60,7 @@ pub(super) fn lengthened(request: &SqsRequest, seconds: u64) -> Result<Bytes, St
             entries.into_iter().flatten().for_each(hides);
         }
         "ReceiveMessage" => body["VisibilityTimeout"] = json!(seconds),
-        other => return Err(format!("{other} hides nothing")),
+        other => return Err(format!("`{other}` does not set a visibility timeout")),
     }
     Ok(Bytes::from(body.to_string()))
 }

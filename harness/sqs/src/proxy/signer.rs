@@ -1,5 +1,7 @@
-//! Signature Version 4 for requests to AWS. The system signs with dummy credentials and for the
-//! tap's address; the real credentials never reach it.
+//! Signs requests to AWS with Signature Version 4.
+//!
+//! The system signs with dummy credentials for the proxy's address, so it never sees the real
+//! credentials.
 
 use std::ffi::OsStr;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use rehearsal_manifest::Dependency;
 use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::http::message::RequestMessage;
 
-/// What the system's own signature consists of.
+/// The headers of the system's own signature, which are removed before signing.
 const STALE: [&str; 4] = [
     "authorization",
     "x-amz-date",
@@ -21,14 +23,15 @@ const STALE: [&str; 4] = [
     "x-amz-content-sha256",
 ];
 
-/// Signs for one region.
+/// A request signer for one region.
 pub struct Signer {
     credentials: Credentials,
     region: String,
 }
 
 impl Signer {
-    /// Returns the signer for a dependency at AWS, or the name of a missing credential variable.
+    /// Returns a signer if the dependency is real AWS. An error contains the name of a missing
+    /// credential variable.
     pub(crate) fn for_dependency(
         dependency: &Dependency,
         registry: &Registry,
@@ -39,7 +42,8 @@ impl Signer {
         signer.transpose()
     }
 
-    /// With the credentials of the harness's environment, or the variable that is missing.
+    /// Reads the credentials from the harness's environment. An error contains the name of a
+    /// missing variable.
     pub fn new(region: &str, ambient: &Variables) -> Result<Self, &'static str> {
         let variable = |name: &'static str| {
             let value = ambient.get(OsStr::new(name)).and_then(|it| it.to_str());
@@ -68,14 +72,14 @@ impl Signer {
         })
     }
 
-    /// Replaces the signature of a request that already names its real host.
+    /// Replaces the signature of a request. Its `Host` header must already name the real host.
     pub(super) fn sign(&self, request: &mut RequestMessage) {
         for name in STALE {
             request.headers.remove(name);
         }
-        // A path could name a queue that is not the run's.
+        // Reset the path, because it could name a queue outside this run.
         "/".clone_into(&mut request.target);
-        // A request whose headers cannot be signed goes unsigned, and AWS refuses it.
+        // If signing fails, the request is sent unsigned and AWS rejects it.
         for (name, value) in self.signature(request).unwrap_or_default() {
             request.headers.push(&name, value);
         }

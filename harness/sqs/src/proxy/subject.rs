@@ -1,9 +1,9 @@
-//! What SQS calls are about: one subject for each entry of a batch, or each message of a
-//! receive.
+//! Extracts IDs from SQS calls and matches the calls against stages. Each batch entry and each
+//! received message is a separate subject.
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::shape::Asked;
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_manifest::{CapturePlace, Manifest, Pattern, Recognise, Stage};
 use rehearsal_proxy::call::{Concerns, IdCandidate, ProvenEffect, Subject, Wire, subjects_of};
 use rehearsal_proxy::tap::Reply;
@@ -77,7 +77,7 @@ impl Concerns for SqsRequest {
             return Some(subjects(wire, stage, self, None));
         };
         let subjects = subjects(wire, stage, self, Some(&reply.body));
-        // One passage of nobody for each call, whatever it brought.
+        // A global stage is hit once per call, regardless of the messages that the call received.
         Some(if stage.is_nobodys() && pattern.is_receive() {
             vec![Subject::of_nobody(subjects)]
         } else {
@@ -120,7 +120,7 @@ impl Concerns for SqsRequest {
     }
 }
 
-/// The items of an SQS body: batch entries, received messages, or the body itself.
+/// Returns the items of an SQS body: its batch entries, its received messages, or the body itself.
 fn items(body: &Value) -> Vec<&Value> {
     for list in ["Entries", "Messages", "Successful"] {
         if let Some(items) = body.get(list).and_then(Value::as_array) {
@@ -166,7 +166,7 @@ fn subjects(
             .iter()
             .filter_map(|(name, place)| match place {
                 CapturePlace::Place(place) => {
-                    let found = place::lookup_message(place, item).into_iter().next()?;
+                    let found = lookup::lookup_message(place, item).into_iter().next()?;
                     Some((name.clone(), found))
                 }
                 CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
@@ -180,14 +180,15 @@ fn subjects(
         }
     };
     if received {
-        // What a receive is about stands in its reply alone.
+        // The messages of a receive are only known from its reply.
         return reply
             .and_then(|body| body.get("Messages"))
             .and_then(Value::as_array)
             .map(|messages| messages.iter().map(subject).collect())
             .unwrap_or_default();
     }
-    // Of a batch only what its reply confirms: an entry that a fault took out never arrived.
+    // Count only the batch entries that the reply confirms. An entry that a fault removed never
+    // reached the server.
     let confirmed = reply
         .filter(|_| request.body.get("Entries").is_some())
         .map(|body| confirmed_entries(body));
@@ -203,7 +204,7 @@ fn subjects(
         .collect()
 }
 
-/// The ids in a queue message, as it is sent or received.
+/// Returns the candidate IDs in a sent or received queue message.
 fn ids_in_message(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -212,14 +213,14 @@ fn ids_in_message(
     match manifest.messages.recognise.get(dependency) {
         Some(Recognise::Places(places)) => places
             .iter()
-            .flat_map(|place| place::lookup_message(place, message))
+            .flat_map(|place| lookup::lookup_message(place, message))
             .map(IdCandidate::Exact)
             .collect(),
         Some(Recognise::AnyValue) => {
             let attributes = message.get("MessageAttributes").and_then(Value::as_object);
             let attributes = attributes.into_iter().flatten();
             let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
-            let all = place::message_body(message).into_iter().chain(texts);
+            let all = lookup::message_body(message).into_iter().chain(texts);
             all.map(|text| IdCandidate::text(text.as_bytes())).collect()
         }
         _ => Vec::new(),

@@ -1,3 +1,5 @@
+//! Tests for messages that a fanout exchange routes to several queues.
+
 use std::sync::Arc;
 
 use rehearsal_manifest::protocol::amqp::AmqpQueue;

@@ -1,4 +1,4 @@
-//! The parser and the tap without a broker. `tests/amqp/` has what needs a real one.
+//! Tests for the parser and the proxy that need no broker. The acceptance tests use a real one.
 
 mod fanout;
 mod parser;

@@ -1,3 +1,5 @@
+//! Randomized tests for the frame parser.
+
 use bytes::{Bytes, BytesMut};
 use rand::prelude::*;
 
@@ -6,14 +8,14 @@ use super::super::frame::{self, AmqpCommand, AmqpCommands, HEARTBEAT, MalformedA
 use super::super::message::AmqpMessage;
 use super::super::method::id;
 
-/// As many as `PROPTEST_CASES` asks of the other parsers.
+/// Returns the number of test cases. `PROPTEST_CASES` overrides it, as for the other parsers.
 fn inputs() -> usize {
     let asked = std::env::var("PROPTEST_CASES").ok();
     asked.map_or(100_000, |it| it.parse().unwrap())
 }
 
 fn noise(random: &mut StdRng, most: usize) -> Vec<u8> {
-    // Small numbers make lengths that fit, so that readers get far.
+    // Small bytes produce plausible lengths, so that the parser gets further into the input.
     let likely = b"\0\0\0\0\0\0\x01\x02\x05AFSVtl\xCE";
     let mut bytes = vec![0_u8; random.random_range(0..most)];
     random.fill(&mut bytes[..]);
@@ -23,7 +25,7 @@ fn noise(random: &mut StdRng, most: usize) -> Vec<u8> {
         .collect()
 }
 
-/// The frames of some command.
+/// Returns the frames of a random command.
 fn command(random: &mut StdRng) -> Vec<u8> {
     let id = match random.random_range(0..8) {
         0 => return HEARTBEAT.to_vec(),

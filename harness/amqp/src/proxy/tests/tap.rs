@@ -1,4 +1,4 @@
-//! The test plays client, broker and director.
+//! Proxy tests in which the test acts as the client, the broker and the `Director`.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::proxy::{BrokerView, open_before};
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Lets one boundary be passed for each permit.
+/// Returns a recorder that lets one request or reply through per permit.
 fn turnstile(permits: &Arc<Semaphore>) -> Arc<Recorder> {
     async fn pass<T>(permits: Arc<Semaphore>, decision: T) -> T {
         permits.acquire().await.unwrap().forget();
@@ -183,7 +183,7 @@ async fn a_delivery_waits_for_a_method_that_is_being_forwarded_and_a_confirm_doe
     });
     let content = frame::content(1, &AmqpMessage::json("a"));
     it.broker.sends(&[&deliver, &content]).await;
-    // The lock is fair: nobody shares it any more once the delivery waits for it.
+    // The lock is fair, so new readers fail once the delivery is waiting for the write lock.
     let waits = async {
         while it.view.order.try_read().is_ok() {
             tokio::task::yield_now().await;

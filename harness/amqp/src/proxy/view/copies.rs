@@ -1,4 +1,4 @@
-//! Every copy that the queues have had, found and counted without looking through them.
+//! An indexed table of every message that has been in a queue.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,7 +16,7 @@ use super::super::message::AmqpMessage;
 pub(super) enum CopyState {
     Fresh,
     Requeued,
-    /// By this receipt.
+    /// Delivered with this receipt and not yet acknowledged.
     Held(String),
     Gone,
 }
@@ -35,33 +35,33 @@ impl CopyState {
 }
 
 pub(super) struct BrokerCopy {
-    /// As the manifest names it.
+    /// The queue's name in the manifest.
     pub(super) queue: String,
-    /// Once the copy is gone and confirmed, without its body if that is text.
+    /// The message. A UTF-8 body is dropped once the message is gone and confirmed.
     pub(super) message: Arc<AmqpMessage>,
     pub(super) state: CopyState,
-    /// Whether its publisher still waits for the broker's confirm.
+    /// Whether the publisher is still waiting for the broker's confirm.
     pub(super) unconfirmed: bool,
     fingerprint: u64,
 }
 
-/// How many copies a queue has.
+/// The message counts of one queue.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Tally {
     pub(super) waiting: usize,
-    /// Those of the waiting that have an expiration.
+    /// The number of waiting messages that have an expiration.
     pub(super) expiring: usize,
     pub(super) held: usize,
 }
 
-/// Only [`Self::change`] lends a copy for writing, so the indexes follow every change.
+/// All queue messages. Every update goes through `update`, which keeps the indexes consistent.
 #[derive(Default)]
 pub(super) struct Copies {
     all: Vec<BrokerCopy>,
     tallies: IndexMap<String, Tally>,
-    /// Fingerprint, place of the queue in `tallies`, kind of state, and copy.
+    /// Tuples of fingerprint, queue position in `counts`, state kind and message index.
     sorted: BTreeSet<(u64, usize, u8, usize)>,
-    /// By the hash of the body as text.
+    /// The first message with each body, keyed by the hash of the body as text.
     first_with_body: FxHashMap<u64, usize>,
 }
 
@@ -103,12 +103,14 @@ impl Copies {
         copy
     }
 
-    /// Another message for the copy must have the same fingerprint.
+    /// Updates a message and its index entries. A replacement message must have the same
+    /// fingerprint.
     pub(super) fn change(&mut self, copy: usize, how: impl FnOnce(&mut BrokerCopy)) {
         self.file(copy, false);
         let one = &mut self.all[copy];
         how(one);
-        // Who asks for it by its body brings the body, but cannot spell one that is no text.
+        // Drop the body to save memory, because a lookup by body supplies it again. A binary body
+        // is kept, because lookups use text.
         if one.state == CopyState::Gone
             && !one.unconfirmed
             && str::from_utf8(&one.message.body).is_ok()
@@ -118,7 +120,7 @@ impl Copies {
         self.file(copy, true);
     }
 
-    /// Enters a copy in the indexes as it is, or takes it out.
+    /// Adds a message to the indexes, or removes it if `insert` is `false`.
     fn file(&mut self, copy: usize, enters: bool) {
         let one = &self.all[copy];
         let entry = self.tallies.entry(one.queue.clone());
@@ -142,7 +144,7 @@ impl Copies {
         }
     }
 
-    /// Of the copies with this fingerprint, the first in each queue and kind of state.
+    /// Returns the first message with this fingerprint for each combination of queue and state.
     pub(super) fn firsts(&self, fingerprint: u64) -> impl Iterator<Item = usize> {
         let last = (fingerprint, usize::MAX, CopyState::KINDS, 0);
         let from = move |queue, kind| {

@@ -1,3 +1,5 @@
+//! Tests for parsing and classifying commands.
+
 use bytes::BytesMut;
 use proptest::prelude::*;
 
@@ -44,7 +46,7 @@ fn an_answer_says_whether_something_was_done() {
     assert!(!did("SETNX a b", RespValue::Integer(0)));
     assert!(
         did("HSET a b c", RespValue::Integer(0)),
-        "it changed a field"
+        "HSET returns 0 when it overwrites a field"
     );
     assert!(!did("SET a b NX", RespValue::Null));
     assert!(!did("LPOP a", RespValue::Null));
@@ -60,7 +62,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100_000))]
 
     #[test]
-    fn commands_are_found_however_they_are_split(
+    fn parses_split_commands(
         all in prop::collection::vec(
             prop::collection::vec(prop::collection::vec(any::<u8>(), 0..9), 1..5), 1..4),
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
@@ -90,7 +92,7 @@ proptest! {
             }
         }
         prop_assert_eq!(found, all.len());
-        prop_assert_eq!(seen, bytes, "no byte is changed");
+        prop_assert_eq!(seen, bytes, "parsing should preserve the raw bytes");
     }
 }
 
@@ -98,7 +100,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100_000))]
 
     #[test]
-    fn no_bytes_make_reading_panic(
+    fn parser_never_panics(
         bytes in prop_oneof![
             prop::collection::vec(any::<u8>(), 0..40),
             "[*$0-9a-cA-Z \"'\\\\\r\n]{0,40}".prop_map(String::into_bytes),

@@ -1,3 +1,5 @@
+//! Tests for the RESP parser.
+
 use proptest::prelude::*;
 
 use super::*;
@@ -64,11 +66,11 @@ fn values() -> impl Strategy<Value = RespValue> {
 }
 
 proptest! {
-    // 100,000 inputs: values are dear to make, so each is split in ten ways.
+    // Values are expensive to generate, so each is split in ten ways for 100,000 inputs in total.
     #![proptest_config(ProptestConfig::with_cases(10_000))]
 
     #[test]
-    fn frames_are_found_and_read_however_they_are_split(
+    fn parses_split_frames(
         all in prop::collection::vec(values(), 1..4),
         ways in prop::collection::vec(prop::collection::vec(any::<prop::sample::Index>(), 0..6), 10),
     ) {
@@ -100,7 +102,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100_000))]
 
     #[test]
-    fn no_bytes_make_reading_panic(
+    fn parser_never_panics(
         bytes in prop_oneof![
             prop::collection::vec(any::<u8>(), 0..40),
             "[-+:$*%>~|_#,(!= 0-9a-c\r\n]{0,40}".prop_map(String::into_bytes),

@@ -1,4 +1,4 @@
-//! All elements that are not done, found without looking through them.
+//! An indexed table of all unfinished queue elements.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,39 +10,41 @@ use rustc_hash::FxHashMap;
 use super::copy::{ElementAt, ElementCopy};
 use super::texts::Texts;
 
-/// What copies are found by. A `String` is a queue's name, where nothing else is said.
+/// A key by which elements are indexed. A `String` is a queue name unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Mark {
-    /// It has this id.
+    /// The element with this queue message ID.
     Id(String),
     Entry(String, Bytes),
-    /// It belongs to the queue, wherever it is.
+    /// Elements of this queue, wherever they currently are.
     Of(String),
-    /// It is at the queue's own key: waiting, claimed or read.
+    /// Elements in the queue's own Redis key: waiting, claimed or read.
     Within(String),
-    /// It waits, with this text.
+    /// Waiting elements with this text.
     Waiting(String, Bytes),
-    /// It waits, and no push of it is under way.
+    /// Waiting elements that have no push in progress.
     Ready(String),
-    /// The same, with this text.
+    /// Like `Ready`, with this text.
     ReadyAs(String, Bytes),
-    /// It waits while it is pushed: new to this queue, or from wherever it was.
+    /// Waiting elements with a push in progress. The queue is set for a new element, and `None` for
+    /// one that is being moved.
     Coming(Option<String>, Bytes),
     PushedBy(CallId),
     PushedAs(CallId, Bytes),
-    /// It is in hand or worked on.
+    /// Elements that this caller has popped or is processing.
     Held(Author, String),
-    /// The same, with this text, perhaps by nobody alive, and no push of it is under way.
+    /// Popped or processing elements with this text and no push in progress. The caller is `None`
+    /// if the owner is gone.
     HeldAs(Option<Author>, Bytes),
-    /// It was popped on this connection, and is in no key.
+    /// Elements that were popped on this connection and are not stored in any key.
     Popped(Author, ConnectionId, String),
-    /// It is worked on at this key.
+    /// Elements in this processing key.
     At(Bytes),
-    /// The same, by this name.
+    /// Elements in this processing key under this member name.
     AtAs(Bytes, Bytes),
-    /// Its claim is this key.
+    /// Elements that are claimed with this key.
     ClaimedAt(Bytes),
-    /// It is claimed, with this text.
+    /// Claimed elements with this text.
     ClaimedAs(Bytes),
 }
 
@@ -87,14 +89,14 @@ fn marks(copy: &ElementCopy) -> BTreeSet<Mark> {
     marks
 }
 
-/// Copies are numbered in the order in which they became known. Only [`Self::change`] lends
-/// one for writing, so the indexes follow every change.
+/// Elements, numbered in the order in which they were first seen. Every update goes through
+/// `update`, which keeps the indexes consistent.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     all: BTreeMap<u64, ElementCopy>,
     added: u64,
     marked: Index<Mark, u64>,
-    /// The texts of the copies with a mark, from when one is sought until none is left.
+    /// A text index per index key. It is built on the first search and dropped once it is empty.
     texts: FxHashMap<Mark, Texts>,
 }
 
@@ -117,7 +119,7 @@ impl Copies {
     }
 
     pub(super) fn remove(&mut self, number: u64) -> ElementCopy {
-        let copy = self.all.remove(&number).expect("a copy that was found");
+        let copy = self.all.remove(&number).expect("the element should be in the table");
         for mark in marks(&copy) {
             self.unmark(&mark, number);
         }
@@ -125,7 +127,7 @@ impl Copies {
     }
 
     pub(super) fn change<R>(&mut self, number: u64, how: impl FnOnce(&mut ElementCopy) -> R) -> R {
-        let copy = self.all.get_mut(&number).expect("a copy that was found");
+        let copy = self.all.get_mut(&number).expect("the element should be in the table");
         let (before, text_before) = (marks(copy), copy.text.clone());
         let result = how(copy);
         let (mut after, text) = (marks(copy), copy.text.clone());
@@ -162,19 +164,20 @@ impl Copies {
         self.marked.get(mark)
     }
 
-    /// The first that has any of these marks.
+    /// Returns the earliest element that has any of these index keys.
     pub(super) fn first(&self, marks: impl IntoIterator<Item = Mark>) -> Option<u64> {
         let first = |mark| self.with(&mark).first().copied();
         marks.into_iter().filter_map(first).min()
     }
 
-    /// The first with a mark of which something else holds too.
+    /// Returns the earliest element that has this index key and satisfies the predicate.
     pub(super) fn find(&self, mark: &Mark, is: impl Fn(&ElementCopy) -> bool) -> Option<u64> {
         let mut numbers = self.with(mark).iter().copied();
         numbers.find(|number| is(&self[*number]))
     }
 
-    /// The first with a mark that a name or a content means, which stands somewhere else.
+    /// Returns the earliest element that has this index key and whose text matches `other`, which
+    /// is a member name or value from another Redis key.
     pub(super) fn meant(&mut self, mark: Mark, other: &[u8]) -> Option<u64> {
         let numbers = self.marked.get(&mark);
         if numbers.is_empty() {

@@ -1,4 +1,4 @@
-//! One element of a queue, and where it is.
+//! A tracked queue element and its location.
 
 use std::collections::BTreeSet;
 
@@ -7,36 +7,36 @@ use rehearsal_core::ids::{Author, CallId, ConnectionId};
 
 use super::{Item, QueueEffect};
 
-/// One element that is not done.
+/// A queue element that is not finished yet.
 #[derive(Clone, Debug)]
 pub(super) struct ElementCopy {
     pub(super) id: String,
-    /// The queue's name at its dependency.
+    /// The queue's server-side name.
     pub(super) queue: String,
     pub(super) text: Bytes,
     pub(super) fields: Vec<(Bytes, Bytes)>,
     pub(super) entry: Option<Bytes>,
     pub(super) at: ElementAt,
-    /// The push that is under way, and where it was before.
+    /// The call that is pushing the element, and the element's previous location.
     pub(super) pushing: Option<(CallId, Option<ElementAt>)>,
-    /// How often it was delivered.
+    /// The number of deliveries so far.
     pub(super) deliveries: u32,
-    /// Who got it last; none once that one is gone.
+    /// The caller that received the element last, or `None` once that caller is gone.
     pub(super) owner: Option<Author>,
 }
 
-/// Where an element is.
+/// The location of an element.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum ElementAt {
-    /// In its queue, or on its way there.
+    /// In its queue, or being pushed there.
     Waiting,
-    /// Popped by this call on this connection, and in no key.
+    /// Popped by this call on this connection, and not stored in any key.
     Hand(CallId, ConnectionId),
-    /// At these keys, by these names.
+    /// Stored in processing keys, as pairs of Redis key and member name.
     Processing(BTreeSet<(Bytes, Bytes)>),
-    /// In its sorted set, with a claim at this key.
+    /// Still in its sorted set, and claimed with this key.
     Claimed(Bytes),
-    /// Read by this consumer of this group, and not acknowledged.
+    /// Read by this consumer of this group, and not yet acknowledged.
     Read {
         stream: Bytes,
         group: Bytes,
@@ -44,14 +44,14 @@ pub(super) enum ElementAt {
     },
 }
 
-/// What is to be done about an element whose owner is gone.
+/// The action to take for an element whose owner is gone.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Orphan {
-    /// Nothing: it is where the system itself will find it.
+    /// Do nothing, because the system can recover the element itself.
     Stays,
-    /// It is gone, since this call took it.
+    /// The element is lost, because this call popped it.
     Lost(CallId),
-    /// What makes it visible, as time would.
+    /// Run this command to make the element visible, as a timeout eventually would.
     Ask(Vec<Bytes>),
 }
 
@@ -70,7 +70,7 @@ impl ElementCopy {
         format!("{}~{}", self.id, self.deliveries)
     }
 
-    /// It is handed over.
+    /// Records a delivery to the caller.
     pub(super) fn deliver(&mut self, author: &Author, at: ElementAt) -> QueueEffect {
         self.deliveries += 1;
         self.owner = Some(author.clone());

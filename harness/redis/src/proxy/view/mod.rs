@@ -1,22 +1,17 @@
-//! What becomes of each element of a queue, by what passes the taps.
+//! Tracks each queue element, based on the traffic of all proxies in a rehearsal.
 //!
-//! Redis knows no receipts: which element was taken, is worked on, was given back or is done
-//! follows from the keys that it stands in. All taps of a rehearsal share one view.
+//! Redis has no receipts. The view infers whether an element is waiting, in flight, returned or
+//! finished from the keys that contain it.
 //!
 //! ```text
-//! pushed ──▶ waiting ──popped, read, claimed──▶ in hand / processing ──removed──▶ done
+//! pushed ──▶ waiting ──popped, read, claimed──▶ in flight / processing ──removed──▶ done
 //!               ▲                                      │
 //!               └──────────── pushed back ◀────────────┘
 //! ```
 //!
-//! A push and a move are noted before they are forwarded: another process may pop what they put
-//! into a queue before their own answers are seen.
-//!
-//! Where each element of a queue is, and how it moves between keys.
-//!
-//! Moves whose answers are outrun: what one move puts somewhere, another call may take from
-//! there, and be answered first. A pop that blocks is answered as soon as the server has
-//! something for it.
+//! Pushes and moves are recorded before they are forwarded, because their replies can be overtaken.
+//! For example, a blocked pop in another process returns as soon as the element arrives, possibly
+//! before the proxy sees the reply to the push.
 
 mod copies;
 mod copy;
@@ -51,12 +46,12 @@ use super::value::RespValue;
 pub(crate) use self::copy::Orphan;
 pub use rehearsal_proxy::call::{Item, QueueEffect};
 
-/// The queues of one rehearsal, element by element.
+/// The state of every queue element in one rehearsal.
 #[derive(Debug, Default)]
 pub(crate) struct View {
     queues: IndexMap<String, RedisQueue>,
     state: Mutex<ViewState>,
-    /// Held while a script is under way.
+    /// Held while a script is running.
     scripts: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -73,7 +68,7 @@ impl View {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A call is about to be forwarded.
+    /// Records the pushes and moves of a call that is about to be forwarded.
     pub(super) fn sending(&self, author: &Author, call: CallId, request: &RedisRequest) {
         if self.queues.is_empty() {
             return;
@@ -91,12 +86,12 @@ impl View {
         }
     }
 
-    /// It never reached the dependency, or had no effect.
+    /// Rolls back a call that never reached the dependency or had no effect.
     pub(super) fn unsent(&self, call: CallId) {
         self.state().undo(call);
     }
 
-    /// It was answered.
+    /// Applies a call's reply and returns the resulting queue effects.
     pub(super) fn answered(
         &self,
         author: &Author,
@@ -114,7 +109,7 @@ impl View {
         effects
     }
 
-    /// The harness itself puts an element on a queue; what it is called.
+    /// Records an element that the harness adds to a queue, and returns its ID.
     pub(crate) fn put(&self, queue: &RedisQueue, text: &Bytes) -> String {
         let mut state = self.state();
         let copy = state.new_copy(queue, text.clone());
@@ -123,7 +118,7 @@ impl View {
         id
     }
 
-    /// The harness itself added an entry to a stream.
+    /// Records an entry that the harness added to a stream, and returns its ID.
     pub(crate) fn put_entry(&self, queue: &RedisQueue, entry: &Bytes) -> String {
         let mut state = self.state();
         for group in self.queues_at(queue.key().as_bytes()) {
@@ -132,7 +127,7 @@ impl View {
         entry_id(&queue.name(), entry)
     }
 
-    /// The copies that the other groups of a stream have of the same entry, each after its queue.
+    /// Returns the queue name and message ID of the same stream entry in each other consumer group.
     pub(crate) fn copies_beside(&self, queue: &RedisQueue, copy: &str) -> Vec<(String, String)> {
         let (KeyKind::Stream { key, .. }, Some((_, entry))) = (&queue.kind, copy.rsplit_once('/'))
         else {
@@ -145,19 +140,20 @@ impl View {
             .collect()
     }
 
-    /// How many elements wait in a queue, as far as was seen: what was popped waits until the
-    /// answer is seen.
+    /// Returns the number of waiting elements. A popped element counts until the pop's reply is
+    /// seen.
     pub(crate) fn waiting(&self, queue: &RedisQueue) -> i64 {
         let count = self.state().copies.with(&Mark::Ready(queue.name())).len();
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
-    /// Who had an element is gone; what is to be done about it.
+    /// Decides what to do with an element whose owner is gone.
     pub(crate) fn orphaned(&self, receipt: &str) -> Orphan {
         self.state().orphan(receipt)
     }
 
-    /// Who asks for more on the same connection has not kept what it popped there before.
+    /// Finishes the elements that a caller popped earlier when it receives again on the same
+    /// connection without having stored them.
     fn let_go(
         &self,
         state: &mut ViewState,
@@ -189,13 +185,13 @@ impl View {
         self.queues_at(key).next()
     }
 
-    /// A stream is a queue for each of its groups.
+    /// Returns the queues at a key. A stream has one queue per consumer group.
     fn queues_at(&self, key: &[u8]) -> impl Iterator<Item = &RedisQueue> {
         let all = self.queues.values();
         all.filter(move |queue| queue.key().as_bytes() == key)
     }
 
-    /// The queues whose elements are at this key while somebody works on them.
+    /// Returns the queues that use `key` as a processing key.
     fn processed_at(&self, key: &[u8]) -> Vec<&RedisQueue> {
         let key = String::from_utf8_lossy(key);
         let is = |queue: &&RedisQueue| {
@@ -205,7 +201,7 @@ impl View {
         self.queues.values().filter(is).collect()
     }
 
-    /// The queue whose claim this key is, and the id in it.
+    /// Returns the queue that uses `key` as a claim, and the ID in the key.
     fn claimed_by(&self, key: &[u8]) -> Option<(&RedisQueue, String)> {
         let key = String::from_utf8_lossy(key);
         self.queues.values().find_map(|queue| match &queue.kind {
@@ -217,7 +213,7 @@ impl View {
         })
     }
 
-    /// The elements that a command pushes to queues.
+    /// Returns the elements that a command pushes to queues.
     fn pushed(&self, command: &Command) -> Vec<(&RedisQueue, Bytes)> {
         let key = command.keys().first().map(|key| (*key).clone());
         let Some(queue) = key.and_then(|key| self.queue_at(&key)) else {
@@ -243,7 +239,7 @@ impl View {
             .collect()
     }
 
-    /// What the move that a call was answered for had done before its answer was seen.
+    /// Returns the effects of a move that was already applied because another reply overtook it.
     fn outrun(state: &mut ViewState, call: CallId, text: &Bytes) -> Option<Vec<QueueEffect>> {
         let is = |one: &Outrun| one.call == call && one.text == *text;
         let place = state.outrun.iter().position(is)?;
@@ -257,8 +253,8 @@ impl View {
         })
     }
 
-    /// The element that a move under way must have put at this key, where it is worked on:
-    /// somebody took it from there. It counts as waiting now.
+    /// Infers the element that a pending move must have put in this processing key, given that
+    /// another call has taken it from there. The element now counts as waiting.
     fn handed_over(&self, state: &mut ViewState, key: &Bytes, text: &Bytes) -> Option<u64> {
         let (at, copy, queue) = state.moving.iter().enumerate().find_map(|(at, moving)| {
             let queue = self.queue_at(&moving.from).filter(|_| moving.to == *key)?;
@@ -275,7 +271,7 @@ impl View {
         Some(copy)
     }
 
-    /// Notes the scores that a command gives, in sets that belong to a queue.
+    /// Records the scores that a command sets in a queue's sorted sets.
     fn scored(&self, state: &mut ViewState, command: &Command, answer: &RespValue) {
         if !matches!(command.name.as_str(), "ZADD" | "ZINCRBY") {
             return;
@@ -302,7 +298,7 @@ impl View {
         }
     }
 
-    /// The patterns of the keys that are read around a script.
+    /// Returns the glob patterns of the keys to snapshot around a script.
     pub(super) fn globs(&self) -> Vec<String> {
         let mut globs = Vec::new();
         for queue in self.queues.values() {
@@ -317,13 +313,15 @@ impl View {
         globs
     }
 
-    /// Resolves once no script is under way.
+    /// Waits until no script is running, and takes the script lock.
     pub(super) async fn turn(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.scripts).lock_owned().await
     }
 
-    /// What a script pushes is known only with its answer, and the answer to a pop of it may come
-    /// first. Without queues there is nothing to wait for.
+    /// Takes the script lock before a reply is applied, unless there are no queues.
+    ///
+    /// A script's pushes are only known from its reply, and the reply to a pop of those elements
+    /// may arrive first.
     pub(super) async fn turn_of_answer(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         if self.queues.is_empty() {
             return None;
@@ -331,7 +329,8 @@ impl View {
         Some(self.scripts.lock().await)
     }
 
-    /// A script was answered. One that fails keeps what it did until then.
+    /// Applies the effects of a script. A script that fails keeps the changes that it made before
+    /// the error.
     pub(super) fn scripted(
         &self,
         author: &Author,
@@ -365,8 +364,8 @@ impl View {
         effects
     }
 
-    /// An element may be only a reference to a body that is kept elsewhere: the argument of the
-    /// script that mentions it.
+    /// Attaches bodies to the elements that a script pushed. An element may be just a reference, in
+    /// which case its body is the script argument that mentions it.
     fn note_bodies(&self, call: CallId, script: &Command) {
         let values = LazyCell::new(|| Texts::of(script.values()));
         let copies = &mut self.state().copies;
@@ -384,14 +383,17 @@ impl View {
         }
     }
 
-    /// Whether what stands in a processing key is in this author's hand.
+    /// Returns `true` if this caller owns the member of a processing key.
     fn is_of(&self, author: &Author, member: &Member) -> bool {
         let state = self.state();
         let number = state.processing(&member.key, &member.name);
         number.is_some_and(|number| state.copies[number].owner.as_ref() == Some(author))
     }
 
-    /// None where an element was taken and something that does not name it was kept instead.
+    /// Translates the difference between two snapshots into plain commands.
+    ///
+    /// Returns `None` if an element was taken and an unrelated value was stored in a processing
+    /// key, because the two cannot be matched.
     fn steps(
         &self,
         author: &Author,
@@ -400,7 +402,7 @@ impl View {
     ) -> Option<Steps> {
         let place = |member: &Member| (member.key.clone(), member.name.clone());
         let new = lacking(after, before, place);
-        // A new score or value is written again.
+        // This also includes members whose score or value changed.
         let written = lacking(after, before, Member::clone);
         let is_kept = |member: &&Member| !self.processed_at(&member.key).is_empty();
         let kept: Vec<&Member> = new.iter().copied().filter(is_kept).collect();
@@ -424,10 +426,10 @@ impl View {
             let moves = queued.contains(&name[..]);
             let from = self.queue_at(key).filter(|queue| is_popped(queue));
             match (from, kept_as(name)) {
-                // With its push, a removal is a move to a queue.
+                // Together with its push, this removal is a move to a queue.
                 _ if moves => steps.push(removing(member)),
                 (Some(from), Some(to)) => {
-                    // It may have passed through another queue on its way.
+                    // The element may have passed through another queue on the way.
                     let of = self.processed_at(&to.key);
                     let last = if of.contains(&from) { from } else { of[0] };
                     if last != from {
@@ -435,7 +437,7 @@ impl View {
                     }
                     steps.push(taking(&[b"LPOP", last.key().as_bytes()]));
                 }
-                // It is taken over from another worker.
+                // The element is taken over from another worker.
                 (None, Some(to))
                     if is_kept(&member) && (is_answered || !self.is_of(author, member)) =>
                 {
@@ -462,8 +464,8 @@ impl View {
         Some(steps)
     }
 
-    /// What was added comes before what was taken away: within a transaction nobody sees
-    /// the one without the other.
+    /// Applies the commands of a call. Additions come before removals, because a transaction is
+    /// atomic and an element must not appear to vanish in between.
     fn apply(
         &self,
         state: &mut ViewState,
@@ -503,7 +505,8 @@ impl View {
         effects
     }
 
-    /// What a command did to queues that nothing tells.
+    /// Returns an ambiguous observation if a command changes a queue in a way that cannot be
+    /// tracked.
     fn unseen(&self, command: &Command) -> Option<QueueEffect> {
         let name = command.name.as_str();
         if command.is_read()
@@ -531,7 +534,7 @@ impl View {
         })
     }
 
-    /// Elements that were popped, or moved.
+    /// Tracks the elements that a command popped or moved.
     fn taken(
         &self,
         state: &mut ViewState,
@@ -574,7 +577,7 @@ impl View {
                 continue;
             };
             match (onward, &to) {
-                // From where it was worked on, back to a queue.
+                // The element moves from a processing key back to a queue.
                 (Some(queue), _) => state.copies.change(number, |copy| {
                     copy.at = ElementAt::Waiting;
                     copy.queue = queue.name();
@@ -592,7 +595,7 @@ impl View {
         }
     }
 
-    /// A claim on a member of a sorted set.
+    /// Tracks a claim on a member of a sorted set.
     fn claimed(
         &self,
         state: &mut ViewState,
@@ -621,7 +624,7 @@ impl View {
         }
     }
 
-    /// What is put where elements are worked on.
+    /// Tracks the members that a command adds to a processing key.
     fn placed(&self, state: &mut ViewState, (author, ..): By<'_>, command: &Command) {
         let Some(key) = command.keys().first().map(|key| (*key).clone()) else {
             return;
@@ -685,7 +688,7 @@ impl View {
         }
     }
 
-    /// Something was taken away by name.
+    /// Tracks the removal of a member by name.
     fn gone(
         &self,
         state: &mut ViewState,
@@ -714,7 +717,7 @@ impl View {
         let Some(number) = waiting.into_iter().chain(claimed).min() else {
             return;
         };
-        // Who takes a member out of a set that knows no claims takes it to work on it.
+        // In a sorted set without claims, removing a member is how a worker receives it.
         if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
             effects.extend(state.popped(queue, handle, by, None));
             return;
@@ -722,7 +725,7 @@ impl View {
         state.done(number, effects);
     }
 
-    /// A whole key was taken away.
+    /// Tracks the deletion of a whole key.
     fn key_gone(&self, state: &mut ViewState, key: &Bytes, effects: &mut Vec<QueueEffect>) {
         for number in state.copies.with(&Mark::ClaimedAt(key.clone())).clone() {
             state.copies.change(number, |copy| {
@@ -800,7 +803,7 @@ impl View {
     }
 }
 
-/// What a command takes away by name, with the key that it stood at.
+/// Returns the key and name of each member that a command removes.
 fn removals(command: &Command) -> Vec<(Bytes, Bytes)> {
     let Some(key) = command.arguments.first() else {
         return Vec::new();
@@ -816,7 +819,7 @@ fn removals(command: &Command) -> Vec<(Bytes, Bytes)> {
         .collect()
 }
 
-/// Commands that change no element of a queue, though they write.
+/// Write commands that do not change queue elements.
 const HARMLESS: &[&str] = &[
     "EXPIRE",
     "PEXPIRE",
@@ -828,7 +831,7 @@ const HARMLESS: &[&str] = &[
     "XTRIM",
 ];
 
-/// Commands whose effects are followed.
+/// Write commands whose effects are tracked.
 const FOLLOWED: &[&str] = &[
     "LPUSH",
     "RPUSH",
@@ -861,16 +864,16 @@ pub(super) type By<'b> = (&'b Author, CallId, ConnectionId);
 
 #[derive(Debug, Default)]
 struct ViewState {
-    /// All that are not done.
+    /// All unfinished elements.
     copies: Copies,
     named: u64,
-    /// Copies of entries of streams that are done: their adding may be answered later.
+    /// The IDs of finished stream entries. The reply to their `XADD` may still arrive.
     done: HashSet<String>,
-    /// Moves that are not answered yet.
+    /// Moves that are waiting for their replies.
     moving: Vec<Moving>,
-    /// What some of them did, as was seen before their answers.
+    /// The effects of pending moves, as inferred from other calls.
     outrun: Vec<Outrun>,
-    /// The scores of members of sorted sets, by key.
+    /// The scores of sorted set members, by key.
     scores: HashMap<Bytes, Scores>,
 }
 
@@ -890,8 +893,10 @@ impl ViewState {
         }
     }
 
-    /// An element is about to be pushed: back, if it is in the hands of whoever pushes, or of
-    /// nobody alive, or if the same call takes it from where it is; else a new one.
+    /// Records a push before it is forwarded.
+    ///
+    /// The push returns an existing element if the caller has it in flight, if its owner is gone,
+    /// or if the same call removes it elsewhere. Otherwise it creates a new element.
     fn push(
         &mut self,
         queue: &RedisQueue,
@@ -923,13 +928,13 @@ impl ViewState {
         self.copies.add(copy);
     }
 
-    /// Takes back what a call was about to push and did not.
+    /// Rolls back the pushes and moves of a call that were not confirmed.
     fn undo(&mut self, call: CallId) {
         self.moves_no_more(call);
         for number in self.copies.with(&Mark::PushedBy(call)).clone() {
             let stays = self.copies.change(number, |copy| {
                 let Some((_, Some(before))) = copy.pushing.take() else {
-                    // Somebody has it already: it must have been pushed.
+                    // If the element was already delivered, the push must have happened.
                     return copy.deliveries > 0;
                 };
                 copy.at = before;
@@ -941,7 +946,7 @@ impl ViewState {
         }
     }
 
-    /// The entry of a stream, made known if it is not.
+    /// Returns the element for a stream entry, and creates it if necessary.
     fn entry(&mut self, queue: &RedisQueue, entry: &Bytes, fields: Vec<(Bytes, Bytes)>) -> u64 {
         let Some(number) = self
             .copies
@@ -994,21 +999,21 @@ impl ViewState {
         }
     }
 
-    /// A request that moves elements is about to be forwarded.
+    /// Records a move that is about to be forwarded.
     fn moves(&mut self, call: CallId, command: &Command) {
         if let Some((from, to)) = ends(command) {
             self.moving.push(Moving { call, from, to });
         }
     }
 
-    /// A call was answered, or never will be.
+    /// Forgets the moves of a call that has completed or never will.
     fn moves_no_more(&mut self, call: CallId) {
         self.moving.retain(|moving| moving.call != call);
         self.outrun.retain(|outrun| outrun.call != call);
     }
 
-    /// The element that a move under way must have put into this queue: somebody has taken
-    /// it from there.
+    /// Infers the element that a pending move must have put in this queue, given that another call
+    /// has taken it from there.
     fn put_there(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
         let (at, copy) = self.moving.iter().enumerate().find_map(|(at, moving)| {
             if moving.to != queue.key().as_bytes() {
@@ -1040,7 +1045,7 @@ impl ViewState {
         self.outrun.push(Outrun { call, text, did });
     }
 
-    /// The members that a removal by score takes away, each with its key.
+    /// Removes the members in the range of a `ZREMRANGEBYSCORE`, and returns each with its key.
     fn in_range(&mut self, command: &Command) -> Vec<(Bytes, Bytes)> {
         let [key, least, most] = command.arguments.as_slice() else {
             return Vec::new();
@@ -1069,7 +1074,7 @@ impl ViewState {
         members.map(|(_, member)| (key.clone(), member)).collect()
     }
 
-    /// The adding of an entry was answered. The group may be done with it already.
+    /// Records the reply to an `XADD`. The group may have finished the entry already.
     fn added(&mut self, queue: &RedisQueue, entry: &Bytes, fields: Vec<(Bytes, Bytes)>) -> Item {
         let number = self.entry(queue, entry, fields);
         let item = self.copies[number].item();
@@ -1079,7 +1084,7 @@ impl ViewState {
         item
     }
 
-    /// What one group has read all have, also while its adding is not answered.
+    /// Adds an entry to all groups if any group has seen it, even before the reply to its `XADD`.
     fn share(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
         let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
             let id = entry_id(&group.name(), entry);
@@ -1092,7 +1097,7 @@ impl ViewState {
         }
     }
 
-    /// An XACK is done with the entries that were read, an XDEL with any.
+    /// Finishes stream entries. `XACK` only affects entries that were read, and `XDEL` affects any.
     fn settle_entries(
         &mut self,
         queues: &[&RedisQueue],
@@ -1113,7 +1118,7 @@ impl ViewState {
         }
     }
 
-    /// A push was answered.
+    /// Confirms a push after its reply.
     fn arrived(
         &mut self,
         queue: &RedisQueue,
@@ -1123,7 +1128,7 @@ impl ViewState {
         let number = self.copies.first([Mark::PushedAs(call, text.clone())])?;
         self.copies
             .change(number, |copy| match copy.pushing.take()?.1 {
-                // From one queue to another.
+                // The element moves from one queue to another.
                 Some(ElementAt::Waiting) => {
                     copy.queue = queue.name();
                     Some(QueueEffect::Sent(copy.item()))
@@ -1135,19 +1140,19 @@ impl ViewState {
                         copy.queue = queue.name();
                         return Some(QueueEffect::Released(receipt));
                     }
-                    // Somebody has it again, which ended the delivery before.
+                    // The element was delivered again, which already ended the previous delivery.
                     None
                 }
                 None => Some(QueueEffect::Sent(copy.item())),
             })
     }
 
-    /// The element of a queue that is taken first, made known if it is not.
+    /// Returns the earliest waiting element with this text, and creates one if there is none.
     fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> u64 {
         let found = self
             .copies
             .first([Mark::ReadyAs(queue.name(), text.clone())]);
-        // One that is being pushed to this queue may stand under the queue it comes from.
+        // An element that is being pushed here may still be indexed under its previous queue.
         let pushed = || [None, Some(queue.name())].map(|to| Mark::Coming(to, text.clone()));
         let found = found.or_else(|| self.copies.first(pushed()));
         let found = found.or_else(|| self.put_there(queue, text));
@@ -1186,12 +1191,13 @@ impl ViewState {
         vec![QueueEffect::Sent(self.copies[number].item())]
     }
 
-    /// The element that is worked on at this key, by this name.
+    /// Returns the element that a processing key holds under this name.
     fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<u64> {
         self.copies.first([Mark::AtAs(key.clone(), handle.clone())])
     }
 
-    /// An element leaves a key where it is worked on: by one name, or by all that it has there.
+    /// Removes an element from a processing key, under one name or under all of them. The element
+    /// is finished once it is in no key.
     fn leaves(
         &mut self,
         number: u64,
@@ -1210,7 +1216,7 @@ impl ViewState {
         }
     }
 
-    /// An element is nowhere any more.
+    /// Finishes an element that has left all keys.
     fn done(&mut self, number: u64, effects: &mut Vec<QueueEffect>) {
         let copy = self.copies.remove(number);
         if copy.entry.is_some() {
@@ -1224,10 +1230,10 @@ fn at_key(key: &Bytes, handle: &Bytes) -> ElementAt {
     ElementAt::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
 }
 
-/// As if it had been read so many milliseconds ago.
+/// The idle time in milliseconds that makes an entry look long abandoned.
 const LONG_IDLE: &[u8] = b"10000000000";
 
-/// A move of one element that is not answered yet. Which element it is, its answer tells.
+/// A move that is waiting for its reply, which identifies the element.
 #[derive(Debug)]
 struct Moving {
     call: CallId,
@@ -1235,7 +1241,7 @@ struct Moving {
     to: Bytes,
 }
 
-/// What an unanswered move is known to have done, because somebody has the element already.
+/// The effect of a pending move, inferred because another call has already taken the element.
 #[derive(Debug)]
 struct Outrun {
     call: CallId,
@@ -1245,15 +1251,15 @@ struct Outrun {
 
 #[derive(Debug)]
 enum Did {
-    /// It gave an element back.
+    /// The move returned an element to its queue.
     Returned,
-    /// It passed an element on to another queue.
+    /// The move sent an element to another queue.
     PassedOn(Item),
-    /// It handed an element over, by this receipt, which was then taken away again.
+    /// The move delivered an element with this receipt, and another call then took it away.
     HandedOver(Item, String),
 }
 
-/// From where to where a command moves an element.
+/// Returns the source and destination keys of a move command.
 fn ends(command: &Command) -> Option<(Bytes, Bytes)> {
     let moves = matches!(
         command.name.as_str(),
@@ -1265,7 +1271,7 @@ fn ends(command: &Command) -> Option<(Bytes, Bytes)> {
     }
 }
 
-/// The last score that each member of one set was given.
+/// The latest score of each member of one sorted set.
 #[derive(Debug, Default)]
 struct Scores {
     of: HashMap<Bytes, f64>,
@@ -1281,9 +1287,9 @@ impl Scores {
     }
 }
 
-/// A number that is ordered as scores are.
+/// Maps a score to an integer with the same ordering.
 fn rank(score: f64) -> u64 {
-    // The sum makes one of the two noughts.
+    // Adding zero turns -0.0 into 0.0.
     let score = score + 0.0;
     if score.is_sign_negative() {
         !score.to_bits()
@@ -1292,7 +1298,7 @@ fn rank(score: f64) -> u64 {
     }
 }
 
-/// A bound of a range, and whether it is left out itself.
+/// Parses a score bound. The flag is `true` if the bound is exclusive.
 fn bound(text: &[u8]) -> Option<(f64, bool)> {
     match text.strip_prefix(b"(") {
         Some(rest) => Some((number(rest)?, true)),

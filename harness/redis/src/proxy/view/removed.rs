@@ -1,4 +1,5 @@
-//! What a request takes away by name. If it pushes that too, the element is the same.
+//! Matches a request's pushes with its removals. A member that is both removed and pushed is the
+//! same element.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,15 +12,17 @@ use super::copies::{Copies, Mark};
 use super::removals;
 use super::texts::{Texts, stands_in};
 
-/// It holds while the request's pushes are noted: nothing else changes copies meanwhile.
+/// The members that a request removes. It is valid only while the request's pushes are recorded,
+/// when nothing else changes the elements.
 #[derive(Default)]
 pub(super) struct Removed {
     names: FxHashSet<Bytes>,
-    /// Of all queues, if anything is taken away.
+    /// The names of all queues, or empty if the request removes nothing.
     queues: Vec<String>,
-    /// The copies that are worked on where it takes something away, by their texts.
+    /// The elements that are removed from processing keys, by text.
     by_text: FxHashMap<Bytes, VecDeque<u64>>,
-    /// The names of those that are kept by something else than their text, and whose each is.
+    /// The member names of elements that are stored under a name other than their text. `aliased`
+    /// maps each name to its element.
     aliases: Texts,
     aliased: FxHashMap<u64, u64>,
 }
@@ -53,7 +56,7 @@ impl Removed {
         removed
     }
 
-    /// The first of them that a push of this text to this queue means.
+    /// Returns the earliest removed element that matches a push of `text` to `queue`.
     pub(super) fn pushed(&mut self, copies: &Copies, queue: &str, text: &Bytes) -> Option<u64> {
         let free = |number: &u64| copies[*number].pushing.is_none();
         let equal = self.by_text.get_mut(text).and_then(|equal| {
@@ -62,7 +65,8 @@ impl Removed {
             }
             equal.front().copied()
         });
-        // It may come back with a mark in it, and still bear the name that it was kept by.
+        // The element may be pushed back in modified form but still contain the name that it was
+        // stored under.
         let named = self.aliases.all(text);
         let rewritten = named
             .filter(|(_, name)| stands_in(name, text))

@@ -1,5 +1,5 @@
-//! What a script did to queues. The difference between two readings is written as the
-//! transaction of plain commands that makes it, and followed like any other.
+//! Helpers that turn the difference between two snapshots into plain commands, so that a script can
+//! be tracked like a transaction.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -10,15 +10,16 @@ use crate::proxy::command::Command;
 use crate::proxy::script::Member;
 use crate::proxy::value::RespValue;
 
-/// Commands with their answers.
+/// Commands with their results.
 pub(super) type Steps = Vec<(Command, RespValue)>;
 
-/// Whether a worker takes an element out of the queue to work on it.
+/// Returns `true` if workers remove elements from the queue to process them, instead of claiming
+/// them.
 pub(super) fn is_popped(queue: &RedisQueue) -> bool {
     !matches!(queue.kind, KeyKind::Sorted { claim: Some(_), .. })
 }
 
-/// Those of `these` that `others` lack. Equal ones are counted.
+/// Returns the members of `these` that are not in `others`. Duplicates are counted separately.
 pub(super) fn lacking<'m, K: Eq + Hash>(
     these: &'m [Member],
     others: &[Member],
@@ -71,7 +72,8 @@ mod tests {
     use super::*;
     use crate::proxy::script::Readings;
 
-    /// What scripts of different workers did that left these states: `type key member, …`.
+    /// Runs one script per state, each by a different worker, and returns their effects. A state
+    /// has the form `type key member, …`.
     fn effects(states: &[&'static str]) -> Vec<String> {
         let sorted = |key: &str, claim: Option<&str>| {
             let claim = claim.map(|claim| KeyPattern::parse(claim).unwrap());
@@ -128,12 +130,12 @@ mod tests {
                 ""
             ]),
             [
-                "later got later-1",
-                "jobs got later-1",
-                "jobs gave later-1~1",
-                "later-1~1 is back",
-                "jobs gave later-1~2",
-                "later-1~2 is done"
+                "later enqueued later-1",
+                "jobs enqueued later-1",
+                "jobs delivered later-1~1",
+                "later-1~1 released",
+                "jobs delivered later-1~2",
+                "later-1~2 deleted"
             ]
         );
     }
@@ -142,7 +144,7 @@ mod tests {
     fn equal_elements_are_counted_and_one_that_is_thrown_away_was_not_received() {
         assert_eq!(
             effects(&["list jobs a, list jobs a", "list jobs a", "list jobs a"]),
-            ["jobs got jobs-1, jobs got jobs-2", "jobs-1~0 is done", ""]
+            ["jobs enqueued jobs-1, jobs enqueued jobs-2", "jobs-1~0 deleted", ""]
         );
     }
 
@@ -157,10 +159,10 @@ mod tests {
                 ""
             ])[1..],
             [
-                "jobs got later-1, jobs gave later-1~1",
-                "jobs gave later-1~2",
-                "jobs gave later-1~3",
-                "later-1~3 is done"
+                "jobs enqueued later-1, jobs delivered later-1~1",
+                "jobs delivered later-1~2",
+                "jobs delivered later-1~3",
+                "later-1~3 deleted"
             ]
         );
     }
@@ -169,7 +171,7 @@ mod tests {
     fn a_claim_is_a_delivery() {
         assert_eq!(
             effects(&["zset due a", "zset due a, string lock:a", ""]),
-            ["due got due-1", "due gave due-1~1", "due-1~1 is done"]
+            ["due enqueued due-1", "due delivered due-1~1", "due-1~1 deleted"]
         );
     }
 

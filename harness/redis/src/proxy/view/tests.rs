@@ -1,3 +1,5 @@
+//! Tests for tracking list elements, and helpers for the other view tests.
+
 mod groups;
 mod sets_and_streams;
 
@@ -77,7 +79,7 @@ impl Told {
         effects.iter().map(shown).collect()
     }
 
-    /// A call, with its answers.
+    /// Sends a call, applies its results, and returns the formatted effects.
     fn does(&mut self, by: &Author, lines: &[&str], answers: Vec<RespValue>) -> Vec<String> {
         let asked = self.requested(lines);
         self.view.sending(by, asked.0, &asked.1);
@@ -91,11 +93,11 @@ impl Told {
 
 pub(super) fn shown(effect: &QueueEffect) -> String {
     match effect {
-        QueueEffect::Sent(item) => format!("{} got {}", item.queue, item.copy),
-        QueueEffect::Delivered(item, receipt) => format!("{} gave {receipt}", item.queue),
-        QueueEffect::Deleted(_, receipt) => format!("{receipt} is done"),
-        QueueEffect::Released(receipt) => format!("{receipt} is back"),
-        QueueEffect::Unseen { queue, command } => format!("{command} of {queue} is not seen"),
+        QueueEffect::Sent(item) => format!("{} enqueued {}", item.queue, item.copy),
+        QueueEffect::Delivered(item, receipt) => format!("{} delivered {receipt}", item.queue),
+        QueueEffect::Deleted(_, receipt) => format!("{receipt} deleted"),
+        QueueEffect::Released(receipt) => format!("{receipt} released"),
+        QueueEffect::Unseen { queue, command } => format!("{command} on {queue} is untracked"),
     }
 }
 
@@ -123,10 +125,10 @@ fn what_is_popped_without_a_second_list_is_done_at_once() {
     let (client, one) = (Author::Client, worker(1));
     assert_eq!(
         told.one(&client, "LPUSH jobs a b", number(2)),
-        ["jobs got jobs-1", "jobs got jobs-2"]
+        ["jobs enqueued jobs-1", "jobs enqueued jobs-2"]
     );
     let popped = told.one(&one, "BRPOP jobs 0", pair("jobs", "a"));
-    assert_eq!(popped, ["jobs gave jobs-1~1", "jobs-1~1 is done"]);
+    assert_eq!(popped, ["jobs delivered jobs-1~1", "jobs-1~1 deleted"]);
     assert_eq!(told.one(&one, "BRPOP jobs 1", RespValue::Null), NONE);
     assert_eq!(told.one(&one, "LPUSH other a", number(1)), NONE);
 }
@@ -137,18 +139,18 @@ fn a_second_list_keeps_an_element_until_it_is_removed_there() {
     let (one, two) = (worker(1), worker(2));
     told.one(&Author::Client, "LPUSH jobs a", number(1));
     let moved = told.one(&one, "BLMOVE jobs doing:1 RIGHT LEFT 0", text("a"));
-    assert_eq!(moved, ["jobs gave jobs-1~1"]);
-    // It dies; the next one puts it back, and takes it again.
+    assert_eq!(moved, ["jobs delivered jobs-1~1"]);
+    // The worker crashes. Its successor returns the element and receives it again.
     assert_eq!(told.view.orphaned("jobs-1~1"), Orphan::Stays);
     let back = told.one(&two, "LMOVE doing:1 jobs RIGHT LEFT", text("a"));
-    assert_eq!(back, ["jobs-1~1 is back"]);
+    assert_eq!(back, ["jobs-1~1 released"]);
     assert_eq!(
         told.one(&two, "RPOPLPUSH jobs doing:2", text("a")),
-        ["jobs gave jobs-1~2"]
+        ["jobs delivered jobs-1~2"]
     );
     assert_eq!(
         told.one(&two, "LREM doing:2 1 a", number(1)),
-        ["jobs-1~2 is done"]
+        ["jobs-1~2 deleted"]
     );
     assert_eq!(told.one(&two, "LREM doing:2 1 a", number(0)), NONE);
 }
@@ -161,17 +163,17 @@ fn pushed_back_in_one_transaction_or_after_a_death_it_is_the_same_element() {
     told.one(&one, "LMOVE jobs doing RIGHT LEFT", text("a"));
     let atomic = ["LREM doing 1 a", "RPUSH jobs a"];
     let back = told.does(&two, &atomic, vec![number(1), number(1)]);
-    assert_eq!(back, ["jobs-1~1 is back"]);
+    assert_eq!(back, ["jobs-1~1 released"]);
     told.one(&one, "LMOVE jobs doing RIGHT LEFT", text("a"));
-    // Somebody else's push, while its owner lives, is another element.
+    // While the owner is alive, a push by another worker creates a new element.
     assert_eq!(
         told.one(&two, "RPUSH jobs a", number(1)),
-        ["jobs got jobs-2"]
+        ["jobs enqueued jobs-2"]
     );
     told.view.orphaned("jobs-1~2");
     assert_eq!(
         told.one(&two, "RPUSH jobs a", number(1)),
-        ["jobs-1~2 is back"]
+        ["jobs-1~2 released"]
     );
     assert_eq!(told.one(&two, "LREM doing 1 a", number(1)), NONE);
 }
@@ -182,14 +184,14 @@ fn a_pop_may_be_answered_before_the_push() {
     let asked = told.requested(&["LPUSH jobs a"]);
     told.view.sending(&Author::Client, asked.0, &asked.1);
     let popped = told.one(&worker(1), "RPOPLPUSH jobs doing", text("a"));
-    assert_eq!(popped, ["jobs gave jobs-1~1"]);
+    assert_eq!(popped, ["jobs delivered jobs-1~1"]);
     assert_eq!(
         told.answered(&Author::Client, &asked, vec![number(1)]),
-        ["jobs got jobs-1"]
+        ["jobs enqueued jobs-1"]
     );
     assert_eq!(
         told.one(&worker(1), "LREM doing 0 a", number(1)),
-        ["jobs-1~1 is done"]
+        ["jobs-1~1 deleted"]
     );
 }
 
@@ -203,10 +205,10 @@ fn a_pop_may_be_answered_before_the_move_that_gave_the_element_back() {
     let asked = told.requested(&["LMOVE doing:1 jobs RIGHT LEFT"]);
     told.view.sending(&reaper, asked.0, &asked.1);
     let popped = told.one(&two, "BRPOPLPUSH jobs doing:2 1", text("a"));
-    assert_eq!(popped, ["jobs gave jobs-1~2"]);
+    assert_eq!(popped, ["jobs delivered jobs-1~2"]);
     assert_eq!(told.answered(&reaper, &asked, vec![text("a")]), NONE);
     let removed = told.one(&two, "LREM doing:2 1 a", number(1));
-    assert_eq!(removed, ["jobs-1~2 is done"]);
+    assert_eq!(removed, ["jobs-1~2 deleted"]);
     assert_eq!(told.view.waiting(&list("jobs", &[])), 0);
 }
 
@@ -221,9 +223,9 @@ fn a_pop_may_be_answered_before_the_move_from_another_queue() {
     let asked = told.requested(&["RPOPLPUSH first jobs"]);
     told.view.sending(&worker(1), asked.0, &asked.1);
     let popped = told.one(&worker(2), "BLMOVE jobs doing LEFT LEFT 1", text("a"));
-    assert_eq!(popped, ["jobs gave first-1~1"]);
+    assert_eq!(popped, ["jobs delivered first-1~1"]);
     let passed_on = told.answered(&worker(1), &asked, vec![text("a")]);
-    assert_eq!(passed_on, ["jobs got first-1"]);
+    assert_eq!(passed_on, ["jobs enqueued first-1"]);
     assert_eq!(told.view.waiting(&queues[0].1), 0);
 }
 
@@ -237,11 +239,11 @@ fn what_was_moved_may_be_taken_away_before_the_move_is_answered() {
     assert_eq!(back, NONE);
     assert_eq!(told.view.waiting(&list("jobs", &[])), 1);
     let popped = told.one(&worker(2), "LMOVE jobs doing LEFT LEFT", text("a"));
-    assert_eq!(popped, ["jobs gave jobs-1~2"]);
+    assert_eq!(popped, ["jobs delivered jobs-1~2"]);
     let late = told.answered(&worker(1), &asked, vec![text("a")]);
-    assert_eq!(late, ["jobs gave jobs-1~1", "jobs-1~1 is back"]);
+    assert_eq!(late, ["jobs delivered jobs-1~1", "jobs-1~1 released"]);
     let removed = told.one(&worker(2), "LREM doing 1 a", number(1));
-    assert_eq!(removed, ["jobs-1~2 is done"]);
+    assert_eq!(removed, ["jobs-1~2 deleted"]);
 }
 
 #[test]
@@ -251,7 +253,7 @@ fn a_push_that_failed_pushed_nothing() {
     assert_eq!(told.one(&Author::Client, "LPUSH jobs a", failed), NONE);
     told.one(&Author::Client, "LPUSH jobs a", number(1));
     let popped = told.one(&worker(1), "RPOPLPUSH jobs doing", text("a"));
-    assert_eq!(popped, ["jobs gave jobs-2~1"]);
+    assert_eq!(popped, ["jobs delivered jobs-2~1"]);
 }
 
 #[test]
@@ -264,12 +266,12 @@ fn what_is_popped_and_kept_elsewhere_afterwards_is_lost_in_between() {
     }
     assert_eq!(
         told.one(&one, "BRPOP jobs 0", pair("jobs", body)),
-        ["jobs gave jobs-1~1"]
+        ["jobs delivered jobs-1~1"]
     );
     assert_eq!(told.one(&one, "HSET unacked 0190-ab kept", number(1)), NONE);
     assert_eq!(
         told.one(&one, "HDEL unacked 0190-ab", number(1)),
-        ["jobs-1~1 is done"]
+        ["jobs-1~1 deleted"]
     );
     told.one(&two, "BRPOP jobs 0", pair("jobs", body));
     assert!(matches!(told.view.orphaned("jobs-2~1"), Orphan::Lost(_)));
@@ -291,7 +293,7 @@ fn who_asks_for_more_on_the_same_connection_has_kept_nothing() {
         .view
         .answered(&one, (call, connection), &request, &reply);
     let effects: Vec<String> = effects.iter().map(shown).collect();
-    assert_eq!(effects, ["jobs-1~1 is done"]);
+    assert_eq!(effects, ["jobs-1~1 deleted"]);
 }
 
 #[test]
@@ -304,7 +306,7 @@ fn an_element_at_two_places_is_done_when_it_has_left_both() {
     assert_eq!(told.does(&one, &begun, vec![number(1), number(1)]), NONE);
     assert_eq!(
         told.one(&one, "ZREM wip job-17:try-1", number(1)),
-        ["jobs-1~1 is done"]
+        ["jobs-1~1 deleted"]
     );
 }
 
@@ -314,15 +316,15 @@ fn what_no_wire_tells_is_said() {
     let one = worker(1);
     assert_eq!(
         told.one(&one, "EVALSHA abc 1 jobs", number(1)),
-        ["EVALSHA of jobs is not seen"]
+        ["EVALSHA on jobs is untracked"]
     );
     assert_eq!(
         told.one(&one, "LTRIM doing 0 1", status("OK")),
-        ["LTRIM of jobs is not seen"]
+        ["LTRIM on jobs is untracked"]
     );
     assert_eq!(
         told.one(&one, "FLUSHALL", status("OK")),
-        ["FLUSHALL of jobs is not seen"]
+        ["FLUSHALL on jobs is untracked"]
     );
     assert_eq!(told.one(&one, "EVALSHA abc 1 other", number(1)), NONE);
     assert_eq!(told.one(&one, "EXPIRE jobs 5", number(1)), NONE);
@@ -341,8 +343,8 @@ fn what_comes_back_with_a_mark_is_the_same_element() {
     let restore = ["HDEL kept tag1", "RPUSH jobs {tag1,again}"];
     assert_eq!(
         told.does(&two, &restore, vec![number(1); 2]),
-        ["jobs-1~1 is back"]
+        ["jobs-1~1 released"]
     );
     let popped = told.one(&two, "BRPOP jobs 0", pair("jobs", "{tag1,again}"));
-    assert_eq!(popped, ["jobs gave jobs-1~2"]);
+    assert_eq!(popped, ["jobs delivered jobs-1~2"]);
 }

@@ -1,4 +1,5 @@
-//! Which texts mean one another: they are the same, or one holds the other.
+//! An index for finding matching texts. Two texts match if they are equal or one contains the
+//! other.
 
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
@@ -8,17 +9,17 @@ use indexmap::IndexSet;
 use rehearsal_core::index::Index;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-/// Shorter texts stand in others by chance.
+/// The minimum length for a substring match. Shorter texts match by chance too often.
 const SHORTEST_WITHIN: usize = 4;
-/// So many are sooner looked through than split into words.
+/// The number of texts that are scanned linearly, which is faster than indexing their words.
 const FEW: usize = 8;
 
-/// Whether two texts are the same, or one holds the other.
+/// Returns `true` if two texts are equal or one contains the other.
 pub(super) fn is_meant(text: &[u8], other: &[u8]) -> bool {
     text == other || stands_in(text, other) || stands_in(other, text)
 }
 
-/// Whether a text stands in a longer one, by itself.
+/// Returns `true` if `short` appears in `long` between word boundaries.
 pub(super) fn stands_in(short: &[u8], long: &[u8]) -> bool {
     if short.len() < SHORTEST_WITHIN || short.len() >= long.len() {
         return false;
@@ -31,30 +32,31 @@ pub(super) fn stands_in(short: &[u8], long: &[u8]) -> bool {
     })
 }
 
-/// The hashes of a text's words, at least one. A text has all of any that stands in it.
+/// Returns the hashes of a text's words, of which there is always at least one. If one text appears
+/// in another, its words are a subset of the other's.
 fn words(text: &[u8]) -> IndexSet<u64, FxBuildHasher> {
     if text.len() < SHORTEST_WITHIN {
         return IndexSet::from_iter([FxBuildHasher.hash_one((text, "whole"))]);
     }
     let words = text.split(|byte| !byte.is_ascii_alphanumeric());
-    // The empty word is for texts that have no other.
+    // Add the empty word, so that a text without any words can still be indexed.
     let words = words.filter(|word| !word.is_empty()).chain([&b""[..]]);
     words.map(|word| FxBuildHasher.hash_one(word)).collect()
 }
 
-/// Numbered texts, found by a text that means them.
+/// Numbered texts that can be searched by a matching text.
 #[derive(Debug, Default)]
 pub(super) struct Texts {
     by_number: FxHashMap<u64, Bytes>,
-    /// Those that are not filed under words.
+    /// The texts that are scanned linearly instead of being indexed by word.
     few: BTreeSet<u64>,
     by_word: Index<u64, u64>,
-    /// Each under one word: its rarest when it came.
+    /// Each text under a single word: the one that was rarest when the text was inserted.
     by_rarest: Index<u64, u64>,
 }
 
 impl Texts {
-    /// They are numbered from nought.
+    /// Indexes the texts, numbering them from zero.
     pub(super) fn of<'t>(texts: impl IntoIterator<Item = &'t Bytes>) -> Self {
         let mut all = Self::default();
         for (number, text) in (0..).zip(texts) {
@@ -98,7 +100,7 @@ impl Texts {
         words.min_by_key(|word| self.by_word.get(word).len())
     }
 
-    /// Sets that have between them all that a text means.
+    /// Returns candidate sets whose union contains every match for `other`.
     fn likely(&self, other: &[u8]) -> Vec<&BTreeSet<u64>> {
         let mut sets = vec![&self.few];
         if self.by_number.len() > self.few.len() {
@@ -109,14 +111,14 @@ impl Texts {
         sets
     }
 
-    /// The lowest number of those that a text means.
+    /// Returns the lowest number of any text that matches `other`.
     pub(super) fn first(&self, other: &[u8]) -> Option<u64> {
         let meant = |number: &u64| is_meant(&self.by_number[number], other);
         let sets = self.likely(other).into_iter();
         sets.filter_map(|set| set.iter().copied().find(meant)).min()
     }
 
-    /// All that a text means, in the order of their numbers.
+    /// Returns all texts that match `other`, ordered by number.
     pub(super) fn all(&self, other: &[u8]) -> impl Iterator<Item = (u64, &Bytes)> {
         let likely: BTreeSet<u64> = self.likely(other).into_iter().flatten().copied().collect();
         let texts = likely.into_iter().map(|at| (at, &self.by_number[&at]));
@@ -138,7 +140,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn words_find_what_a_scan_finds(
+        fn index_agrees_with_linear_scan(
             all in vec((text(), any::<bool>()), 0..60),
             others in vec(text(), 1..20),
         ) {
@@ -152,10 +154,10 @@ mod tests {
                 }
             }
             for other in &others {
-                let mut meant = left.clone();
-                meant.retain(|(_, text)| is_meant(text, other));
-                prop_assert_eq!(texts.first(other), meant.first().map(|(number, _)| *number));
-                prop_assert_eq!(texts.all(other).collect::<Vec<_>>(), meant);
+                let mut expected = left.clone();
+                expected.retain(|(_, text)| is_meant(text, other));
+                prop_assert_eq!(texts.first(other), expected.first().map(|(number, _)| *number));
+                prop_assert_eq!(texts.all(other).collect::<Vec<_>>(), expected);
             }
         }
     }

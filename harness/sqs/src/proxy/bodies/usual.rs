@@ -1,5 +1,5 @@
-//! Nearly every request names its queue by one URL and in no other way. Such a body is read
-//! once: for what it says, and for where that URL stands.
+//! The fast path for requests that refer to their queue by a single `QueueUrl`, as nearly all do.
+//! One pass both parses the body and locates the URL.
 
 use std::fmt;
 
@@ -10,17 +10,17 @@ use serde_json::{Map, Value};
 
 use super::Naming;
 
-/// An object that names no queue but by one `QueueUrl`. Neither that URL nor the name of a
-/// member has an escape in it.
+/// A JSON object whose only queue reference is at most one `QueueUrl`. Neither the URL nor any
+/// field name contains an escape.
 pub(super) struct Usual<'b> {
     text: &'b str,
-    /// A part of `text`.
+    /// The URL, as a slice of `text`.
     url: Option<&'b str>,
     others: Map<String, Value>,
 }
 
 impl<'b> Usual<'b> {
-    /// Nothing of any other body, be it JSON or not.
+    /// Parses a body. Returns `None` if it is not valid JSON or does not qualify for the fast path.
     pub(super) fn read(body: &'b [u8]) -> Option<Self> {
         let text = std::str::from_utf8(body).ok()?;
         let unread = Self {
@@ -34,7 +34,8 @@ impl<'b> Usual<'b> {
         Some(usual)
     }
 
-    /// What it says with the URL that `new` makes of its own, and its bytes if these are others.
+    /// Replaces the URL with the result of `new`. Returns the parsed body, and the new bytes if
+    /// they changed.
     pub(super) fn with_url(
         self,
         new: impl FnOnce(&str) -> Option<String>,
@@ -46,7 +47,7 @@ impl<'b> Usual<'b> {
             if let Some(new) = &new {
                 let text = self.text.as_bytes();
                 let at = url.as_ptr().addr() - text.as_ptr().addr();
-                // Both without the quotes of the URL.
+                // Both slices exclude the quotes around the URL.
                 let (before, after) = (&text[..at - 1], &text[at + url.len() + 1..]);
                 let mut whole = Vec::with_capacity(text.len() - url.len() + new.len());
                 whole.extend_from_slice(before);
@@ -75,7 +76,7 @@ impl<'b> Visitor<'b> for Usual<'b> {
                     self.others.insert(name.to_owned(), members.next_value()?);
                 }
                 Some(Naming::Url) if self.url.is_none() => self.url = Some(members.next_value()?),
-                Some(_) => return Err(Error::custom("it names a queue in another way")),
+                Some(_) => return Err(Error::custom("the body refers to a queue in another way")),
             }
         }
         Ok(self)
@@ -107,9 +108,9 @@ mod tests {
             )
         };
         let mut bytes = Bytes::from(body("http://ä/1/jobs"));
-        let said = to_server(|it| it.request("SendMessage", &mut bytes)).unwrap();
+        let parsed = to_server(|it| it.request("SendMessage", &mut bytes)).unwrap();
         assert_eq!(bytes, body("http://127.0.0.1:9/1/run-1-jobs"));
-        assert_eq!(said, serde_json::from_slice::<Value>(&bytes).unwrap());
+        assert_eq!(parsed, serde_json::from_slice::<Value>(&bytes).unwrap());
     }
 
     const NAMES: &[&str] = &[
@@ -138,7 +139,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_request_that_is_read_once_says_the_same_and_is_refused_alike(
+        fn fast_path_agrees_with_slow_path(
             action in select(&["SendMessage", "ListQueues"][..]),
             members in prop::collection::vec((select(NAMES), select(VALUES)), 0..4),
             end in select(&["}", "}", "} ", "}}", ""][..]),
@@ -146,12 +147,12 @@ mod tests {
             let members = members.iter().map(|(name, value)| format!(r#""{name}": {value}"#));
             let body = Bytes::from(format!("{{{}{end}", members.collect::<Vec<_>>().join(", ")));
             let (mut once, mut twice) = (body.clone(), body);
-            let said = to_server(|it| it.request(action, &mut once));
+            let parsed = to_server(|it| it.request(action, &mut once));
             let expected = to_server(|it| it.any_request(action, &mut twice));
-            let told = |said: serde_json::Result<Value>| said.map_err(|fault| fault.to_string());
-            let said = told(said);
-            prop_assert_eq!(&said, &told(expected));
-            prop_assert_eq!(said.ok(), serde_json::from_slice::<Value>(&once).ok());
+            let comparable = |it: serde_json::Result<Value>| it.map_err(|error| error.to_string());
+            let parsed = comparable(parsed);
+            prop_assert_eq!(&parsed, &comparable(expected));
+            prop_assert_eq!(parsed.ok(), serde_json::from_slice::<Value>(&once).ok());
         }
     }
 }

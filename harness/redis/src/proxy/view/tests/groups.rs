@@ -1,4 +1,4 @@
-//! Two groups, `g` and `h`, read the stream `s`.
+//! Tests in which two consumer groups, `g` and `h`, read the stream `s`.
 
 use rehearsal_manifest::Manifest;
 
@@ -19,14 +19,14 @@ fn entries() -> RespValue {
     RespValue::List(vec![RespValue::List(vec![text("1-0"), pair("job", "a")])])
 }
 
-/// The copy or the receipt in each line.
+/// Returns the message ID or receipt at the end of each line.
 fn named(lines: &[String]) -> Vec<String> {
     let last = |line: &String| line.rsplit(' ').next().unwrap().to_owned();
     lines.iter().map(last).collect()
 }
 
 fn done(receipt: &str) -> String {
-    format!("{receipt} is done")
+    format!("{receipt} deleted")
 }
 
 impl Told {

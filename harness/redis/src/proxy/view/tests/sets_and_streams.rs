@@ -1,3 +1,5 @@
+//! Tests for tracking sorted set members and stream entries.
+
 use super::*;
 
 #[test]
@@ -13,7 +15,7 @@ fn a_member_moves_from_a_set_of_delays_to_a_list() {
     let one = worker(1);
     assert_eq!(
         told.one(&Author::Client, "ZADD later 5 a", number(1)),
-        ["later got later-1"]
+        ["later enqueued later-1"]
     );
     assert_eq!(told.one(&Author::Client, "ZADD later 6 a", number(0)), NONE);
     let moved = told.does(
@@ -21,15 +23,15 @@ fn a_member_moves_from_a_set_of_delays_to_a_list() {
         &["ZREM later a", "LPUSH jobs a"],
         vec![number(1), number(1)],
     );
-    assert_eq!(moved, ["jobs got later-1"]);
+    assert_eq!(moved, ["jobs enqueued later-1"]);
     assert_eq!(
         told.one(&one, "RPOPLPUSH jobs doing", text("a")),
-        ["jobs gave later-1~1"]
+        ["jobs delivered later-1~1"]
     );
-    // Taken out alone, it is in nobody's keys.
+    // A member that is only removed is not stored in any key.
     told.one(&Author::Client, "ZADD later 5 b", number(1));
     let taken = told.one(&one, "ZREM later b", number(1));
-    assert_eq!(taken, ["later gave later-2~1", "later-2~1 is done"]);
+    assert_eq!(taken, ["later delivered later-2~1", "later-2~1 deleted"]);
 }
 
 #[test]
@@ -44,24 +46,24 @@ fn a_claimed_member_stays_in_its_set_until_it_is_done() {
         vec![status("OK"), number(1)],
     );
     let claimed = told.one(&one, "PSETEX in-progress:j1 9 1", status("OK"));
-    assert_eq!(claimed, ["arq:queue gave arq:queue-1~1"]);
+    assert_eq!(claimed, ["arq:queue delivered arq:queue-1~1"]);
     let Orphan::Ask(words) = told.view.orphaned("arq:queue-1~1") else {
         panic!()
     };
     assert_eq!(words, ["DEL", "in-progress:j1"]);
     assert_eq!(
         told.one(&two, "PSETEX in-progress:j1 9 1", status("OK")),
-        ["arq:queue gave arq:queue-1~2"]
+        ["arq:queue delivered arq:queue-1~2"]
     );
     assert_eq!(
         told.one(&two, "DEL in-progress:j1", number(1)),
-        ["arq:queue-1~2 is back"]
+        ["arq:queue-1~2 released"]
     );
     told.one(&two, "PSETEX in-progress:j1 9 1", status("OK"));
     let done = ["DEL in-progress:j1", "ZREM arq:queue j1"];
     assert_eq!(
         told.does(&two, &done, vec![number(1), number(1)]),
-        ["arq:queue-1~3 is done"]
+        ["arq:queue-1~3 deleted"]
     );
 }
 
@@ -75,7 +77,7 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
     let (one, two) = (worker(1), worker(2));
     assert_eq!(
         told.one(&Author::Client, "XADD s * job a", text("1-0")),
-        ["s/g got s/g/1-0"]
+        ["s/g enqueued s/g/1-0"]
     );
     let entry = RespValue::List(vec![text("1-0"), pair("job", "a")]);
     let read = RespValue::List(vec![RespValue::List(vec![
@@ -83,7 +85,7 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
         RespValue::List(vec![entry.clone()]),
     ])]);
     let line = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
-    assert_eq!(told.one(&one, line, read.clone()), ["s/g gave s/g/1-0~1"]);
+    assert_eq!(told.one(&one, line, read.clone()), ["s/g delivered s/g/1-0~1"]);
     assert_eq!(
         told.one(&one, "XREADGROUP GROUP other c STREAMS s >", read),
         NONE
@@ -99,12 +101,12 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
     ]);
     assert_eq!(
         told.one(&two, "XAUTOCLAIM s g d 0 0", claimed),
-        ["s/g gave s/g/1-0~2"]
+        ["s/g delivered s/g/1-0~2"]
     );
     assert_eq!(told.one(&two, "XACK s other 1-0", number(1)), NONE);
     assert_eq!(
         told.one(&two, "XACK s g 1-0", number(1)),
-        ["s/g/1-0~2 is done"]
+        ["s/g/1-0~2 deleted"]
     );
 }
 
@@ -119,7 +121,7 @@ fn a_range_of_scores_takes_its_members_away() {
     told.one(&one, "ZADD wip 10 job-1 20 job-2", number(2));
     told.one(&one, "ZADD wip XX 30 job-2", number(0));
     let cleaned = told.one(&one, "ZREMRANGEBYSCORE wip -inf (30", number(1));
-    assert_eq!(cleaned, ["jobs-1~1 is done"]);
+    assert_eq!(cleaned, ["jobs-1~1 deleted"]);
     let cleaned = told.one(&one, "ZREMRANGEBYSCORE wip 0 30", number(1));
-    assert_eq!(cleaned, ["jobs-2~1 is done"]);
+    assert_eq!(cleaned, ["jobs-2~1 deleted"]);
 }
