@@ -1,4 +1,4 @@
-//! A test target as a team has it: each scenario is a test of its own.
+//! A test target set up the way a user would, with one test per scenario.
 
 #[path = "it/gherkin_toy/mod.rs"]
 mod gherkin_toy;

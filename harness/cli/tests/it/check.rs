@@ -1,5 +1,7 @@
-//! What the real vocabulary refuses before anything is started: each mistake with its
-//! place, what was probably meant, and exit 2, by `check` and by a run alike.
+//! Static checks of scenarios against the built-in steps.
+//!
+//! Both `check` and `run` must report each error with its location and a suggestion, and exit with
+//! code 2 before starting anything.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +15,8 @@ fn fixture(name: &str) -> String {
     fs::read_to_string(fixtures.join(name)).unwrap()
 }
 
-/// Runs the command on the feature, for the judges' system with an observation of each end.
+/// Runs `command` on `feature`, using the fixture manifest with an observation added to each
+/// terminal state. Also returns whether a run was started.
 fn rehearse(command: &[&str], feature: &str) -> (Output, bool) {
     let manifest = fixture("rehearsal.yaml")
         .replace(
@@ -51,14 +54,14 @@ pub(crate) fn scenario(steps: &str) -> String {
 }
 
 /// Asserts that `check` and a run both reject the steps with the diagnostics in the snapshot `name`.
-/// `data` lists the places and suggestions that any wording must keep.
+/// `data` lists the locations and suggestions that the diagnostics must contain.
 fn refused(name: &str, steps: &str, data: &[&str]) {
     let feature = scenario(steps);
     let [checked, run] = [&["check"][..], &[]].map(|command| {
         let (output, started) = rehearse(command, &feature);
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2), "{said}");
-        assert!(!started, "nothing is started");
+        assert!(!started, "no run should have started");
         said
     });
     assert_eq!(checked, run);
@@ -203,7 +206,7 @@ fn a_fault_that_its_stage_cannot_have() {
 fn a_setting_that_there_is_not() {
     refused(
         "unknown_setting",
-        "Given the patience is 3
+        "Given the timeout is 3
          And the message M1
          When all messages are submitted",
         &["a.feature:3"],
@@ -257,7 +260,7 @@ fn what_a_dependency_cannot_answer_and_what_is_no_moment() {
     );
 }
 
-/// A feature file that is refused before its steps are looked at.
+/// Asserts that `check` rejects `feature` with a syntax error at `location`.
 fn unreadable(name: &str, feature: &str, place: &str) {
     let (output, started) = rehearse(&["check"], feature);
     let said = String::from_utf8(output.stderr).unwrap();
@@ -331,9 +334,9 @@ fn all_rows_of_an_outage_at_once() {
          | frm            | shipped of M1 |
          | for            | all           |
          | one message in | none          |
-         | if             | it rains      |
+         | optional       | maybe         |
          When all messages are submitted",
-        &["`frm`", "`all`", "`none`", "`it rains`"],
+        &["`frm`", "`all`", "`none`", "`maybe`"],
     );
 }
 
@@ -341,7 +344,7 @@ fn all_rows_of_an_outage_at_once() {
 fn a_star_continues_the_step_before_it() {
     let steps = "* the message M1
          When all messages are submitted
-         * everything is quiet";
+         * the system is idle";
     let (output, _) = rehearse(&["check"], &scenario(steps));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }

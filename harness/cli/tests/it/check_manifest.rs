@@ -1,4 +1,4 @@
-//! What `check` finds in a manifest by itself, and with a prepared database.
+//! Manifest checks of `rehearse check`, both static and against a prepared database.
 
 use std::fs;
 use std::process::Command;
@@ -7,7 +7,7 @@ use crate::check::scenario;
 use crate::mentions::assert_mentions;
 use crate::wording::assert_wording;
 
-/// A system of a database and nothing that runs.
+/// A manifest with a database and a worker that these tests never start.
 const BOOKS: &str = "\
 version: 1
 name: books
@@ -23,7 +23,7 @@ messages:
   submit: { queue: queue/orders, body: { id: \"${message.key}\" } }
 totals:
   parcels:
-    claim:
+    reported:
       dependency: database
       query: >-
         select count(*)
@@ -33,7 +33,7 @@ observations:
   state: { dependency: database, query: \"select relname from pg_class where relname = $1\" }
 ";
 
-/// Checks a manifest in a directory of its own, with a scenario.
+/// Runs `check` on `manifest` and one scenario. Returns the exit code and the combined output.
 fn checked(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("rehearsal.yaml"), manifest).unwrap();
@@ -54,13 +54,14 @@ fn checked(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
 fn queries_are_looked_at_by_a_prepared_database_with_their_line() {
     let (code, said) = checked(BOOKS, &[]);
     assert_eq!(code, Some(0), "{said}");
-    // Prose: `check` has no JSON output that says whether a database examined the queries.
-    if said.contains("no database looked at") {
-        // Told where a server is needed: without one the rest is static.
+    // Matches wording because `check` has no JSON output that shows whether queries were validated.
+    if said.contains("skipped validating") {
+        // No PostgreSQL server is available, so only the static checks ran. Other tests report the
+        // missing server.
         return;
     }
     assert!(said.contains("2 queries"), "{said}");
-    // What a table is that nothing prepared, the processes may make.
+    // Without a `prepare` command, a missing table is allowed: the processes may create it.
     let (code, said) = checked(&BOOKS.replace("from pg_class", "from parcels"), &[]);
     assert_eq!(code, Some(0), "{said}");
     let prepared = BOOKS
@@ -135,11 +136,11 @@ fn what_nothing_uses_is_remarked_and_setting_it_is_a_mistake() {
         .replace("    consumes: queue/orders\n", "")
         .replace(
             "messages:",
-            "settings:\n  patience: { default: 3 }\nmessages:",
+            "settings:\n  timeout: { default: 3 }\nmessages:",
         );
     let (code, said) = checked(&idle, &["--static"]);
     assert_eq!(code, Some(0), "{said}");
-    assert_mentions(&said, &["`patience`", "`spare`", "`queue/orders`"]);
+    assert_mentions(&said, &["`timeout`", "`spare`", "`queue/orders`"]);
     assert_wording("manifest_unused_parts", &said);
 }
 
@@ -179,7 +180,7 @@ fn a_manifest_without_features_and_reports_that_cannot_be_written() {
     assert_eq!(
         said.matches("/proc/reports").count(),
         1,
-        "told once: {said}"
+        "the error should appear once: {said}"
     );
     assert!(said.contains("`--reports DIR`"), "{said}");
 }

@@ -1,5 +1,4 @@
-//! What can stand on the command line can stand in the environment, and lists stand beside
-//! the manifest.
+//! Options from environment variables, and paths that default to the manifest's directory.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -32,9 +31,9 @@ fn options_of_every_command_are_heard_from_the_environment() {
     for (command, variable, value) in [
         ("explore", "REHEARSE_JOBS", "none"),
         ("explore", "REHEARSE_SEED", "none"),
-        ("prove", "REHEARSE_PATIENCE", "none"),
-        ("prove", "REHEARSE_ONLY", "none"),
-        ("prove", "REHEARSE_SHARD", "3/2"),
+        ("mutate", "REHEARSE_IDLE_TIMEOUT", "none"),
+        ("mutate", "REHEARSE_ONLY", "none"),
+        ("mutate", "REHEARSE_SHARD", "3/2"),
         ("check", "REHEARSE_STATIC", "none"),
         ("run", "REHEARSE_JOBS", "none"),
     ] {
@@ -43,7 +42,7 @@ fn options_of_every_command_are_heard_from_the_environment() {
         assert_eq!(done.status.code(), Some(2), "{command} {variable}: {told}");
         assert!(told.contains(value), "{command} {variable}: {told}");
     }
-    // The command line has the last word.
+    // A flag overrides its environment variable.
     let done = rehearse(
         repository(),
         &["explore", "--seed", "many"],
@@ -57,8 +56,8 @@ fn options_of_every_command_are_heard_from_the_environment() {
 fn the_list_of_proved_variants_stands_beside_the_manifest() {
     let elsewhere = TempDir::new().unwrap();
     let manifest = repository().join("harness/fixtures/judge/rehearsal.yaml");
-    let beside = manifest.with_file_name("features/rehearsal-proved.json");
-    let given = ["prove", "--manifest", manifest.to_str().unwrap(), "--check"];
+    let beside = manifest.with_file_name("features/rehearsal-mutants.json");
+    let given = ["mutate", "--manifest", manifest.to_str().unwrap(), "--check"];
     let done = rehearse(elsewhere.path(), &given, &[]);
     let told = String::from_utf8_lossy(&done.stderr).into_owned();
     let joined: String = told
@@ -80,7 +79,7 @@ fn a_proof_tells_where_a_feature_is_wrong_before_anything_is_built() {
     std::fs::write(elsewhere.path().join("moon.feature"), feature).unwrap();
     let manifest = repository().join("rehearsal.yaml");
     let manifest = manifest.to_str().unwrap();
-    let given = ["prove", "moon.feature", "--manifest", manifest];
+    let given = ["mutate", "moon.feature", "--manifest", manifest];
     let done = rehearse(elsewhere.path(), &given, &[]);
     let told = String::from_utf8_lossy(&done.stderr);
     assert_eq!(done.status.code(), Some(2), "{told}");

@@ -1,4 +1,5 @@
-//! Bad input and the commands that start nothing: one clear error, exit 2.
+//! Invalid input, which must give one clear error and exit code 2, and commands that run no
+//! scenarios.
 
 use std::fmt::Write as _;
 
@@ -29,17 +30,17 @@ Feature: Delivery
 fn plain() -> impl Drop {
     let mut settings = Settings::clone_current();
     settings.set_prepend_module_to_snapshot(false);
-    settings.add_filter(r"mod\.rs:\d+:\d+", "mod.rs:PLACE");
-    settings.add_filter(r"mod\.rs:\d+", "mod.rs:PLACE");
+    settings.add_filter(r"mod\.rs:\d+:\d+", "mod.rs:LINE");
+    settings.add_filter(r"mod\.rs:\d+", "mod.rs:LINE");
     settings.bind_to_scope()
 }
 
-/// Checks a feature that must be refused, and gives the errors.
+/// Asserts that the feature is rejected and returns the error output.
 fn refused(text: &str) -> String {
     let workshop = Workshop::new(&[("a.feature", text)]);
     let done = workshop.run(&["DIR/a.feature"]);
     assert_eq!(done.exit, Exit::Invalid, "{}{}", done.out, done.err);
-    assert!(!workshop.path("reports").exists(), "nothing was started");
+    assert!(!workshop.path("reports").exists(), "no run should have started");
     assert_eq!(done.out, "");
     done.err
 }
@@ -81,7 +82,7 @@ fn all_problems_of_a_file_are_told_at_once() {
 fn a_complaint_about_a_whole_scenario_starts_nothing() {
     let _plain = plain();
     let steps = "Given the attempt limit is 3\n    And the attempt limit is 3";
-    insta::assert_snapshot!("complaint", scenario(steps));
+    insta::assert_snapshot!("scenario_check", scenario(steps));
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn the_list_is_json_for_programs() {
     let workshop = Workshop::new(&[("features/a.feature", FEATURE)]);
     let done = workshop.rehearse(&["--list", "--format", "json", "DIR/features"]);
     let list: serde_json::Value = serde_json::from_str(&done.out).unwrap();
-    assert_eq!(list[2]["place"], "DIR/features/a.feature:14");
+    assert_eq!(list[2]["location"], "DIR/features/a.feature:14");
     assert_eq!(list[0]["tags"][0], "fast");
     assert_eq!(workshop.rehearse(&["--format", "json"]).exit, Exit::Invalid);
 }
@@ -206,8 +207,8 @@ fn phrases_are_listed_where_there_is_no_manifest() {
     let (code, told) = rehearse(&["steps"]);
     assert_eq!(code, Some(0));
     assert!(told.contains("the {process} is killed"));
-    // Prose: nothing else shows that the list was made without a manifest.
-    assert!(told.contains("There is no manifest here"));
+    // Matches wording because nothing else shows that the list was built without a manifest.
+    assert!(told.contains("No manifest was found"));
     assert!(
         rehearse(&["steps", "crash"])
             .1

@@ -1,5 +1,5 @@
-//! Ctrl-C against a real process: steps end, worlds are closed, reports are complete,
-//! exit 130.
+//! Ctrl-C on a real process. It must cancel steps, close worlds, finish the reports and exit with
+//! code 130.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Application for Patient {
     }
 
     fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
-        unreachable!("these tests serve no database")
+        unreachable!("these tests do not serve a database")
     }
 
     fn clean(&self, _: &mut dyn FnMut(&str)) -> Result<(), StepError> {
@@ -49,15 +49,15 @@ impl Application for Patient {
     }
 }
 
-/// Not a test: the process that the tests below interrupt.
+/// Acts as the process that the tests below interrupt.
 #[test]
-#[ignore = "started by the other tests"]
+#[ignore = "helper process started by other tests"]
 fn toy_process() {
     let Ok(directory) = std::env::var(DIRECTORY) else {
         return;
     };
     let diary = Diary {
-        file: Some(Path::new(&directory).join("diary")),
+        file: Some(Path::new(&directory).join("events.log")),
         ..Diary::default()
     };
     let mut surroundings = Surroundings::of_process().unwrap();
@@ -96,17 +96,17 @@ fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id().try_into().unwrap()), signal).unwrap();
 }
 
-/// Waits until the diary has this line.
+/// Waits until the event log contains `line`.
 fn await_diary(workshop: &Workshop, line: &str) {
     let deadline = std::time::Instant::now() + Duration::from_mins(1);
     while std::time::Instant::now() < deadline {
-        let diary = std::fs::read_to_string(workshop.path("diary")).unwrap_or_default();
+        let diary = std::fs::read_to_string(workshop.path("events.log")).unwrap_or_default();
         if diary.lines().any(|written| written == line) {
             return;
         }
         std::thread::sleep(Duration::from_millis(5));
     }
-    panic!("the diary never said `{line}`");
+    panic!("timed out waiting for `{line}` in the event log");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_signal_closes_the_world_completes_the_reports_and_exits_130() {
 
 #[test]
 fn a_second_signal_waits_for_no_closing() {
-    let feature = "Feature: F\n  Scenario: S\n    When the closing takes 1 hour\n    And nothing happens for 1 hour\n";
+    let feature = "Feature: F\n  Scenario: S\n    When closing takes 1 hour\n    And nothing happens for 1 hour\n";
     let workshop = Workshop::new(&[("a.feature", feature)]);
     let (mut child, mut lines) = start(&workshop);
     await_diary(&workshop, "open S");
@@ -151,7 +151,7 @@ fn a_second_signal_waits_for_no_closing() {
     let printed: Vec<String> = lines.collect();
     assert_eq!(child.wait().unwrap().code(), Some(130), "{printed:?}");
     assert!(workshop.report("summary.json").contains("\"code\": 130"));
-    let diary = std::fs::read_to_string(workshop.path("diary")).unwrap();
+    let diary = std::fs::read_to_string(workshop.path("events.log")).unwrap();
     assert!(!diary.contains("close"), "{diary}");
 }
 

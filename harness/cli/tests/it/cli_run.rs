@@ -1,4 +1,4 @@
-//! `rehearse run` with a toy world: exit codes, what is printed, the reports.
+//! Exit codes, terminal output and reports of `rehearse run`, tested with the toy project.
 
 use insta::Settings;
 use rehearsal_gherkin::Exit;
@@ -29,10 +29,10 @@ Feature: Delivery
       | M1 to M2 | 2       |
       | M1 and M4 | 3      |
 
-  @ill
+  @broken
   Scenario: no environment
     When the environment fails
-    Then the end is unproven
+    Then the verdict is inconclusive
 ";
 
 fn masked() -> impl Drop {
@@ -41,7 +41,7 @@ fn masked() -> impl Drop {
     settings.add_filter(r"\d{8}-\d{6}-[0-9a-f]{6}", "RUN");
     settings.add_filter(r"\d+\.\d+ s", "TIME");
     settings.add_filter(r#"time="[^"]*""#, r#"time="TIME""#);
-    settings.add_filter(r#""took": [0-9.e-]+"#, r#""took": "TIME""#);
+    settings.add_filter(r#""duration": [0-9.e-]+"#, r#""duration": "TIME""#);
     settings.bind_to_scope()
 }
 
@@ -51,7 +51,7 @@ fn verdict(steps: &str) -> (Exit, u8) {
     (done.exit, done.exit.code())
 }
 
-/// The number of scenarios per verdict in the latest run.
+/// Returns the number of scenarios per verdict in the latest run.
 fn counts(workshop: &Workshop) -> Value {
     let summary = std::fs::read(workshop.path("reports/latest/summary.json")).unwrap();
     serde_json::from_slice::<Value>(&summary).unwrap()["counts"].take()
@@ -60,12 +60,12 @@ fn counts(workshop: &Workshop) -> Value {
 #[test]
 fn each_way_to_end_has_its_code() {
     assert_eq!(verdict("When M1 is handled"), (Exit::Passed, 0));
-    assert_eq!(verdict("Then the end is failed"), (Exit::Failed, 1));
+    assert_eq!(verdict("Then the verdict is failed"), (Exit::Failed, 1));
     assert_eq!(verdict("Given the concurrency is 0"), (Exit::Invalid, 2));
     assert_eq!(verdict("Given something undefined"), (Exit::Invalid, 2));
     assert_eq!(verdict("When the environment fails"), (Exit::Broken, 3));
     assert_eq!(verdict("When the harness panics"), (Exit::Broken, 3));
-    assert_eq!(verdict("Then the end is unproven"), (Exit::Unproven, 4));
+    assert_eq!(verdict("Then the verdict is inconclusive"), (Exit::Unproven, 4));
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_broken_promise_outranks_a_broken_harness() {
     assert_eq!(workshop.run(&["DIR/features"]).exit, Exit::Failed);
     assert_eq!(
         workshop
-            .run(&["DIR/features", "--tags", "@ill or @fast"])
+            .run(&["DIR/features", "--tags", "@broken or @fast"])
             .exit,
         Exit::Broken
     );
@@ -158,7 +158,7 @@ fn nothing_is_to_run_again_after_a_green_run() {
 #[test]
 fn no_further_scenario_starts_after_the_first_that_did_not_pass() {
     let scenario =
-        |name: &str, end: &str| format!("  Scenario: {name}\n    Then the end is {end}\n");
+        |name: &str, end: &str| format!("  Scenario: {name}\n    Then the verdict is {end}\n");
     let bad: String = ["a", "b", "c"]
         .map(|name| scenario(name, "failed"))
         .concat();
@@ -230,7 +230,7 @@ fn a_profile_says_what_nobody_else_does() {
     workshop.run(&["--profile", "fast", "--repeat", "1"]);
     assert_eq!(counts(&workshop), json!({ "passed": 1 }));
     let done = workshop.run(&["run", "--profile", "fast"]);
-    assert_eq!(done.exit, Exit::Invalid, "options stand behind the command");
+    assert_eq!(done.exit, Exit::Invalid, "options must follow the subcommand");
     let done = workshop.run(&["--profile", "fst"]);
     assert_eq!(done.exit, Exit::Invalid);
     assert_mentions(&done.err, &["`fst`", "`fast`"]);
@@ -239,7 +239,7 @@ fn a_profile_says_what_nobody_else_does() {
 #[test]
 fn an_empty_place_runs_nothing_and_says_so() {
     let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let done = workshop.run(&["DIR/features", "--tags", "@nobody"]);
+    let done = workshop.run(&["DIR/features", "--tags", "@unused"]);
     assert_eq!(done.exit, Exit::Invalid);
     assert_wording("no_scenario_with_tags", &done.err);
     assert_eq!(done.out, "");
@@ -288,27 +288,27 @@ fn check_passes_only_accepted_failures() {
     let run = |options: &[&str]| workshop.run(options).exit;
     let file = "DIR/accepted.json";
     assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
-    assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Failed);
+    assert_eq!(run(&["--tags", "not @broken", "--check", file]), Exit::Failed);
 
     assert_eq!(run(&["--accept", file]), Exit::Failed);
-    assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Passed);
-    let repeated = ["--tags", "not @ill", "--repeat", "2", "--check", file];
+    assert_eq!(run(&["--tags", "not @broken", "--check", file]), Exit::Passed);
+    let repeated = ["--tags", "not @broken", "--repeat", "2", "--check", file];
     assert_eq!(run(&repeated), Exit::Passed);
     // A harness error cannot be accepted.
     assert_eq!(run(&["--check", file]), Exit::Broken);
     assert_eq!(run(&["--check", "DIR/missing.json"]), Exit::Invalid);
 
-    // Accepting a part of the suite keeps the other entries.
+    // Accepting part of the suite keeps the other entries.
     assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
-    assert_eq!(run(&["--tags", "not @ill", "--check", file]), Exit::Passed);
+    assert_eq!(run(&["--tags", "not @broken", "--check", file]), Exit::Passed);
 
-    // The same scenario fails for another cause than the accepted one.
+    // The same scenario fails with a different cause than the accepted one.
     let path = workshop.path("accepted.json");
     let other_cause = std::fs::read_to_string(&path)
         .unwrap()
         .replace(" -> ", " -> other ");
     std::fs::write(&path, &other_cause).unwrap();
-    let both = ["--tags", "not @ill", "--check", file, "--accept", file];
+    let both = ["--tags", "not @broken", "--check", file, "--accept", file];
     assert_eq!(run(&both), Exit::Failed);
     assert_eq!(std::fs::read_to_string(&path).unwrap(), other_cause);
 

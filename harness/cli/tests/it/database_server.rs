@@ -1,7 +1,6 @@
-//! The embedded database keeps its promises: to scenarios that need a fresh one in
-//! milliseconds, and to those that kill it.
+//! The embedded PostgreSQL server: startup, crash recovery and cleanup.
 
-#![allow(clippy::print_stderr, reason = "a person may watch the download")]
+#![allow(clippy::print_stderr, reason = "shows download progress")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +22,7 @@ struct Fixture {
 
 fn fixture(label: &str) -> Fixture {
     let directory = tempfile::tempdir().unwrap();
-    // Under root another account must pass through.
+    // Under root, the server runs as another user, who needs access to this directory.
     std::process::Command::new("chmod")
         .arg("755")
         .arg(directory.path())
@@ -88,7 +87,7 @@ async fn a_cached_data_directory_is_removed_unless_somebody_copies_it_and_made_a
         .unwrap();
     let inside = || cache.read_dir().unwrap().map(|entry| entry.unwrap().path());
     let lock = inside().find(|path| path.extension().is_some()).unwrap();
-    std::fs::write(lock.with_extension("log"), "of a maker that was killed").unwrap();
+    std::fs::write(lock.with_extension("log"), "left by a killed initdb").unwrap();
 
     let copying = std::fs::File::open(&lock).unwrap();
     copying.lock_shared().unwrap();
@@ -165,7 +164,7 @@ async fn acknowledged_commits_survive_a_kill_and_the_restart_works_at_once() {
             }
             acknowledged
         });
-        // Killed in the middle of writing, with open sessions.
+        // Kill the server in the middle of a write, with sessions open.
         let mut witness = connect(&server, "postgres").await;
         while number(&mut witness, "select count(*) from kept").await < round * 50 {}
         let before = number(&mut witness, "select count(*) from kept").await;
@@ -182,7 +181,7 @@ async fn acknowledged_commits_survive_a_kill_and_the_restart_works_at_once() {
         let kept = number(&mut connection, "select count(*) from kept").await;
         assert!(
             kept >= before && kept >= acknowledged,
-            "{kept} kept, {before} seen, {acknowledged} acknowledged"
+            "{kept} rows survived, but {before} were visible and {acknowledged} were acknowledged"
         );
     }
     server.stop().await.unwrap();
@@ -210,7 +209,8 @@ async fn the_lock_of_a_killed_client_is_free_once_the_server_closed_its_end() {
                 _ = tokio::io::copy(&mut from_client, &mut to_server) => {}
                 _ = tokio::io::copy(&mut from_server, &mut to_client) => {}
             }
-            // The client is gone: close towards the server and await its own end.
+            // The client is gone. Half-close the upstream connection and wait for the server to
+            // close it.
             tokio::io::AsyncWriteExt::shutdown(&mut to_server)
                 .await
                 .unwrap();
@@ -218,7 +218,7 @@ async fn the_lock_of_a_killed_client_is_free_once_the_server_closed_its_end() {
         });
         let mut client = PgConnection::connect(&url).await.unwrap();
         client.execute("select pg_advisory_lock(42)").await.unwrap();
-        // Dropped without a goodbye, as a killed process would.
+        // Disconnect without a Terminate message, as a killed process would.
         drop(client);
         within(relaying).await.unwrap();
         let free: bool = sqlx::query("select pg_try_advisory_lock(42)")
@@ -257,7 +257,7 @@ async fn a_waiting_statement_of_a_client_that_left_has_no_effect() {
     let _ = waiting.await;
     let begun = Instant::now();
     while number(&mut watching, blocked).await > 0 {
-        assert!(begun.elapsed() < LIMIT, "its session still waits");
+        assert!(begun.elapsed() < LIMIT, "the disconnected session is still waiting for the lock");
     }
     owner.execute("commit").await.unwrap();
     assert_eq!(
@@ -270,7 +270,7 @@ async fn a_waiting_statement_of_a_client_that_left_has_no_effect() {
 
 #[tokio::test]
 async fn a_stopped_server_can_be_killed_and_stopped_for_good() {
-    let fixture = fixture("frozen");
+    let fixture = fixture("suspended");
     let server = fixture.start().await;
     let child = server.child();
     child.signal(Signal::SIGSTOP).unwrap();
@@ -351,10 +351,10 @@ async fn a_directory_with_other_things_is_not_taken() {
     within(fixture.run.finish()).await;
 }
 
-/// A harness in mid-run with a database and a session in it.
+/// Acts as a running harness with a database server and an open session.
 #[tokio::test]
-#[ignore = "the part of a harness; other tests execute it"]
-async fn role_harness() {
+#[ignore = "helper process started by other tests"]
+async fn fake_harness() {
     let Some(root) = std::env::var_os("FAKE_HARNESS_ROOT") else {
         return;
     };
@@ -367,7 +367,7 @@ async fn role_harness() {
         .unwrap();
     let _session = connect(&server, "postgres").await;
     let pids: Vec<String> = server.processes().iter().map(ToString::to_string).collect();
-    println!("\nin mid-run {} {}", run.id(), pids.join(" "));
+    println!("\nharness ready {} {}", run.id(), pids.join(" "));
     std::future::pending::<()>().await;
 }
 
@@ -383,7 +383,7 @@ async fn a_killed_harness_leaves_no_server_and_no_data() {
     let mut harness = std::process::Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "database_server::role_harness",
+            "database_server::fake_harness",
             "--ignored",
             "--nocapture",
         ])
@@ -393,7 +393,7 @@ async fn a_killed_harness_leaves_no_server_and_no_data() {
         .unwrap();
     let mut lines = BufReader::new(harness.stdout.take().unwrap()).lines();
     let running = lines
-        .find_map(|line| line.unwrap().strip_prefix("in mid-run ").map(str::to_owned))
+        .find_map(|line| line.unwrap().strip_prefix("harness ready ").map(str::to_owned))
         .unwrap();
     let (run, pids) = running.split_once(' ').unwrap();
     harness.kill().unwrap();
@@ -411,7 +411,7 @@ async fn a_killed_harness_leaves_no_server_and_no_data() {
         names.filter(|name| name.contains(run)).collect::<Vec<_>>()
     };
     while !left().is_empty() {
-        assert!(begun.elapsed() < LIMIT, "left behind: {:?}", left());
+        assert!(begun.elapsed() < LIMIT, "not cleaned up: {:?}", left());
         tokio::task::yield_now().await;
     }
 }

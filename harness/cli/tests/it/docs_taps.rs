@@ -1,9 +1,9 @@
-//! `docs/taps.md` names the tests that hold each promise: they exist.
+//! Checks that every test cited in `docs/taps.md` exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Rust files at or below a place that is written without its ending.
+/// Returns the files of the module at `module`, a path without an extension.
 fn files(place: &Path) -> Vec<PathBuf> {
     let mut found = vec![place.with_extension("rs")];
     if let Ok(entries) = fs::read_dir(place) {
@@ -20,7 +20,7 @@ fn files(place: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// What a path in the page means; nothing if the word is no path.
+/// Returns the files that `word` refers to, or `None` if it is not a path.
 fn place(word: &str) -> Option<Vec<PathBuf>> {
     let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
     let place = if word.contains("/src/") || word.starts_with("fixtures/") {
@@ -69,6 +69,6 @@ fn every_test_that_the_page_of_the_taps_names_exists() {
             }
         }
     }
-    assert_eq!(missing, [""; 0], "named in docs/taps.md and not there");
-    assert!(named > 60, "only {named} tests were found in the page");
+    assert_eq!(missing, [""; 0], "docs/taps.md cites tests or files that do not exist");
+    assert!(named > 60, "the page cites only {named} tests");
 }

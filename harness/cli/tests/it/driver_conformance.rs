@@ -1,5 +1,6 @@
-//! What every driver promises, in one body that runs on each of them.
-//! The containers need an engine; where there is none their tests say so and are skipped.
+//! Conformance tests that run against every driver.
+//!
+//! The container tests are reported as skipped if no container engine is available.
 
 mod role;
 
@@ -74,13 +75,13 @@ impl Fixture {
             .unwrap()
     }
 
-    /// Orderly: nothing may be left for the end of the run to remove.
+    /// Ends the run and asserts that nothing was left to clean up.
     async fn end(self) {
         end_orderly(&*self.driver, self.run).await;
     }
 }
 
-/// Each test once per driver.
+/// Generates one test per driver for each named function.
 macro_rules! conformance {
     ($($name:ident)*) => {
         mod processes {
@@ -102,23 +103,22 @@ macro_rules! conformance {
 }
 
 conformance! {
-    codes
-    deaths
-    offspring
+    exit_codes
+    kills
+    descendants
     children
-    stops
-    requests
+    suspension
+    graceful_stops
     restarts
-    starts_that_fail
+    failed_starts
     handles
     environments
-    taps
+    proxies
     ports
     memory
 }
 
-/// A process that needs more memory than it may have dies of that, and one that does not
-/// is none the worse for the limit.
+/// A process that exceeds its memory limit dies. A process within the limit is unaffected.
 async fn memory(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let script = |doublings: u32| {
@@ -144,14 +144,14 @@ async fn memory(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// An exit code is told to every waiter, and the output is whole by then.
-async fn codes(fixture: Fixture) {
+/// Every waiter gets the exit code, and the output is complete by then.
+async fn exit_codes(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let child = fixture
         .start(
             &placement,
             "probe-1#1",
-            "echo to one; echo to the other >&2; exit 7",
+            "echo stdout; echo stderr >&2; exit 7",
         )
         .await;
     let both = futures::future::join(child.exited(), child.clone().exited());
@@ -162,13 +162,13 @@ async fn codes(fixture: Fixture) {
     assert_eq!(child.state(), ProcessState::Exited(ExitOutcome::Code(7)));
     let mut lines = child.logs().last_lines(10);
     lines.sort();
-    assert_eq!(lines, ["to one", "to the other"]);
+    assert_eq!(lines, ["stderr", "stdout"]);
     drop(placement);
     fixture.end().await;
 }
 
-/// A kill is witnessed as one, and takes children along.
-async fn deaths(fixture: Fixture) {
+/// A kill is reported as SIGKILL, and later signals fail.
+async fn kills(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let script = "sleep 1000 & echo started; wait";
     let child = fixture.start(&placement, "probe-1#1", script).await;
@@ -183,8 +183,8 @@ async fn deaths(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// What came of a process and is nobody's child any more is dead when its death is told.
-async fn offspring(fixture: Fixture) {
+/// Orphaned descendants are dead by the time the exit is reported.
+async fn descendants(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let kind = fixture.kind.name.len();
     let length = format!("98765.{}{kind}", std::process::id());
@@ -213,8 +213,8 @@ async fn offspring(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// Stop and continue are witnessed; a stopped process can be killed.
-async fn stops(fixture: Fixture) {
+/// SIGSTOP and SIGCONT are observed, and a suspended process can be killed.
+async fn suspension(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let script = "while :; do echo tick; sleep 0.01; done";
     let child = fixture.start(&placement, "probe-1#1", script).await;
@@ -231,14 +231,14 @@ async fn stops(fixture: Fixture) {
     assert!(within(child.kill()).await.is_signal(Signal::SIGKILL));
     assert!(
         !within(child.stopped()).await,
-        "a dead process is not stopped"
+        "a dead process should not count as suspended"
     );
     drop(placement);
     fixture.end().await;
 }
 
-/// SIGTERM reaches the process itself; one that ignores it is killed after its grace.
-async fn requests(fixture: Fixture) {
+/// SIGTERM reaches the process. A process that ignores it is killed after the grace period.
+async fn graceful_stops(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let script = "trap 'echo bye; exit 0' TERM; echo set; while :; do sleep 0.01; done";
     let obeying = fixture.start(&placement, "probe-1#1", script).await;
@@ -257,7 +257,7 @@ async fn requests(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// One incarnation follows the other in the same placement, and their output in one log.
+/// Successive incarnations can share a placement and a log.
 async fn restarts(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let log = Logs::together(fixture.path().join("all.log"));
@@ -290,8 +290,8 @@ async fn restarts(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// A program that does not exist is an error that names the process; nothing is left.
-async fn starts_that_fail(fixture: Fixture) {
+/// A missing program gives an error that names the process, and leaves nothing behind.
+async fn failed_starts(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     for program in ["target/debug/no-such-worker", "no-such-worker"] {
         let mut start = fixture.shell("probe-1#1", "");
@@ -313,7 +313,7 @@ async fn starts_that_fail(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// The last handle takes the process along.
+/// Dropping the last handle kills the process.
 async fn handles(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let child = fixture
@@ -326,8 +326,8 @@ async fn handles(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// A process gets what it was given and the run's id, and nothing that it could use to
-/// reach somebody else.
+/// A process gets its configured variables and the run ID, but no proxy settings or unrelated
+/// variables of the harness.
 async fn environments(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let script =
@@ -346,9 +346,9 @@ async fn environments(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// What listens on the near side is reached by the process, and sees the end of its
-/// connections when it is killed.
-async fn taps(fixture: Fixture) {
+/// A process can reach a listener in the harness, and the connection closes when the process is
+/// killed.
+async fn proxies(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let listener = TcpListener::bind((fixture.driver.near_side(), 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -374,8 +374,8 @@ async fn taps(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// A process that listens where it is told to is reached where the placement says, again
-/// and again, and by the same address.
+/// A process that listens on its assigned port is reachable, at the same IP address after a
+/// restart.
 async fn ports(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let mut addresses = Vec::new();
@@ -393,7 +393,7 @@ async fn ports(fixture: Fixture) {
         ))
         .await
         .unwrap();
-        assert_eq!(ask(port.reached), "who is there");
+        assert_eq!(ask(port.reached), "ping");
         addresses.push(port.reached.ip());
         child.signal(Signal::SIGKILL).unwrap();
         within(child.exited()).await;
@@ -403,7 +403,8 @@ async fn ports(fixture: Fixture) {
     fixture.end().await;
 }
 
-/// The child that holds a connection dies alone, and a parent is never taken for a child.
+/// The child that owns a connection can be killed on its own. The parent is never mistaken for a
+/// child.
 async fn children(fixture: Fixture) {
     let placement = within(fixture.driver.placement()).await.unwrap();
     let listener = tokio::net::TcpListener::bind((fixture.driver.near_side(), 0));
@@ -429,13 +430,13 @@ async fn children(fixture: Fixture) {
 }
 
 impl Fixture {
-    /// Starts this test executable in the part of a process: see [`role`].
+    /// Starts this test executable as a helper process. See [`helper`].
     async fn program(&self, placement: &Arc<dyn Placement>, name: &str, words: &[&str]) -> Child {
         let mut start = self.shell(name, "");
         start.program = std::env::current_exe().unwrap();
         start.arguments = [
             "--exact",
-            "driver_conformance::role::role_process",
+            "driver_conformance::helper::helper_process",
             "--ignored",
             "--nocapture",
         ]
@@ -443,7 +444,7 @@ impl Fixture {
         .to_vec();
         start
             .environment
-            .insert("PART".into(), words.join(" ").into());
+            .insert("HELPER_COMMAND".into(), words.join(" ").into());
         within(placement.start(start, &Room::default()))
             .await
             .unwrap()

@@ -1,4 +1,4 @@
-//! Nothing is left of a run, however its harness ended.
+//! A run leaves no processes or directories behind, however the harness exits.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
@@ -11,14 +11,14 @@ use rehearsal_process::{Child, Leftover, Pid, RegistryError, procfs, sweep};
 
 use crate::driver_support::{LIMIT, begin, gone, shell, start_telling, within};
 
-/// Leaves its session and throws its environment away.
+/// A script that daemonizes by starting a new session and clearing its environment.
 const HIDING: &str = "setsid env -i sh -c 'echo pid $$; exec sleep 100'";
 
-/// A harness in mid-run: a process, one that escaped, a directory; then it waits to be
+/// Acts as a running harness with a process, escaped descendants and a directory, and waits to be
 /// killed.
 #[tokio::test]
-#[ignore = "the part of a harness; other tests execute it"]
-async fn role_harness() {
+#[ignore = "helper process started by other tests"]
+async fn fake_harness() {
     let Some(root) = std::env::var_os("FAKE_HARNESS_ROOT") else {
         return;
     };
@@ -32,7 +32,7 @@ async fn role_harness() {
         .iter()
         .map(ToString::to_string)
         .collect();
-    println!("\nin mid-run {escaped} {}", all.join(" "));
+    println!("\nharness ready {escaped} {}", all.join(" "));
     std::future::pending::<()>().await;
 }
 
@@ -45,7 +45,7 @@ fn start_harness(root: &Path) -> FakeHarness {
     let mut process = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "driver_leftovers::role_harness",
+            "driver_leftovers::fake_harness",
             "--ignored",
             "--nocapture",
         ])
@@ -57,7 +57,7 @@ fn start_harness(root: &Path) -> FakeHarness {
         .unwrap();
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
     let running = lines
-        .find_map(|line| line.unwrap().strip_prefix("in mid-run ").map(str::to_owned))
+        .find_map(|line| line.unwrap().strip_prefix("harness ready ").map(str::to_owned))
         .unwrap();
     let pids: Vec<Pid> = running
         .split(' ')
@@ -74,7 +74,7 @@ impl FakeHarness {
     }
 }
 
-/// What is below a directory apart from the lock and the log.
+/// Lists the entries of `root` and its state directory, except for the lock and the log.
 fn left(root: &Path) -> Vec<String> {
     let entries = [root.to_owned(), root.join("state")];
     let names = entries
@@ -94,7 +94,7 @@ async fn nothing_left(root: &Path, pids: &[Pid]) {
     }
     let begun = Instant::now();
     while !left(root).is_empty() {
-        assert!(begun.elapsed() < LIMIT, "left behind: {:?}", left(root));
+        assert!(begun.elapsed() < LIMIT, "not cleaned up: {:?}", left(root));
         tokio::task::yield_now().await;
     }
 }
@@ -104,7 +104,7 @@ async fn a_killed_harness_leaves_no_process_and_no_directory() {
     for signal in [Signal::SIGKILL, Signal::SIGTERM, Signal::SIGINT] {
         let root = tempfile::tempdir().unwrap();
         let mut harness = start_harness(root.path());
-        assert_eq!(left(root.path()).len(), 2, "its directory and its record");
+        assert_eq!(left(root.path()).len(), 2, "expected the data directory and the run record");
         harness.signal(signal);
         nothing_left(root.path(), &harness.pids).await;
     }
@@ -132,7 +132,7 @@ async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
     assert_eq!(
         (report.swept.len(), report.alive.len()),
         (0, 2),
-        "both are alive"
+        "both runs should be alive"
     );
 
     harness.signal(Signal::SIGKILL);
@@ -143,7 +143,7 @@ async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
     };
     assert_eq!(swept.problems, [""; 0]);
     assert_eq!(swept.removed.len(), 1);
-    // Prose: `killed` describes each process in words.
+    // Matches wording because `killed` holds only descriptions.
     assert!(
         swept
             .killed
@@ -153,7 +153,7 @@ async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
 
     assert!(
         directory.is_dir() && child.outcome().is_none(),
-        "a live run is left alone"
+        "the sweep should not touch a live run"
     );
     within(alive.finish()).await;
     nothing_left(root.path(), &harness.pids).await;
@@ -180,7 +180,7 @@ async fn an_orderly_end_removes_its_directories_and_kills_nothing() {
 async fn a_daemon_without_its_session_and_its_environment_is_found_at_the_end_and_told() {
     let root = tempfile::tempdir().unwrap();
     let state = root.path().join("state");
-    let (run, other) = (begin(&state, "daemon"), begin(&state, "stranger"));
+    let (run, other) = (begin(&state, "daemon"), begin(&state, "other"));
     let script = format!("{HIDING} & wait");
     let (child, daemon) = start_telling(&script, root.path(), run.registry()).await;
     let environment = std::fs::read(format!("/proc/{daemon}/environ")).unwrap();
@@ -188,10 +188,10 @@ async fn a_daemon_without_its_session_and_its_environment_is_found_at_the_end_an
     assert!(!environment.contains("REHEARSE"), "{environment}");
 
     let swept = within(other.finish()).await;
-    assert_eq!(swept.killed, [""; 0], "it is another run's");
+    assert_eq!(swept.killed, [""; 0], "the daemon belongs to another run");
     assert!(procfs::stat(daemon).is_some_and(|stat| !stat.is_dead()));
     let swept = within(run.finish()).await;
-    // Prose: `killed` describes each process in words.
+    // Matches wording because `killed` holds only descriptions.
     let told = format!("escaped process ({daemon})");
     assert!(swept.killed.contains(&told), "{:?}", swept.killed);
     nothing_left(root.path(), &[daemon, child.pid()]).await;
@@ -213,7 +213,7 @@ async fn a_dropped_run_cleans_up_as_well() {
 #[tokio::test]
 async fn a_directory_without_the_run_id_in_its_name_is_never_removed() {
     let root = tempfile::tempdir().unwrap();
-    let run = begin(&root.path().join("state"), "stranger");
+    let run = begin(&root.path().join("state"), "other");
     let path = root.path().join("precious");
     std::fs::create_dir(&path).unwrap();
     let refused = run
@@ -232,7 +232,7 @@ async fn a_half_written_record_does_not_hinder_the_sweep() {
     std::fs::create_dir_all(state.join("r-half-written")).unwrap();
     std::fs::write(state.join("r-half-written/harness"), "").unwrap();
     std::fs::write(state.join("r-half-written/leftovers"), "{\"kind\":\"direc").unwrap();
-    std::fs::create_dir_all(state.join("r-without-any")).unwrap();
+    std::fs::create_dir_all(state.join("r-empty")).unwrap();
     let report = sweep(&state).unwrap();
     assert_eq!(report.swept.len(), 2);
     assert!(

@@ -1,4 +1,4 @@
-//! What can be done to one process, and what is seen of it.
+//! Starting, signaling and observing a host process.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -54,7 +54,7 @@ async fn an_exit_code_is_told_to_every_waiter() {
 }
 
 #[tokio::test]
-async fn each_deadly_signal_is_told_apart() {
+async fn reports_each_fatal_signal() {
     let fixture = fixture("signals");
     for signal in [
         Signal::SIGKILL,
@@ -68,16 +68,16 @@ async fn each_deadly_signal_is_told_apart() {
         let outcome = within(child.exited()).await;
         assert!(outcome.is_signal(signal), "{outcome}");
     }
-    // No name for it in nix, and the end must be seen all the same.
+    // The exit must be observed even though nix has no name for this signal.
     let child = fixture.start("kill -40 $$").await;
     assert_eq!(within(child.exited()).await, ExitOutcome::Signal(40));
     within(fixture.run.finish()).await;
 }
 
-/// As under `nohup`, or with `&` in a script.
+/// The harness inherits ignored signals under `nohup`, or when a script starts it with `&`.
 #[test]
 fn signals_that_the_harness_ignores_reach_its_processes() {
-    let script = "trap '' CHLD INT TERM; exec \"$0\" --exact driver_processes::each_deadly_signal_is_told_apart";
+    let script = "trap '' CHLD INT TERM; exec \"$0\" --exact driver_processes::reports_each_fatal_signal";
     let test = std::env::current_exe().unwrap();
     let output = std::process::Command::new("sh")
         .arg("-c")
@@ -108,7 +108,7 @@ async fn stop_and_continue_are_witnessed() {
     assert!(within(child.kill()).await.is_signal(Signal::SIGKILL));
     assert!(
         !within(child.stopped()).await,
-        "a dead process is not stopped"
+        "a dead process should not count as suspended"
     );
     within(fixture.run.finish()).await;
 }
@@ -189,7 +189,7 @@ async fn a_grandchild_that_left_its_session_is_dead_when_the_death_is_told() {
     assert!(procfs::stat(escaped).is_none_or(|stat| stat.is_dead()));
     assert!(
         procfs::stat(neighbour).is_some_and(|stat| !stat.is_dead()),
-        "it came of another process"
+        "the descendant of another process should survive"
     );
     within(other.kill()).await;
     let swept = within(fixture.run.finish()).await;
@@ -197,7 +197,7 @@ async fn a_grandchild_that_left_its_session_is_dead_when_the_death_is_told() {
     assert_eq!(swept.problems, [""; 0]);
 }
 
-/// What the kernel says where it lets nobody, or not this user, have a namespace.
+/// Returns whether the error means that namespaces are unavailable, at least to this user.
 fn is_forbidden(error: &std::io::Error) -> bool {
     let said = error.raw_os_error().map(Errno::from_raw);
     matches!(
@@ -343,8 +343,8 @@ async fn readiness_by_http_takes_2xx_only() {
     .await
     .unwrap_err();
     let expected = format!(
-        "`probe-1#1` was not ready within 300ms: expected GET http://{address}/healthz to answer 2xx, \
-         saw status 503 Service Unavailable\nit wrote nothing to {}",
+        "`probe-1#1` was not ready within 300ms: expected GET http://{address}/healthz to return 2xx, \
+         got status 503 Service Unavailable\nno output in {}",
         fixture.path().join("probe.log").display()
     );
     assert_eq!(late.to_string(), expected);
@@ -365,8 +365,8 @@ async fn a_death_before_readiness_shows_status_and_output() {
     .unwrap_err();
     assert_eq!(error.cause, Cause::Died(ExitOutcome::Code(3)));
     let expected = format!(
-        "`probe-1#1` exited with code 3 before it was ready: expected a line with `ready` in its output, saw nothing\n\
-         the end of its output ({}):\n  port 8081 is in use",
+        "`probe-1#1` exited with code 3 before it was ready: expected a line of output containing `ready`, got nothing\n\
+         last lines of output ({}):\n  port 8081 is in use",
         fixture.path().join("probe.log").display()
     );
     assert_eq!(error.to_string(), expected);

@@ -1,5 +1,6 @@
-//! What is wrong with a container engine is told once, in words, with exit 3 and what to
-//! do instead. A small fake of an engine answers where the real thing cannot be had.
+//! Container engine errors, tested against a small fake engine.
+//!
+//! Each error must be printed once, suggest an alternative and exit with code 3.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -17,10 +18,10 @@ use crate::wording::assert_wording;
 
 const INSTEAD: &str = "--driver processes";
 
-/// What an engine answers to a method and a path.
+/// Maps a request's method and path to a status and a body.
 type Answer = dyn Fn(&str, &str) -> (u16, String) + Send + Sync;
 
-/// A system that does nothing, a feature, and a place for an engine's socket.
+/// A directory with an idle system, a feature and the fake engine's socket.
 struct Desk {
     root: TempDir,
 }
@@ -36,11 +37,11 @@ impl Desk {
         Self { root }
     }
 
-    /// Puts text in the place of other text of the manifest.
+    /// Replaces text in the manifest.
     fn change(&self, from: &str, to: &str) {
         let path = self.root.path().join("idle.yaml");
         let text = fs::read_to_string(&path).unwrap();
-        assert!(text.contains(from), "{from} is not in {text}");
+        assert!(text.contains(from), "`{from}` not found in {text}");
         fs::write(path, text.replace(from, to)).unwrap();
     }
 
@@ -48,7 +49,7 @@ impl Desk {
         self.root.path().join("engine.sock")
     }
 
-    /// An engine that answers this, until the desk goes.
+    /// Starts a fake engine on the fixture's socket.
     fn engine(&self, answer: impl Fn(&str, &str) -> (u16, String) + Send + Sync + 'static) {
         let listener = UnixListener::bind(self.socket()).unwrap();
         let answer: Arc<Answer> = Arc::new(answer);
@@ -75,14 +76,14 @@ impl Desk {
         command
     }
 
-    /// Runs with an engine at the desk's socket; gives what was said.
+    /// Runs against the fixture's socket and returns the error output.
     fn refused(&self) -> String {
         let host = format!("unix://{}", self.socket().display());
         broken(&self.run(&host).output().unwrap())
     }
 }
 
-/// One request after the other, on one connection.
+/// Serves the requests of one connection in order.
 fn serve(connection: UnixStream, answer: &Answer) {
     let mut reader = BufReader::new(connection.try_clone().unwrap());
     let mut connection = connection;
@@ -118,7 +119,7 @@ fn serve(connection: UnixStream, answer: &Answer) {
     }
 }
 
-/// A run that ended with exit 3: its one error, without where it was wrapped.
+/// Asserts that the run exited with code 3 and returns its output without line wrapping.
 fn broken(output: &Output) -> String {
     let said = format!(
         "{}{}",
@@ -133,10 +134,11 @@ fn broken(output: &Output) -> String {
         .join(" ")
 }
 
-/// Asserts that the output has `data` and the alternative once each, and matches the snapshot `name`.
+/// Asserts that the output matches the snapshot `name` and contains the alternative and each item
+/// of `data` exactly once.
 fn says(name: &str, said: &str, data: &[&str]) {
     for part in data.iter().chain(&[INSTEAD]) {
-        assert_eq!(said.matches(part).count(), 1, "`{part}` in: {said}");
+        assert_eq!(said.matches(part).count(), 1, "expected `{part}` exactly once in: {said}");
     }
     assert_wording(&format!("engine_{name}"), said);
 }
@@ -159,7 +161,7 @@ fn no_engine_at_all() {
     says("connection_refused", &desk.refused(), &[]);
 }
 
-/// Nobody but root may use a socket without permissions, so root becomes somebody else.
+/// Root can use a socket regardless of its permissions, so under root this test switches users.
 #[test]
 fn an_engine_that_one_may_not_use() {
     const NOBODY: u32 = 65534;
@@ -212,7 +214,7 @@ fn an_engine_elsewhere() {
     let desk = Desk::new();
     for (name, host) in [
         ("remote_tcp", "tcp://10.0.0.1:2375"),
-        ("remote_ssh", "ssh://somebody@example.com"),
+        ("remote_ssh", "ssh://user@example.com"),
     ] {
         let said = broken(&desk.run(host).output().unwrap());
         says(name, &said, &[host, "unset DOCKER_HOST"]);

@@ -1,5 +1,4 @@
-//! The environment of a run, as a library: a driver that the crate does not know, and what
-//! stays on somebody else's server when things go wrong.
+//! `Environment` as a library: custom drivers, and cleanup of external servers after a failure.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -28,7 +27,7 @@ pub(crate) fn idle() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/idle.yaml")
 }
 
-/// The idle system with some of its text replaced.
+/// Copies the idle system to a temporary directory and applies replacements to its manifest.
 pub(crate) fn idle_but(replaced: &[(&str, &str)]) -> tempfile::TempDir {
     let place = tempfile::tempdir().unwrap();
     let mut text = std::fs::read_to_string(idle()).unwrap();
@@ -42,7 +41,7 @@ pub(crate) fn idle_but(replaced: &[(&str, &str)]) -> tempfile::TempDir {
     place
 }
 
-/// Opens a run whose reports and records are in `directory`.
+/// Opens a run that keeps its reports and state in `directory`.
 pub(crate) async fn open(
     run: &str,
     manifest: &Path,
@@ -68,7 +67,7 @@ pub(crate) async fn open(
     opened.await.map(Arc::new)
 }
 
-/// Starts a rehearsal for which nothing is planned.
+/// Starts a rehearsal with an empty plan.
 pub(crate) async fn start(
     run: &str,
     environment: &Arc<Environment>,
@@ -85,8 +84,8 @@ pub(crate) async fn start(
     Rehearsal::start(environment, &Plan::default(), &title, place).await
 }
 
-/// A third driver: host processes that reach their taps at another address of loopback, and
-/// are told a path to call.
+/// A custom driver. Its host processes reach their proxies at a different loopback address, and get
+/// a request path in `TOY`.
 const TOY: DriverKind = DriverKind {
     name: "toy",
     needs_engine: false,
@@ -143,14 +142,14 @@ impl Placement for Toy {
 const SHOP: &str = r#"exec 3<>"/dev/tcp/$1/$2"
 printf 'POST %s HTTP/1.1\r\nhost: carrier\r\ncontent-length: 0\r\n\r\n' "$TOY" >&3
 read -r status <&3
-echo "$1 says $status"
+echo "$1 returned $status"
 exec sleep 600
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_driver_that_the_crate_does_not_know_rehearses_a_process() {
     let shop = r#"[bash, shop.sh, "${carrier.host}", "${carrier.port}"]"#;
-    let ready = "ready: { output: 127.0.0.77 says HTTP/1.1 202 }";
+    let ready = "ready: { output: 127.0.0.77 returned HTTP/1.1 202 }";
     let system = idle_but(&[(r#"[sleep, "600"]"#, shop), ("ready: started", ready)]);
     let (run, place) = ("toy-driver", system.path());
     std::fs::write(place.join("shop.sh"), SHOP).unwrap();
@@ -173,7 +172,7 @@ async fn a_driver_that_the_crate_does_not_know_rehearses_a_process() {
     assert_eq!(*asked, ["placement", "shop-1#1", "shop-1#2", "close"]);
 }
 
-/// The databases of a server that did not come with it.
+/// Lists the server's databases, except for the built-in ones.
 async fn databases(server: &PostgresServer) -> Vec<String> {
     let url = server.url_for("postgres");
     let mut connection = PgConnection::connect(&url).await.unwrap();

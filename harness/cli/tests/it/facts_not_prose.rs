@@ -1,4 +1,5 @@
-//! A verdict goes by facts: no judge and no step reads what was written for people.
+//! Checks that verdicts depend only on structured data: no rule or step reads a human-readable
+//! summary.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,11 +20,11 @@ fn sources(under: &str) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(under);
     walk(&root, &mut found);
-    assert!(!found.is_empty(), "{under} has moved");
+    assert!(!found.is_empty(), "no sources found in {under}");
     found
 }
 
-/// Modules that are compiled for tests alone, by name.
+/// Returns the names of the `#[cfg(test)]` modules.
 fn of_tests_alone(sources: &[(PathBuf, String)]) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (_, text) in sources {
@@ -43,12 +44,12 @@ fn of_tests_alone(sources: &[(PathBuf, String)]) -> BTreeSet<String> {
 
 #[test]
 fn judges_and_steps_read_no_summary() {
-    for under in ["checker/src/judge", "rehearsal/src/steps"] {
+    for under in ["checker/src/check", "rehearsal/src/steps"] {
         let sources = sources(under);
         let tests = of_tests_alone(&sources);
         for (path, text) in &sources {
             let name = path.file_stem().unwrap().to_str().unwrap();
-            // `story` builds histories for the tests of several crates.
+            // This module builds histories for the tests of several crates.
             if tests.contains(name) || name == "story" {
                 continue;
             }

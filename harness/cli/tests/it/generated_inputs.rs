@@ -1,5 +1,5 @@
-//! No text, however broken, makes the readers of features, histories and announced stages
-//! panic or hang. `PROPTEST_CASES` says how many are generated: 256, or a million.
+//! Property tests: no input makes the parsers for features, histories and stage announcements panic
+//! or hang. `PROPTEST_CASES` sets the number of cases (default 256).
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use rehearsal_gherkin::{FeatureText, read};
 use rehearsal_proxy::call::Asks as _;
 use rehearsal_proxy::http::HttpRequest;
 
-/// Pieces of features that are likely to mean something.
+/// Generates fragments of feature files, biased toward Gherkin syntax.
 fn piece() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-zä<>|@\"'#:\\\\ ]{0,12}",
@@ -36,7 +36,7 @@ fn piece() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Lines of histories, whole and broken.
+/// Generates valid and corrupted history lines.
 fn line() -> impl Strategy<Value = String> {
     let whole = std::fs::read_to_string("../fixtures/judge/passed.jsonl").unwrap_or_default();
     let mut lines: Vec<String> = whole.lines().map(str::to_owned).collect();
@@ -78,7 +78,7 @@ fn a_last_line_needs_no_end() {
 
 proptest! {
     #[test]
-    fn no_feature_makes_reading_panic(pieces in prop::collection::vec(piece(), 0..14)) {
+    fn feature_parser_never_panics(pieces in prop::collection::vec(piece(), 0..14)) {
         let text: String = pieces.concat();
         match read(&FeatureText::new("a.feature", &text)) {
             Ok(feature) => prop_assert!(feature.scenarios.iter().all(|one| one.line > 0)),
@@ -87,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn no_history_makes_reading_panic(lines in prop::collection::vec(line(), 0..8)) {
+    fn history_reader_never_panics(lines in prop::collection::vec(line(), 0..8)) {
         let file = tempfile::NamedTempFile::new_in(if std::path::Path::new("/dev/shm").is_dir() {
             "/dev/shm".into()
         } else {
@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn no_announcement_makes_reading_panic(
+    fn announcement_parser_never_panics(
         path in "/?[a-z%/0-9+ä]{0,20}|\\PC*",
         query in prop::option::of("[a-z=&%0-9+]{0,30}|\\PC*"),
         body in prop_oneof![

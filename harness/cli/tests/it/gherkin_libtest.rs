@@ -1,4 +1,4 @@
-//! Scenarios as tests: what `cargo test` and `cargo nextest` get to see.
+//! The libtest interface that exposes scenarios to `cargo test` and `cargo nextest`.
 
 use std::path::Path;
 
@@ -23,8 +23,8 @@ Feature: Delivery
       | M3       |
 
   @ignore
-  Scenario: for another day
-    Then the end is failed
+  Scenario: postponed
+    Then the verdict is failed
 
   Scenario: handled
     When M2 is handled
@@ -66,11 +66,11 @@ fn a_terse_list_prints_the_tests_and_nothing_else() {
         "delivery/a::handled: test\n\
          delivery/a::totals (messages: M1 to M2): test\n\
          delivery/a::totals (messages: M3): test\n\
-         delivery/a::for another day: test\n\
+         delivery/a::postponed: test\n\
          delivery/a::handled (line 18): test\n"
     );
     let (_, ignored) = tests("--list|--format|terse|--ignored");
-    assert_eq!(ignored, "delivery/a::for another day: test\n");
+    assert_eq!(ignored, "delivery/a::postponed: test\n");
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_failure_is_shown_with_its_figures_and_the_command_that_repeats_it() {
 
 #[test]
 fn a_filter_that_fits_nothing_is_no_failure() {
-    let (exit, text) = tests("nobody");
+    let (exit, text) = tests("no-match");
     assert_eq!(exit, Exit::Passed);
     assert!(
         text.contains("test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 5 filtered out"),

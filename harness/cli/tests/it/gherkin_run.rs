@@ -1,5 +1,4 @@
-//! The runner, with a toy world: every way to end, and that the world is closed in
-//! each of them.
+//! Runs toy scenarios to every possible outcome and checks that the world is closed each time.
 
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;
@@ -93,10 +92,10 @@ fn a_broken_promise_shows_expected_and_seen() {
 fn an_invalid_value_an_ill_environment_and_no_proof_are_told_apart() {
     assert_eq!(run("Given the concurrency is 0\n").0.exit, Exit::Invalid);
     assert_eq!(run("When the environment fails\n").0.exit, Exit::Broken);
-    let (result, diary) = run("Then the end is unproven\n");
+    let (result, diary) = run("Then the verdict is inconclusive\n");
     assert_eq!(result.exit, Exit::Unproven);
     assert_eq!(diary[2], "close S passed");
-    assert_eq!(run("Then the end is failed\n").0.exit, Exit::Failed);
+    assert_eq!(run("Then the verdict is failed\n").0.exit, Exit::Failed);
 }
 
 #[test]
@@ -105,7 +104,7 @@ fn a_panic_is_the_harnesss_failure_and_the_world_is_closed() {
     assert_eq!(result.exit, Exit::Broken);
     let message = message(&result);
     assert!(
-        message.contains("a bug of ours (harness/cli/tests/it/gherkin_toy/mod.rs:"),
+        message.contains("a bug in a step (harness/cli/tests/it/gherkin_toy/mod.rs:"),
         "{message}"
     );
     assert_eq!(diary[2], "close S error");
@@ -159,7 +158,7 @@ fn a_run_that_cannot_be_prepared_runs_no_scenario() {
     let result = run_with(&project, feature, &Interrupt::new(), &mut |_: &RunEvent| {});
     assert_eq!(result.exit, Exit::Broken);
     assert_eq!(result.left_out(), 1);
-    assert_eq!(result.evidence[0].message, "no database was found");
+    assert_eq!(result.evidence[0].message, "no database found");
     assert!(project.diary.read().is_empty());
 }
 
@@ -214,7 +213,7 @@ fn a_second_interrupt_waits_for_no_closing() {
     let interrupt = Interrupt::new();
     let raise = interrupt.clone();
     let begun = Instant::now();
-    let feature = "Feature: F\n  Scenario: S\n    When the closing takes 1 hour\n    And nothing happens for 10ms\n";
+    let feature = "Feature: F\n  Scenario: S\n    When closing takes 1 hour\n    And nothing happens for 10ms\n";
     let result = run_with(&project, feature, &interrupt, &mut |event: &RunEvent| {
         if matches!(event, RunEvent::StepEnded { step: 1, .. }) {
             raise.raise();

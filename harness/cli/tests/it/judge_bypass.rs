@@ -1,5 +1,5 @@
-//! Whoever reaches a dependency past the taps makes the verdict an error: of what was
-//! done there nothing was witnessed.
+//! A connection that bypasses the proxies makes the verdict an error, because its calls were not
+//! observed.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,8 +14,8 @@ use crate::environment::{idle, idle_but, open, start};
 use crate::needs;
 use crate::wording::assert_wording;
 
-/// Rehearses nothing, while `meanwhile` is done with the place of the run's logs. None
-/// where there is no container engine and one is needed.
+/// Runs an empty rehearsal and calls `action` with the log directory while it is running. Returns
+/// `None` if the manifest needs a container engine and none is available.
 async fn rehearse(
     run: &str,
     manifest: &Path,
@@ -51,7 +51,7 @@ fn assert_bypassed(judgement: &Judgement, dependency: &str) {
     assert_wording("bypassed_proxy", &ports.replace_all(&text, "PORT"));
 }
 
-/// The embedded queue server's address, as its log tells it.
+/// Reads the embedded queue server's address from its log.
 fn queue_server(logs: &Path) -> String {
     let said = std::fs::read_to_string(logs.join("queue.log")).unwrap();
     let address = said
@@ -93,7 +93,7 @@ async fn the_harness_s_own_calls_are_no_error() {
     assert_eq!(judgement.verdict, Verdict::Unproven);
 }
 
-/// The same system with a database and a queue in containers.
+/// Returns the idle system with a database and a queue that run in containers.
 fn contained() -> tempfile::TempDir {
     let queue = "queue: { protocol: sqs, provide: embedded,";
     let both = "database: { protocol: postgres, provide: container }\n  \
@@ -101,7 +101,8 @@ fn contained() -> tempfile::TempDir {
     idle_but(&[(queue, both)])
 }
 
-/// Of the container of a run's dependency: its address, and a variable it has.
+/// Returns the IP address of a dependency's container and the value of one of its environment
+/// variables.
 fn container(run: &str, dependency: &str, variable: &str) -> (String, String) {
     let docker = |words: &[&str]| {
         let done = Command::new("docker").args(words).output().unwrap();

@@ -1,4 +1,5 @@
-//! Stored histories keep their verdicts, and a file that is not a complete history gets none.
+//! Stored histories keep their verdicts, and `rehearse analyze` rejects a file that is not a
+//! history.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -25,11 +26,12 @@ fn judged(name: &str) -> Judgement {
     })
 }
 
-/// Runs the command in an empty directory: it must need nothing but the two files.
+/// Runs `rehearse analyze` in an empty directory with an empty environment. Also returns the files
+/// that it created there.
 fn rehearse_judge(name: &str) -> (Output, Vec<PathBuf>) {
     let directory = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
-        .arg("judge")
+        .arg("analyze")
         .arg(fixture(name))
         .arg("--manifest")
         .arg(fixture("rehearsal.yaml"))
@@ -74,8 +76,8 @@ fn the_unproven_history_is_unproven() {
     assert_eq!(judgement.unproven.len(), 1, "{:?}", judgement.unproven);
 }
 
-/// A new kind of entry is optional for the reader; one of these that vanishes, or
-/// changes its members, raises the schema. What goes without saying may be left out.
+/// Removing an event kind or changing its fields requires a new schema version. Adding a kind does
+/// not. Fields that have their default value may be omitted.
 #[test]
 fn every_kind_of_entry_can_be_read_and_keeps_all_its_members() {
     let mut kinds = BTreeSet::new();
@@ -92,7 +94,7 @@ fn every_kind_of_entry_can_be_read_and_keeps_all_its_members() {
                     "attribution" => &none,
                     _ => &Value::Null,
                 });
-                assert_eq!(now, value, "{member} of {line}");
+                assert_eq!(now, value, "field `{member}` of {line}");
             }
             kinds.insert(as_written["event"].as_str().unwrap().to_owned());
         }

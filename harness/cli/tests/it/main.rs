@@ -1,9 +1,10 @@
-//! Integration tests of the fast tier. They are one executable, because each one links all crates.
+//! Fast integration tests. They share one executable because each executable has to link every
+//! crate.
 
 #![allow(unreachable_pub)]
 #![allow(
     clippy::unwrap_used,
-    reason = "what a test cannot do without may panic"
+    reason = "test helpers may panic"
 )]
 
 mod check;
@@ -31,7 +32,7 @@ mod manifest_load;
 mod manifest_messages;
 mod manifest_properties;
 mod mentions;
-#[allow(dead_code, reason = "shared with the slow tier")]
+#[allow(dead_code, reason = "shared with the acceptance tests")]
 mod needs;
 mod no_leak;
 mod queue_server;

@@ -1,4 +1,4 @@
-//! What a manifest becomes when it is loaded.
+//! Loading valid manifests: parsed values, defaults and the examples in the docs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use rehearsal_manifest::{
 };
 use serde_json::json;
 
-/// A manifest with one of nearly everything.
+/// A manifest that uses nearly every key.
 const WHOLE: &str = r#"
 version: 1
 name: shop
@@ -45,7 +45,7 @@ dependencies:
         job: { header: X-Order }
         reply: { status: 202, body: { text: fine } }
 settings:
-  delay: { default: 1.50, doc: Seconds before a copy is seen. }
+  delay: { default: 1.50, doc: Seconds before a message becomes visible. }
 processes:
   api:
     command: bin/shop api --port ${port}
@@ -68,13 +68,13 @@ messages:
     headers: { Idempotency-Key: "${message.key}" }
     body: { item: "${message.name}", tags: [1, true, null, 1.5] }
     job: { body: "$.orders[0].id" }
-  recognise:
+  correlate:
     database: [{ statement: insert into parcels, bind: 2 }]
     queue: [{ body: $.id }]
     shipping: [{ path: message }, { header: X-Order }]
   kinds:
     plain: { content: plain.txt, type: text/plain }
-    deadly: { content: plain.txt, type: text/plain, kills: worker }
+    poison: { content: plain.txt, type: text/plain, kills: worker }
 stages:
   packed:
     process: worker
@@ -88,7 +88,7 @@ stages:
     process: worker
     checkpoint: weighing
 totals:
-  packed: { witness: { add: [packed], by: label }, labels: [worn out] }
+  packed: { observed: { add: [packed], by: label }, labels: [worn out] }
 terminal:
   completed: { stage: packed, requires_write: true }
 operator:
@@ -101,7 +101,7 @@ background:
 limits: { step: 5s }
 "#;
 
-/// Loads a text as the manifest of a directory with a content file in it.
+/// Loads `text` as if it were in the fixture directory, which has a content file.
 fn load(text: &str) -> Manifest {
     let path = Path::new("../fixtures/manifests/rehearsal.yaml");
     Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.plain()))
@@ -113,7 +113,7 @@ fn the_manifest_of_the_repository_loads() {
     let own = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rehearsal.yaml");
     let path = directory.path().join("rehearsal.yaml");
     std::fs::copy(own, &path).unwrap();
-    // The content files are made for it, so that only the manifest itself is judged.
+    // Create the missing content files, so that only the manifest itself is checked.
     if let Err(error) = Manifest::load(&path) {
         for problem in error.problems() {
             let Defect::NoFile { path } = &problem.defect else {
@@ -134,7 +134,7 @@ fn the_manifest_of_the_reference_loads() {
     let reference = std::fs::read_to_string(reference).unwrap();
     let (_, example) = reference.split_once("```yaml\n").unwrap();
     let (example, _) = example.split_once("```").unwrap();
-    // Nothing builds in the example, and its files are elsewhere.
+    // The example refers to a binary and a content file that do not exist here.
     let example = example
         .replace("orders/plain.txt", "plain.txt")
         .replace("target/debug/shop", "shop");
@@ -153,7 +153,7 @@ fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
         let title = section.lines().next().unwrap();
         let blocks = section.split("```yaml\n").skip(1);
         let blocks: Vec<&str> = blocks.filter_map(|rest| rest.split("```").next()).collect();
-        assert!(!blocks.is_empty(), "{title} shows no manifest");
+        assert!(!blocks.is_empty(), "{title} has no manifest");
         for block in blocks {
             load(block);
         }
@@ -169,7 +169,7 @@ fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
         "a stub with a memory",
         "a FIFO queue",
     ] {
-        assert!(described.contains(&wanted), "{wanted}: {described:?}");
+        assert!(described.contains(&wanted), "missing section `{wanted}`: {described:?}");
     }
 }
 
@@ -243,7 +243,7 @@ fn dependencies_keep_what_was_written() {
         .config
         .get()
     else {
-        panic!("not a queue")
+        panic!("expected an SQS dependency")
     };
     assert_eq!(
         queues["orders"].attributes["VisibilityTimeout"],
@@ -257,7 +257,7 @@ fn dependencies_keep_what_was_written() {
         .config
         .get()
     else {
-        panic!("not HTTP")
+        panic!("expected an HTTP dependency")
     };
     assert!(matches!(routes[0].replies[0].body, ReplyBody::Message));
     let told = |route: &Route| (route.replies[0].status, route.may_write());
@@ -276,7 +276,7 @@ fn dependencies_keep_what_was_written() {
 fn messages_and_stages_keep_what_was_written() {
     let manifest = load(WHOLE);
     let Submit::Request(submit) = &manifest.messages.submit else {
-        panic!("a process takes it");
+        panic!("expected submission by request");
     };
     let body = render_json(&submit.body, &|_| Some("M3".to_owned())).unwrap();
     assert_eq!(body, json!({ "item": "M3", "tags": [1, true, null, 1.5] }));
@@ -286,14 +286,14 @@ fn messages_and_stages_keep_what_was_written() {
     assert_eq!(pipeline.to_string(), "$.orders[0].id");
     let Recognise::Binds(binds) = &manifest.messages.recognise[&DependencyName::new("database")]
     else {
-        panic!("not binds")
+        panic!("expected correlation by bind parameter")
     };
     assert_eq!(
         (&*binds[0].statement, binds[0].position),
         ("insert into parcels", 2)
     );
     assert_eq!(
-        manifest.messages.kinds["deadly"].kills,
+        manifest.messages.kinds["poison"].kills,
         Some("worker".into())
     );
 
@@ -310,7 +310,7 @@ fn messages_and_stages_keep_what_was_written() {
         CapturePlace::Place(Place::Body(_))
     ));
     let Observation::Request { path, .. } = &manifest.observations["state"] else {
-        panic!("not a request")
+        panic!("expected observation by request")
     };
     assert_eq!(path.to_string(), "/orders/${message.job}");
     assert_eq!(manifest.background[0].role, "worker".into());

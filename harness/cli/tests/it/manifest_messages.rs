@@ -1,4 +1,4 @@
-//! Each manifest under `manifests/` with a mistake, and what is said of it.
+//! Snapshots of the errors for each invalid manifest in `fixtures/manifests/`.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use insta::{assert_snapshot, with_settings};
 use miette::{GraphicalReportHandler, GraphicalTheme};
 use rehearsal_manifest::{Manifest, ManifestError};
 
-/// The manifests, relative to the package, so that messages are the same everywhere.
+/// Lists the manifests by relative path, so that the errors are the same on every machine.
 fn manifests() -> Vec<PathBuf> {
     let mut paths: Vec<_> = std::fs::read_dir("../fixtures/manifests")
         .unwrap()
@@ -53,7 +53,7 @@ fn each_mistake_is_shown_with_its_place_and_how_to_mend_it() {
     }
     assert!(
         wrong >= 25,
-        "only {wrong} manifests with mistakes were found"
+        "found only {wrong} invalid manifests"
     );
 }
 

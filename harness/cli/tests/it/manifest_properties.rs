@@ -1,4 +1,4 @@
-//! No text, however broken, makes the loader panic; and what it says stays in the file.
+//! Property tests: no input makes the manifest loader panic or report a span outside the file.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ fn good() -> String {
     std::fs::read_to_string("../fixtures/manifests/good.yaml").unwrap()
 }
 
-/// Loads a text and checks that every place in what is said of it lies in the text.
+/// Loads `text` and asserts that every error has a hint and a span inside the text.
 fn check(text: &str) {
     let path = Path::new("../fixtures/manifests/rehearsal.yaml");
     let Err(error) = Manifest::parse(path, text) else {
@@ -32,7 +32,7 @@ fn check(text: &str) {
     assert!(error.plain().lines().count() > error.problems().len());
 }
 
-/// Pieces of YAML that are likely to mean something to the loader.
+/// Generates fragments of YAML, biased toward syntax and manifest keys.
 fn piece() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-z]{1,6}",
@@ -94,19 +94,19 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_text_is_read_or_refused(text in "\\PC{0,200}") {
+    fn arbitrary_text_never_panics(text in "\\PC{0,200}") {
         check(&text);
     }
 
     #[test]
-    fn anything_that_looks_like_yaml_is_read_or_refused(
+    fn yaml_like_text_never_panics(
         pieces in prop::collection::vec(piece(), 0..60),
     ) {
         check(&pieces.concat());
     }
 
     #[test]
-    fn a_manifest_with_a_piece_put_in_is_read_or_refused(
+    fn inserted_fragment_never_panics(
         at in any::<prop::sample::Index>(), cut in 0usize..40, piece in piece(),
     ) {
         let good = good();
@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn a_manifest_with_lines_left_out_is_read_or_refused(
+    fn removed_lines_never_panic(
         kept in prop::collection::vec(prop::bool::weighted(0.85), 60),
     ) {
         let good = good();

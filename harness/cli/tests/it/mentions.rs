@@ -1,6 +1,7 @@
 //! Finds data, such as names, paths and flags, in text whose wording may change.
 
-/// Whether `text` contains `data` other than as part of a longer word: `M1` is not in `M12`.
+/// Returns whether `text` contains `data` as a whole word. For example, `M12` does not mention
+/// `M1`.
 pub(crate) fn mentions(text: &str, data: &str) -> bool {
     let joins = |left: &str, right: &str| {
         left.ends_with(char::is_alphanumeric) && right.starts_with(char::is_alphanumeric)
@@ -9,12 +10,12 @@ pub(crate) fn mentions(text: &str, data: &str) -> bool {
         .any(|(at, _)| !joins(&text[..at], data) && !joins(data, &text[at + data.len()..]))
 }
 
-/// Asserts that `output` mentions each item, wherever its lines were wrapped.
+/// Asserts that `output` mentions each item, ignoring line wrapping.
 #[track_caller]
 pub(crate) fn assert_mentions(output: &str, data: &[&str]) {
     let words = output.split_whitespace().filter(|word| *word != "│");
     let unwrapped = words.collect::<Vec<_>>().join(" ");
     for item in data {
-        assert!(mentions(&unwrapped, item), "no `{item}` in\n{output}");
+        assert!(mentions(&unwrapped, item), "expected `{item}` in:\n{output}");
     }
 }

@@ -1,28 +1,27 @@
-//! What a test needs of the machine. Where it is missing the test says so, past the
-//! capture of the test runner, and is skipped; unless `REHEARSE_REQUIRE` names it: then
-//! it fails. `.ci/run` names all that the machine has.
+//! Skips tests whose requirements are not installed.
+//!
+//! A skipped test prints `SKIPPED` directly to stderr, bypassing the test runner's capture. If the
+//! requirement is listed in `REHEARSE_REQUIRE`, the test fails instead. `.ci/run` lists every
+//! requirement that the machine has.
 
 use std::io::Write as _;
 use std::process::Command;
 
 use rehearsal_process::container::EngineError;
 
-/// Something that not every machine has.
+/// A requirement that some machines lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// A container engine that this user may use.
+    /// A container engine that the current user can access.
     Docker,
-    /// A PostgreSQL server that is installed.
     Postgres,
-    /// A `rabbitmq-server` that is installed.
     Rabbit,
-    /// A Redis server that is installed.
     Redis,
-    /// A browser that shows pages without a screen.
+    /// A headless browser.
     Chromium,
-    /// That a process may have a PID namespace of its own.
+    /// Permission to create PID namespaces.
     Namespaces,
-    /// Python, and a registry that has the packages of the systems in Python.
+    /// Python and a package index, for the example systems written in Python.
     Packages,
 }
 
@@ -39,10 +38,10 @@ impl Need {
         }
     }
 
-    /// Says that a test is skipped for want of this.
+    /// Reports the current test as skipped.
     ///
     /// # Panics
-    /// When it must not be missing.
+    /// Panics if `REHEARSE_REQUIRE` lists this requirement.
     pub(crate) fn is_missing(self, reason: impl std::fmt::Display) {
         let required = std::env::var("REHEARSE_REQUIRE").unwrap_or_default();
         self.skip(&required, &reason.to_string());
@@ -52,7 +51,7 @@ impl Need {
         let name = self.name();
         assert!(
             !required.split(',').any(|wanted| wanted.trim() == name),
-            "REHEARSE_REQUIRE names {name}, which is missing: {reason}"
+            "REHEARSE_REQUIRE lists {name}, which is missing: {reason}"
         );
         let thread = std::thread::current();
         let test = thread.name().unwrap_or("a test");
@@ -64,7 +63,7 @@ impl Need {
     }
 }
 
-/// The browser's program.
+/// Returns the browser's command name, or reports a skip if none is installed.
 pub(crate) fn chromium() -> Option<&'static str> {
     let known = ["chromium", "chromium-browser", "google-chrome"];
     let found = known.into_iter().find(|program| {
@@ -72,29 +71,29 @@ pub(crate) fn chromium() -> Option<&'static str> {
         asked.is_ok_and(|done| done.status.success())
     });
     if found.is_none() {
-        Need::Chromium.is_missing(format!("none of {} is there", known.join(", ")));
+        Need::Chromium.is_missing(format!("none of {} was found", known.join(", ")));
     }
     found
 }
 
-/// Whether a `rabbitmq-server` is installed.
+/// Returns whether `rabbitmq-server` is installed, and reports a skip if not.
 pub(crate) fn rabbitmq() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut places = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = places.any(|place| place.join("rabbitmq-server").exists());
     if !found {
-        Need::Rabbit.is_missing("there is no rabbitmq-server");
+        Need::Rabbit.is_missing("rabbitmq-server was not found");
     }
     found
 }
 
-/// Whether a Redis server is installed.
+/// Returns whether `redis-server` is installed, and reports a skip if not.
 pub(crate) fn redis() -> bool {
     let asked = Command::new("redis-server").arg("--version").output();
     asked.map_err(|error| Need::Redis.is_missing(error)).is_ok()
 }
 
-/// Whether a container engine answers.
+/// Returns whether a container engine responds, and reports a skip if not.
 pub(crate) fn docker() -> bool {
     let asked = Command::new("docker").arg("version").output();
     let reason = match asked {
@@ -106,13 +105,13 @@ pub(crate) fn docker() -> bool {
     false
 }
 
-/// What an engine gave, or nothing if there is no engine to ask.
+/// Unwraps `result`, or reports a skip and returns `None` if no engine is available.
 ///
 /// # Panics
-/// When there is one and it failed.
-pub(crate) fn of_engine<T>(given: Result<T, EngineError>) -> Option<T> {
-    match given {
-        Ok(given) => Some(given),
+/// Panics on any other engine error.
+pub(crate) fn of_engine<T>(result: Result<T, EngineError>) -> Option<T> {
+    match result {
+        Ok(value) => Some(value),
         Err(reason @ (EngineError::Absent { .. } | EngineError::Denied { .. })) => {
             Need::Docker.is_missing(reason);
             None
@@ -122,13 +121,13 @@ pub(crate) fn of_engine<T>(given: Result<T, EngineError>) -> Option<T> {
 }
 
 #[test]
-#[should_panic(expected = "REHEARSE_REQUIRE names docker, which is missing: none here")]
+#[should_panic(expected = "REHEARSE_REQUIRE lists docker, which is missing: not installed")]
 fn what_is_required_and_missing_fails() {
-    Need::Docker.skip("postgres, docker", "none here");
+    Need::Docker.skip("postgres, docker", "not installed");
 }
 
 #[test]
 fn what_is_missing_and_not_required_is_skipped() {
-    Need::Docker.skip("postgres", "this line is the test's own");
-    Need::Docker.skip("", "this line is the test's own");
+    Need::Docker.skip("postgres", "expected output, not a real skip");
+    Need::Docker.skip("", "expected output, not a real skip");
 }

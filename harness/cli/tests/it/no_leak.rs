@@ -1,14 +1,14 @@
-//! The harness knows nothing of the reference system: not even its words.
+//! Checks that the harness sources contain no terms from the reference system's domain.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Words that are the reference system's alone.
+/// Terms that belong to the reference system.
 const WORDS: [&str; 2] = ["document", "notification"];
 
-/// What Cucumber Messages calls a feature file.
+/// Allowed: the Cucumber Messages name for a feature file.
 const CUCUMBERS: &str = "gherkinDocument";
-/// What a browser's programs call their page.
+/// Allowed in JavaScript: the DOM API.
 const BROWSERS: [&str; 2] = ["document.documentElement", "document."];
 
 #[test]
@@ -20,7 +20,7 @@ fn the_sources_hold_no_word_of_the_reference_system() {
             collect(&sources, &mut files);
         }
     }
-    assert!(files.len() > 50, "only {} files were found", files.len());
+    assert!(files.len() > 50, "found only {} files", files.len());
     let leaks: Vec<String> = files.iter().flat_map(|file| leaks_in(file)).collect();
     assert!(leaks.is_empty(), "\n{}", leaks.join("\n"));
 }
@@ -36,7 +36,7 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// `file:line: text` of each line with such a word.
+/// Returns `file:line: text` for each line that contains a forbidden word.
 fn leaks_in(file: &Path) -> Vec<String> {
     let name = file.display().to_string();
     let text = fs::read(file).unwrap();

@@ -1,4 +1,5 @@
-//! `rehearse show`: the course of a rehearsal, from its history, its folder, or its run's.
+//! `rehearse show`, which prints the timeline of a history file, a scenario directory or a run
+//! directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,7 @@ fn a_history_is_told_without_its_noise() {
 fn the_way_of_one_message_is_its_calls_too() {
     let told = show(&["--message", "M2"]).out;
     assert!(told.contains("insert into put_aside"), "{told}");
-    // Entry 71 is the death of the process that held M2.
+    // Entry 71 is the exit of the process that had M2 in flight.
     assert!(told.contains(" 71 "), "{told}");
     assert!(told.contains("When M1 and M2 are submitted"), "{told}");
     assert!(!told.contains(" M1  "), "{told}");
@@ -52,7 +53,7 @@ fn one_process_or_one_incarnation_of_it() {
 #[test]
 fn what_stands_around_an_entry_is_shown_whole() {
     let told = show(&["--around", "43"]).out;
-    // The reason is data from the fixture.
+    // This reason is stored in the fixture.
     assert!(
         told.contains(" 43 ") && told.contains("the gate was closed"),
         "{told}"
@@ -77,7 +78,7 @@ fn what_the_history_does_not_know_is_a_mistake_with_the_nearest_name() {
     assert_mentions(&done.err, &["reports/latest", "summary.json"]);
 }
 
-/// A run's folder as it is written, with one scenario whose history is the fixture's.
+/// Creates a run directory with one scenario that has the fixture's history.
 fn run_folder() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let scenario = folder.path().join("parcels-7-a-killed-packer");
@@ -85,12 +86,12 @@ fn run_folder() -> tempfile::TempDir {
     fs::copy(fixture("failed.jsonl"), scenario.join("history.jsonl")).unwrap();
     let summary = serde_json::json!({
         "version": 1, "run": "20261130-060000-abc123", "seed": 7, "state": "ended",
-        "exit": "failed", "code": 1, "took": 1.5, "counts": {"failed": 1}, "evidence": [],
+        "exit": "failed", "code": 1, "duration": 1.5, "counts": {"failed": 1}, "evidence": [],
         "scenarios": [{
-            "place": "features/parcels.feature:7", "repeat": "rehearse features/parcels.feature:7",
+            "location": "features/parcels.feature:7", "rerun": "rehearse features/parcels.feature:7",
             "id": 0, "path": "features/parcels.feature", "feature": "Parcels", "rule": null,
             "name": "a killed packer packs once", "line": 7, "tags": [], "seed": 7,
-            "verdict": "failed", "ran": true, "steps": [], "figures": [], "took": 1.5,
+            "verdict": "failed", "ran": true, "steps": [], "totals": [], "duration": 1.5,
             "history": "elsewhere/parcels-7-a-killed-packer/history.jsonl",
             "evidence": [{
                 "verdict": "failed", "message": "early-delete",

@@ -1,8 +1,7 @@
-//! The harness in the part of an outside service: what it answers, and what it says it
-//! performed.
+//! HTTP stubs: their replies, and the requests that they record.
 #![allow(
     clippy::unwrap_used,
-    reason = "all of this is tests, not only what is marked so"
+    reason = "test helpers may panic"
 )]
 
 use std::sync::{Arc, Mutex};
@@ -54,7 +53,8 @@ async fn stub() -> (Stub, Log) {
     stub_honouring("Idempotency-Key").await
 }
 
-/// One whose payments honour the keys in this header; an empty one is none.
+/// Starts a stub whose payment route reads idempotency keys from `header`. An empty name disables
+/// the keys.
 async fn stub_honouring(header: &str) -> (Stub, Log) {
     let path = vec![PathStep::Member("job_id".to_owned())];
     let job = Place::Body(Pipeline(vec![Reading::Select(path)]));
@@ -156,7 +156,7 @@ async fn writes_are_counted_by_job_and_told_before_they_are_answered() {
     assert_eq!(&request.body[..], br#"{"job_id":"j-1"}"#);
 }
 
-/// Pays with a key (none if it is empty); gives status and body of the answer.
+/// Posts a payment and returns the status and body. An empty `key` omits the header.
 async fn pay(stub: &Stub, job: &str, key: &str, body: &'static str) -> (u16, String) {
     let url = format!("http://{}/payments/{job}", stub.address());
     let mut request = reqwest::Client::new().post(url).body(body);
@@ -180,7 +180,7 @@ async fn a_write_is_performed_once_under_its_key_and_answered_alike_each_time() 
     );
     assert_eq!((stub.writes(), stub.writes_for("j-1")), (2, 1));
     let log = log.lock().unwrap();
-    let told: Vec<_> = log.iter().map(|told| (told.write, told.repeated)).collect();
+    let told: Vec<_> = log.iter().map(|it| (it.write, it.repeated)).collect();
     assert_eq!(
         told,
         [(true, false), (false, true), (false, true), (true, false)]
@@ -188,7 +188,7 @@ async fn a_write_is_performed_once_under_its_key_and_answered_alike_each_time() 
     assert!(
         log[..3]
             .iter()
-            .all(|told| told.job.as_deref() == Some("j-1"))
+            .all(|it| it.job.as_deref() == Some("j-1"))
     );
 }
 
@@ -314,7 +314,7 @@ async fn a_stub_with_a_memory_gives_back_what_it_got_and_forgets_what_was_delete
         write: None,
         ..route(method, "/blobs/{message}", status, ReplyBody::Empty)
     };
-    // One route of the family says so for all.
+    // Setting `store` on one route enables it for all routes with the same path.
     let delete = Route {
         store: false,
         ..stored("DELETE", 204)
@@ -329,12 +329,12 @@ async fn a_stub_with_a_memory_gives_back_what_it_got_and_forgets_what_was_delete
     assert_eq!(
         get("M3").await,
         (200, Bytes::from_static(b"\0\xff poison")),
-        "declared"
+        "declared content should be available from the start"
     );
     assert_eq!(get("M9").await.0, 404);
-    let put = client.put(url("M9")).body("mine").send().await.unwrap();
+    let put = client.put(url("M9")).body("data").send().await.unwrap();
     assert_eq!(put.status(), 201);
-    assert_eq!(get("M9").await, (200, Bytes::from_static(b"mine")));
+    assert_eq!(get("M9").await, (200, Bytes::from_static(b"data")));
     for key in ["M3", "M9", "M9"] {
         assert_eq!(client.delete(url(key)).send().await.unwrap().status(), 204);
         assert_eq!(get(key).await.0, 404);
@@ -342,7 +342,7 @@ async fn a_stub_with_a_memory_gives_back_what_it_got_and_forgets_what_was_delete
     client.put(url("M3")).body("again").send().await.unwrap();
     assert_eq!(get("M3").await.1, "again");
     let writes = log.lock().unwrap().iter().filter(|one| one.write).count();
-    assert_eq!(writes, 0, "what is kept is the stub's own state");
+    assert_eq!(writes, 0, "storing content is not an external write");
 }
 
 #[tokio::test]
@@ -361,7 +361,7 @@ async fn what_the_system_keeps_by_job_is_not_there_before_it_was_put() {
         let url = format!("http://{}/shelf/j-3", stub.address());
         let get = async || client.get(&url).send().await.unwrap().status().as_u16();
         assert_eq!(get().await, at_first);
-        client.put(&url).body("mine").send().await.unwrap();
+        client.put(&url).body("data").send().await.unwrap();
         assert_eq!(get().await, 200);
     }
 }
@@ -387,6 +387,6 @@ async fn answers_come_one_after_the_other_and_a_scripted_error_performs_nothing(
     assert_eq!(
         written,
         [false, true, true],
-        "a POST is a write unless its route says otherwise"
+        "a POST should count as a write by default"
     );
 }

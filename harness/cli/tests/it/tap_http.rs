@@ -1,8 +1,7 @@
-//! The HTTP tap between a client and a dependency made of plain sockets, and what is
-//! built of the same parts. Each promise of the tap has a test.
+//! The HTTP proxy and the checkpoint endpoint, tested with plain sockets on both sides.
 #![allow(
     clippy::unwrap_used,
-    reason = "all of this is tests, not only what is marked so"
+    reason = "test helpers may panic"
 )]
 
 mod boundaries;
@@ -23,7 +22,7 @@ use witness::{Dependency, Peer, context};
 const GET: &str = "GET /a HTTP/1.1\r\nHost: service.example\r\n\r\n";
 const REPLY: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
 
-/// A tap in front of a dependency that the test plays.
+/// A proxy in front of a dependency that the test controls.
 struct Stand {
     witness: Arc<Recorder>,
     gate: Arc<Gate>,
@@ -50,7 +49,7 @@ impl Stand {
         Peer::connect(self.tap.address()).await
     }
 
-    /// A client and the dependency's end, after one whole exchange between them.
+    /// Completes one request, then returns the client and the dependency's end of the connection.
     async fn warm(&self) -> (Peer, Peer) {
         let mut client = self.client().await;
         client.send(GET).await;

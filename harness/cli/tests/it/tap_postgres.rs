@@ -1,9 +1,9 @@
-//! The tap between real clients and a real database server.
+//! The PostgreSQL proxy, tested with real clients and a real server.
 
 #![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
-    reason = "what a test cannot do without may panic"
+    reason = "test helpers may panic"
 )]
 
 mod boundaries;

@@ -1,8 +1,7 @@
-//! The SQS tap between a real SDK (or a plain socket) and a server that speaks just
-//! enough of the protocol.
+//! The SQS proxy, tested with the AWS SDK or a plain socket against a minimal server.
 #![allow(
     clippy::unwrap_used,
-    reason = "all of this is tests, not only what is marked so"
+    reason = "test helpers may panic"
 )]
 
 mod calls;
@@ -17,7 +16,7 @@ use rehearsal_sqs::proxy::SqsRequest;
 use crate::tap_http::witness::context;
 use queue::Queue;
 
-/// A tap in front of a small queue server.
+/// A proxy in front of the minimal queue server.
 struct Stand {
     witness: Arc<Recorder>,
     queue: Queue,
@@ -42,7 +41,7 @@ impl Stand {
         queue::sdk(self.tap.address())
     }
 
-    /// The queue's URL as clients of the tap know it.
+    /// Returns the queue URL that clients of the proxy see.
     fn url(&self) -> String {
         format!("http://{}/000000000000/jobs", self.tap.address())
     }

@@ -1,4 +1,4 @@
-//! Errors are told in words: address, cause, how to mend it, and never the inside of a value.
+//! Error messages must give the address, the cause and a fix, and never contain `Debug` output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ Feature: F
     When all messages are submitted
 ";
 
-/// How Rust prints a value for its own programmers: `Name { member: …`, `Some(…`, `Err(…`.
+/// Returns a pattern that matches `Debug` output, such as `Name { field: `, `Some(` or `Err(`.
 fn dump() -> Regex {
     Regex::new(r"\b[A-Z][A-Za-z]+ \{ ?[a-z_]+:|\b(Some|Err|Ok)\(|\b[A-Z][A-Za-z]+Error\(").unwrap()
 }
@@ -46,10 +46,10 @@ fn no_snapshot_of_a_message_holds_the_inside_of_a_value() {
         &Path::new(env!("CARGO_MANIFEST_DIR")).join(".."),
         &mut paths,
     );
-    assert!(paths.len() > 50, "the snapshots have moved");
+    assert!(paths.len() > 50, "found too few snapshots");
     for path in paths {
         let text = fs::read_to_string(&path).unwrap();
-        // What comes before is insta's own.
+        // Skip the snapshot's header.
         let told = text.splitn(3, "---").nth(2).unwrap_or(&text);
         let found = dump().find(told).map(|found| found.as_str());
         assert_eq!(found, None, "{}", path.display());
@@ -57,12 +57,12 @@ fn no_snapshot_of_a_message_holds_the_inside_of_a_value() {
     assert!(dump().is_match("ConnectorError { kind: Io, source: hyper }"));
 }
 
-/// A system whose dependency is at an address where nobody answers.
+/// Creates a system with an unreachable external dependency, and returns the dependency's address.
 fn with_external(dependency: &str) -> (TempDir, String) {
     let root = TempDir::new().unwrap();
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge");
     fs::copy(fixtures.join("plain.txt"), root.path().join("plain.txt")).unwrap();
-    // Taken and given back: nobody listens there.
+    // Bind and release a port to get an address that refuses connections.
     let free = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -70,7 +70,7 @@ fn with_external(dependency: &str) -> (TempDir, String) {
     let manifest = fs::read_to_string(fixtures.join("idle.yaml")).unwrap();
     let external = dependency.replace("ADDRESS", &free.to_string());
     let (before, after) = manifest.split_once("dependencies:\n").unwrap();
-    let manifest = format!("{before}dependencies:\n  far: {external}\n{after}");
+    let manifest = format!("{before}dependencies:\n  remote: {external}\n{after}");
     fs::write(root.path().join("rehearsal.yaml"), manifest).unwrap();
     fs::write(root.path().join("a.feature"), FEATURE).unwrap();
     (root, free.to_string())
@@ -96,14 +96,14 @@ fn a_dependency_that_does_not_answer_is_told_with_its_address_the_cause_and_a_wa
         let told = String::from_utf8_lossy(&done.stdout).into_owned()
             + &String::from_utf8_lossy(&done.stderr);
         assert_eq!(done.status.code(), Some(3), "{told}");
-        assert_mentions(&told, &["`far`", &address]);
+        assert_mentions(&told, &["`remote`", &address]);
         assert!(told.contains("Connection refused"), "{told}");
         assert!(told.contains("manifest"), "{told}");
         assert!(!told.contains("s3cret"), "{told}");
         let found = dump().find(&told).map(|found| found.as_str());
         assert_eq!(found, None, "{told}");
         let times = told.matches("Connection refused").count();
-        assert_eq!(times, 1, "told once for the run:\n{told}");
+        assert_eq!(times, 1, "the error should appear once per run:\n{told}");
     }
 }
 
@@ -147,9 +147,9 @@ fn what_takes_a_connection_and_says_nothing_is_told_within_a_limit() {
             let done = rehearse(root.path());
             let told = String::from_utf8_lossy(&done.stdout).into_owned();
             assert_eq!(done.status.code(), Some(3), "{told}");
-            assert_mentions(&told, &["`far`", &address]);
-            // Prose: errors outside a scenario have no IDs.
-            assert!(told.contains("it takes the connection"), "{told}");
+            assert_mentions(&told, &["`remote`", &address]);
+            // Matches wording because errors outside a scenario have no IDs.
+            assert!(told.contains("did not respond"), "{told}");
             assert!(!told.contains("s3cret"), "{told}");
         })
     });
@@ -158,7 +158,7 @@ fn what_takes_a_connection_and_says_nothing_is_told_within_a_limit() {
     }
 }
 
-/// A system with a worker that is started by this command.
+/// Creates a system with a worker whose manifest entry is `worker`.
 fn with_worker(worker: &str) -> TempDir {
     let root = TempDir::new().unwrap();
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge");
@@ -189,12 +189,12 @@ fn a_program_that_cannot_be_started_is_told_with_its_cause() {
 #[test]
 fn a_process_that_answers_wrongly_is_told_by_its_answer() {
     let root = with_worker(
-        "command: [python3, -c, \"import os, http.server as h; h.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT'])), h.SimpleHTTPRequestHandler).serve_forever()\"]\n    environment: { PORT: \"${port}\", ORDERS: \"${queue.orders.url}\" }\n    listens: true\n    ready: { http: /alife }\n    ready_within: 3s",
+        "command: [python3, -c, \"import os, http.server as h; h.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT'])), h.SimpleHTTPRequestHandler).serve_forever()\"]\n    environment: { PORT: \"${port}\", ORDERS: \"${queue.orders.url}\" }\n    listens: true\n    ready: { http: /missing }\n    ready_within: 3s",
     );
     let done = rehearse(root.path());
     let told = String::from_utf8_lossy(&done.stdout).into_owned();
     assert_eq!(done.status.code(), Some(3), "{told}");
-    assert_mentions(&told, &["/alife", "2xx", "404"]);
-    // The process answered, so its unused queue address is not suggested as the cause.
+    assert_mentions(&told, &["/missing", "2xx", "404"]);
+    // The process responded, so the hint must not blame its unused queue address.
     assert!(!told.contains("ORDERS"), "{told}");
 }

@@ -1,4 +1,4 @@
-//! Pins wording in snapshots. All other assertions use IDs, error variants and data.
+//! Snapshots for the wording of messages. Other assertions should use IDs, error variants and data.
 
 /// Compares `text` with `snapshots/wording/NAME.snap`. Details that vary between runs are masked.
 pub(crate) fn assert_wording(name: &str, text: &str) {

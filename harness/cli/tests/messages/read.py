@@ -1,4 +1,4 @@
-"""Reads Cucumber Messages with the published classes, and checks that what refers is there."""
+"""Parses Cucumber Messages with the official library and checks that every ID reference resolves."""
 
 import json
 import sys
@@ -11,8 +11,8 @@ for line in open(sys.argv[1]):
     envelope = message_converter.from_dict(raw, Envelope)
     kind = next(name for name in vars(envelope) if getattr(envelope, name) is not None)
     content = getattr(envelope, kind)
-    back = message_converter.to_dict(envelope)
-    assert back == raw, (kind, raw, back)
+    serialized = message_converter.to_dict(envelope)
+    assert serialized == raw, (kind, raw, serialized)
     if kind in ("pickle", "hook"):
         ids.add(content.id)
         steps.update({step.id: content.uri for step in getattr(content, "steps", [])})

@@ -1,4 +1,5 @@
-//! A toy protocol, whole: `STORE <id>` and `PING`, each on a line, answered by `OK` or `ERR <code>`.
+//! A complete toy protocol. Each request is a line, `STORE <id>` or `PING`, and each reply is `OK`
+//! or `ERR <code>`.
 
 use std::io;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ impl Protocol for Line {
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
         (code == "BUSY")
             .then_some(())
-            .ok_or("no error of Line; write BUSY")
+            .ok_or("the Line protocol has no such error; use BUSY")
     }
 }
 
@@ -147,7 +148,8 @@ impl Answers for LineReply {
     }
 }
 
-/// Takes one line after the other across both boundaries.
+/// Proxies one request at a time, calling the interceptor before it is forwarded and before its
+/// reply is delivered.
 async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()> {
     let TapContext { director, gate, .. } = &connection.tap;
     let server = connection.tap.connect().await?;

@@ -1,9 +1,10 @@
-//! A protocol that the harness does not know registers itself, and a real process is rehearsed
-//! with it. An executable of its own, because the registry is the whole process's.
+//! Registers a custom protocol and runs scenarios against a real process that uses it.
+//!
+//! This is a separate executable because the protocol registry is global to the process.
 
 #![allow(
     clippy::unwrap_used,
-    reason = "what a test cannot do without may panic"
+    reason = "test helpers may panic"
 )]
 
 mod line;
@@ -33,7 +34,7 @@ processes:
     environment: { QUEUE: "${queue.jobs.url}", STORE_HOST: "${store.host}", STORE_PORT: "${store.port}" }
 messages:
   submit: { queue: queue/jobs, body: { id: "${message.key}" } }
-  recognise:
+  correlate:
     queue: [{ body: $.id }]
 stages:
   storing: { process: worker, before: { dependency: store, action: STORE } }
@@ -47,7 +48,8 @@ fn register() {
     REGISTERED.call_once(|| rehearsal_engine::protocols::register(&line::Line).unwrap());
 }
 
-/// A server that says `OK` to everything; its address, and the lines that it got.
+/// Starts a server that replies `OK` to every line. Returns its address and the lines it has
+/// received.
 fn server() -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -67,7 +69,8 @@ fn server() -> (String, Arc<Mutex<Vec<String>>>) {
     (address, got)
 }
 
-/// Rehearses two messages with a fault: the verdict, what was printed, and what the server got.
+/// Runs a scenario with two messages and `fault`. Returns the verdict, the output and the lines
+/// that the server received.
 fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
     register();
     let (address, got) = server();

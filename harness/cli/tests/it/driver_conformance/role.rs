@@ -1,4 +1,4 @@
-//! This test executable in the part of a process.
+//! A helper process for the driver tests, built into the test executable.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -6,9 +6,9 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use crate::driver_support;
 
 #[test]
-#[ignore = "the part of a process; other tests execute it"]
-fn role_process() {
-    let part = std::env::var("PART").unwrap_or_default();
+#[ignore = "helper process started by other tests"]
+fn helper_process() {
+    let part = std::env::var("HELPER_COMMAND").unwrap_or_default();
     match part.split_once(' ') {
         Some(("connect", address)) => {
             let mut connection = TcpStream::connect(address).unwrap();
@@ -19,7 +19,7 @@ fn role_process() {
             let _own = TcpStream::connect(address).unwrap();
             let mut child = std::process::Command::new(std::env::current_exe().unwrap());
             child.args(std::env::args().skip(1));
-            child.env("PART", format!("connect {address}"));
+            child.env("HELPER_COMMAND", format!("connect {address}"));
             for started in [child.spawn(), child.spawn()] {
                 started.unwrap().wait().unwrap();
             }
@@ -37,13 +37,13 @@ fn role_process() {
     }
 }
 
-/// What a process that serves says back.
+/// Sends `ping` to a helper in `serve` mode and returns its reply.
 pub(super) fn ask(address: SocketAddr) -> String {
     let mut connection = TcpStream::connect(address).unwrap();
     connection
         .set_read_timeout(Some(driver_support::LIMIT))
         .unwrap();
-    connection.write_all(b"who is there").unwrap();
+    connection.write_all(b"ping").unwrap();
     connection.shutdown(std::net::Shutdown::Write).unwrap();
     let mut answer = String::new();
     connection.read_to_string(&mut answer).unwrap();

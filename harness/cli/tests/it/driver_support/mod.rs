@@ -1,6 +1,6 @@
-//! Runs of their own for the tests of the process driver.
+//! Helpers that give each driver test its own run.
 
-#![allow(dead_code, reason = "each test uses its part")]
+#![allow(dead_code, reason = "each test target uses only some of the helpers")]
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,16 +10,16 @@ use rehearsal_process::{
     Child, Driver, Logs, Pid, Reexecute, Registry, RunGuard, RunOptions, Start, Variables, procfs,
 };
 
-/// How long anything may take before a test gives up: a limit, never an expectation.
+/// Timeout for a single wait. It only guards against hangs.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
-/// The test executable in the part of the watchdog: see [`watchdog_role`].
+/// Returns a command that runs the test executable as the watchdog. See [`watchdog_process`].
 pub(crate) fn watchdog() -> Reexecute {
     Reexecute {
         program: std::env::current_exe().unwrap(),
         arguments: [
             "--exact",
-            "driver_support::role_watchdog",
+            "driver_support::watchdog_process",
             "--ignored",
             "--nocapture",
         ]
@@ -29,8 +29,8 @@ pub(crate) fn watchdog() -> Reexecute {
 }
 
 #[test]
-#[ignore = "the part of the watchdog; other tests execute it"]
-fn role_watchdog() {
+#[ignore = "helper process started by other tests"]
+fn watchdog_process() {
     let directory = std::env::args_os().next_back().unwrap();
     let directory = Path::new(&directory);
     if directory.is_absolute() {
@@ -38,7 +38,7 @@ fn role_watchdog() {
     }
 }
 
-/// A run with an id that no other test has.
+/// Begins a run with a unique ID.
 pub(crate) fn begin(state_root: &Path, label: &str) -> RunGuard {
     RunGuard::begin(RunOptions {
         run: RunId::new(format!("t{}-{label}", std::process::id())),
@@ -53,7 +53,7 @@ pub(crate) fn ambient() -> Variables {
     std::env::vars_os().collect()
 }
 
-/// `sh -c script`.
+/// Returns the options to start `sh -c script`.
 pub(crate) fn shell(script: &str, directory: &Path) -> Start {
     Start {
         name: "probe-1#1".to_owned(),
@@ -68,7 +68,7 @@ pub(crate) fn shell(script: &str, directory: &Path) -> Start {
     }
 }
 
-/// Starts a shell that says a pid in its output, and returns that pid.
+/// Starts a script that prints `pid N`, and returns the child and that PID.
 pub(crate) async fn start_telling(
     script: &str,
     directory: &Path,
@@ -82,15 +82,15 @@ pub(crate) async fn start_telling(
     (child, Pid::from_raw(pid))
 }
 
-/// Waits for what must come: longer where the machine has more to do than it can.
+/// Awaits `future` with a timeout that grows with the machine's load.
 pub(crate) async fn within<F: Future>(future: F) -> F::Output {
     let limit = LIMIT.mul_f64(overload().clamp(1.0, 10.0));
     tokio::time::timeout(limit, future)
         .await
-        .expect("took longer than the limit")
+        .expect("timed out")
 }
 
-/// How many processes want to run for each processor.
+/// Returns the one-minute load average per processor.
 fn overload() -> f64 {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().and_then(|load| load.parse().ok());
@@ -99,7 +99,7 @@ fn overload() -> f64 {
     load.unwrap_or(1.0) / f64::from(processors)
 }
 
-/// Ends a run that must have nothing left to remove.
+/// Ends a run and asserts that nothing was left to clean up.
 pub(crate) async fn end_orderly(driver: &dyn Driver, run: RunGuard) {
     within(driver.close()).await;
     let swept = within(run.finish()).await;

@@ -1,4 +1,4 @@
-//! The command line with the toy project, in this process, with its output kept.
+//! Runs the CLI in process against the toy project and captures its output.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use rehearsal_process::{RunError, RunGuard};
 
 use super::{Diary, ToyProject};
 
-/// Loads the toy for any manifest that exists.
+/// An application that loads the toy project for any existing manifest path.
 #[derive(Default)]
 pub struct ToyApplication {
     pub diary: Arc<Diary>,
@@ -25,7 +25,7 @@ impl Application for ToyApplication {
     fn load(&self, manifest: &Path) -> Result<ToyProject, miette::Report> {
         if !manifest.exists() {
             return Err(miette::miette!(
-                help = "write one",
+                help = "create the file",
                 "`{}` does not exist",
                 manifest.display()
             ));
@@ -37,7 +37,7 @@ impl Application for ToyApplication {
     }
 
     fn begin_serving(&self) -> Result<(RunGuard, Search), RunError> {
-        unreachable!("these tests serve no database")
+        unreachable!("these tests do not serve a database")
     }
 
     fn clean(&self, say: &mut dyn FnMut(&str)) -> Result<(), StepError> {
@@ -65,15 +65,15 @@ impl Kept {
     }
 }
 
-/// What a command did.
+/// The exit status and captured output of a command.
 pub struct Done {
     pub exit: Exit,
     pub out: String,
     pub err: String,
 }
 
-/// A directory with features and a manifest, and commands in it. Paths are given from
-/// the directory; output shows it as `DIR`.
+/// A temporary directory with a manifest and features to run commands on. In arguments and output,
+/// `DIR` replaces the directory's path.
 pub struct Workshop {
     directory: tempfile::TempDir,
     pub ci: Ci,
@@ -98,7 +98,7 @@ impl Workshop {
         self.directory.path().join(name)
     }
 
-    /// Runs a command. `DIR` in an argument is the directory.
+    /// Runs the CLI with exactly these arguments.
     pub fn rehearse(&self, arguments: &[&str]) -> Done {
         let directory = self.directory.path().to_str().unwrap();
         let words = arguments
@@ -112,7 +112,7 @@ impl Workshop {
             live: false,
             err_is_terminal: false,
             colour: None,
-            // Wide enough that no path of a temporary directory is wrapped.
+            // Wide enough that temporary paths are not wrapped.
             width: Some(400),
             interrupt: Interrupt::new(),
             ci: self.ci.clone(),
@@ -127,7 +127,7 @@ impl Workshop {
         }
     }
 
-    /// Runs scenarios of the workshop, with reports in it.
+    /// Runs scenarios one at a time, using the sandbox's manifest and report directory.
     pub fn run(&self, arguments: &[&str]) -> Done {
         let mut words = vec![
             "--manifest",
@@ -141,7 +141,7 @@ impl Workshop {
         self.rehearse(&words)
     }
 
-    /// The only run's report of this name.
+    /// Reads the report `name`. Assumes that there has been exactly one run.
     pub fn report(&self, name: &str) -> String {
         let runs = std::fs::read_dir(self.path("reports")).unwrap();
         let mut runs = runs

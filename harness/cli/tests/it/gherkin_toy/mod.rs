@@ -1,9 +1,9 @@
-//! A toy deployment that can end in every way a scenario can end, to test the frame.
+//! A toy project for testing the runner. Its steps can produce every scenario outcome.
 #![allow(
     dead_code,
     unreachable_pub,
     clippy::unwrap_used,
-    reason = "shared by test targets, each of which uses its own part"
+    reason = "shared by several test targets, each of which uses only part of it"
 )]
 
 pub mod command;
@@ -22,7 +22,7 @@ use rehearsal_gherkin::{
     World,
 };
 
-/// What the toy worlds of one run share: a diary, optionally also kept in a file.
+/// A log of lifecycle events, shared by the worlds of one run and optionally mirrored to a file.
 #[derive(Default)]
 pub struct Diary {
     pub lines: Mutex<Vec<String>>,
@@ -125,7 +125,7 @@ impl Project for ToyProject {
 
     fn vocabulary(&self) -> Vocabulary<Toy> {
         let names = Parameters::new()
-            .with("stage", ["attempt-recorded", "processing", "outside sent"])
+            .with("stage", ["attempt-recorded", "processing", "request sent"])
             .with("setting", ["attempt limit", "concurrency"])
             .with("process", ["api", "worker"]);
         Vocabulary::new(names)
@@ -140,7 +140,7 @@ impl Project for ToyProject {
                     row: None,
                     line: None,
                     message: "the setting is set twice".to_owned(),
-                    help: Some("take one away".to_owned()),
+                    help: Some("remove one of the steps".to_owned()),
                 };
                 twice.map(complain).collect()
             })
@@ -158,7 +158,7 @@ impl Project for ToyProject {
     ) -> Result<Arc<Diary>, StepError> {
         notes.say("preparing the toy");
         if self.ill {
-            return Err(StepError::broken("no database was found"));
+            return Err(StepError::broken("no database found"));
         }
         self.diary.write("prepare".to_owned());
         Ok(Arc::clone(&self.diary))
@@ -179,7 +179,7 @@ fn steps() -> Vec<Step<Toy>> {
             .run(
                 async |_: &mut Toy, setting: String, value: i64| match value {
                     0 => Err(StepError::invalid(format!("the {setting} cannot be 0"))
-                        .with_help("write 1 or more")),
+                        .with_help("use a value of 1 or more")),
                     _ => Ok(()),
                 },
             ),
@@ -213,9 +213,9 @@ fn steps() -> Vec<Step<Toy>> {
                 std::thread::sleep(time);
                 Ok(())
             }),
-        Phrase::when("the closing takes {duration}")
-            .doc("Makes the closing slow.")
-            .example("When the closing takes 2s")
+        Phrase::when("closing takes {duration}")
+            .doc("Delays closing the world.")
+            .example("When closing takes 2s")
             .group("time")
             .run(async |toy: &mut Toy, time: Duration| {
                 toy.slow_close = Some(time);
@@ -229,40 +229,40 @@ fn ends() -> Vec<Step<Toy>> {
         Phrase::when("the harness panics")
             .doc("Panics.")
             .example("When the harness panics")
-            .group("ends")
-            .run(async |_: &mut Toy| -> Result<(), StepError> { panic!("a bug of ours") }),
+            .group("outcomes")
+            .run(async |_: &mut Toy| -> Result<(), StepError> { panic!("a bug in a step") }),
         Phrase::when("a task of the harness panics")
-            .doc("Panics in a task that nobody awaits.")
+            .doc("Panics in a background task.")
             .example("When a task of the harness panics")
-            .group("ends")
+            .group("outcomes")
             .run(async |_: &mut Toy| {
                 let _ = tokio::task::spawn_local(async { panic!("a bug in a task") }).await;
                 Ok(())
             }),
         Phrase::when("the environment fails")
-            .doc("Fails as the environment can.")
+            .doc("Fails with a harness error.")
             .example("When the environment fails")
-            .group("ends")
+            .group("outcomes")
             .run(async |_: &mut Toy| {
                 let error = std::io::Error::other("cannot start `worker`: port 8081 is in use");
                 Err(StepError::broken(error))
             }),
-        Phrase::then("the end is {word}")
-            .doc("Decides what the closing says: failed, unproven or error.")
-            .example("Then the end is unproven")
-            .group("ends")
+        Phrase::then("the verdict is {word}")
+            .doc("Sets the verdict reported on close: failed, inconclusive or error.")
+            .example("Then the verdict is inconclusive")
+            .group("outcomes")
             .run(async |toy: &mut Toy, end: String| {
                 let verdict = Exit::ALL.into_iter().find(|exit| exit.to_string() == end);
-                let verdict = verdict.ok_or_else(|| StepError::invalid("no such end"))?;
-                toy.at_close = Some(Evidence::new(verdict, "the fault never landed"));
+                let verdict = verdict.ok_or_else(|| StepError::invalid("unknown verdict"))?;
+                toy.at_close = Some(Evidence::new(verdict, "the fault was not confirmed"));
                 Ok(())
             }),
         Phrase::then("the totals are")
-            .doc("Compares figures.")
+            .doc("Compares totals.")
             .example("Then the totals are\n  | handled | 5 |")
             .group("totals")
             .run(async |toy: &mut Toy, table: Option<Table>| {
-                let table = table.ok_or_else(|| StepError::invalid("the totals need a table"))?;
+                let table = table.ok_or_else(|| StepError::invalid("this step needs a table"))?;
                 let pairs = table.pairs().unwrap_or_default();
                 let seen = |name: &str| match name {
                     "handled" => toy.handled.to_string(),
@@ -280,14 +280,14 @@ fn ends() -> Vec<Step<Toy>> {
             }),
         Phrase::then("it is the {word}")
             .also(rehearsal_gherkin::StepKind::When)
-            .doc("Stands for one half of an ambiguity.")
+            .doc("Matches the same text as the next step.")
             .example("Then it is the end")
-            .group("ends")
+            .group("outcomes")
             .run(async |_: &mut Toy, _: String| Ok(())),
         Phrase::then("it is {word} same")
-            .doc("Stands for the other half of an ambiguity.")
+            .doc("Matches the same text as the previous step.")
             .example("Then it is quite same")
-            .group("ends")
+            .group("outcomes")
             .run(async |_: &mut Toy, _: String| Ok(())),
     ]
 }

@@ -1,4 +1,4 @@
-//! What the harness may ask and no SQS offers.
+//! The admin endpoints under `/_rehearsal/`, and other server behavior that the harness relies on.
 
 use rehearsal_sqs_server::QueueServer;
 use serde::Serialize;
@@ -39,9 +39,9 @@ async fn an_expired_receipt_wakes_a_long_poll() {
     };
     expire().await.unwrap();
     let second = tokio::time::timeout(super::client::NEVER, poll).await;
-    let second = second.expect("the poll goes on").unwrap().unwrap();
+    let second = second.expect("the poll should have returned").unwrap().unwrap();
     assert_eq!(second.messages()[0].message_id, first.message_id);
-    // The later delivery is left alone.
+    // A stale receipt handle does not affect the later delivery.
     expire().await.unwrap_err();
     assert_eq!(counts(&client, &url).await, (0, 1, 0));
     server.stop().await;
@@ -80,7 +80,7 @@ async fn callers_are_told_by_queue_and_without_the_harness_itself() {
     let own = stranger.config().to_builder();
     let own = own.app_name(AppName::new(OWN_APPLICATION).unwrap()).build();
     let own = aws_sdk_sqs::Client::from_conf(own);
-    let (seen, unseen) = (queue(&own, "seen").await, queue(&own, "unseen").await);
+    let (seen, unseen) = (queue(&own, "used").await, queue(&own, "unused").await);
     for url in [&seen, &unseen] {
         own.send_message()
             .queue_url(url)
@@ -95,9 +95,9 @@ async fn callers_are_told_by_queue_and_without_the_harness_itself() {
         .send()
         .await
         .unwrap();
-    let of_seen: Ports = get(&server, "callers?queue=seen").await;
+    let of_seen: Ports = get(&server, "callers?queue=used").await;
     assert_eq!(of_seen.ports.len(), 1);
-    let of_unseen: Ports = get(&server, "callers?queue=unseen").await;
+    let of_unseen: Ports = get(&server, "callers?queue=unused").await;
     assert!(of_unseen.ports.is_empty(), "{of_unseen:?}");
     server.stop().await;
 }

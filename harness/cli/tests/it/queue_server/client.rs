@@ -1,4 +1,4 @@
-//! Clients for the tests: the SDK, and one bare HTTP exchange.
+//! Test clients: the AWS SDK and raw HTTP.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// For what should take milliseconds: passing it means that it never comes.
+/// Timeout for operations that should take milliseconds.
 pub(crate) const NEVER: Duration = Duration::from_secs(10);
 
 pub(crate) async fn server() -> QueueServer {
@@ -35,7 +35,7 @@ pub(crate) async fn queue(client: &Client, name: &str) -> String {
     created.queue_url.unwrap()
 }
 
-/// Visible, in flight, delayed.
+/// Returns the number of visible, in-flight and delayed messages.
 pub(crate) async fn counts(client: &Client, url: &str) -> (u64, u64, u64) {
     use aws_sdk_sqs::types::QueueAttributeName as Name;
     let got = client
@@ -55,7 +55,7 @@ pub(crate) async fn counts(client: &Client, url: &str) -> (u64, u64, u64) {
     )
 }
 
-/// The request of an SQS call in the JSON protocol.
+/// Builds the HTTP request for an SQS call in the JSON protocol.
 pub(crate) fn request(action: &str, body: &str) -> String {
     format!(
         "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}\r\nContent-Length: {}\r\n\r\n{body}",
@@ -63,7 +63,7 @@ pub(crate) fn request(action: &str, body: &str) -> String {
     )
 }
 
-/// Sends bytes on a new connection and reads the answer to its end.
+/// Sends `request` on a new connection and returns the response's status, head and body.
 pub(crate) async fn exchange(address: SocketAddr, request: &[u8]) -> (u16, String, String) {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -72,16 +72,16 @@ pub(crate) async fn exchange(address: SocketAddr, request: &[u8]) -> (u16, Strin
     };
     tokio::time::timeout(NEVER, exchange)
         .await
-        .expect("no answer")
+        .expect("timed out waiting for a response")
 }
 
-/// Reads one answer: status, head, body.
+/// Reads one response and returns its status, head and body.
 pub(crate) async fn read_answer(stream: &mut TcpStream) -> (u16, String, String) {
     let mut buffer = Vec::new();
     let mut whole = None;
     loop {
         let read = stream.read_buf(&mut buffer).await.unwrap();
-        assert!(read > 0, "the connection ended in the middle of an answer");
+        assert!(read > 0, "the connection closed in the middle of a response");
         if whole.is_none()
             && let Some(end) = buffer.windows(4).position(|window| window == b"\r\n\r\n")
         {
@@ -104,7 +104,7 @@ pub(crate) async fn read_answer(stream: &mut TcpStream) -> (u16, String, String)
     }
 }
 
-/// A call of the JSON protocol without an SDK.
+/// Makes a JSON protocol call without the SDK.
 pub(crate) async fn call(address: SocketAddr, action: &str, body: &Value) -> (u16, Value) {
     let (status, _, body) = exchange(address, request(action, &body.to_string()).as_bytes()).await;
     (status, serde_json::from_str(&body).unwrap())

@@ -1,4 +1,4 @@
-//! Acknowledged calls survive the death of the server.
+//! The journal, which makes acknowledged calls survive a server crash.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -19,9 +19,9 @@ fn with_data(directory: &Path) -> QueueOptions {
     }
 }
 
-/// Not a test: the server process that the test below kills, when it is asked for.
+/// Acts as the server process that the test below kills. Does nothing if run as a normal test.
 #[tokio::test]
-async fn process_to_be_killed() {
+async fn server_process() {
     let Some(directory) = std::env::var_os(ASKED) else {
         return;
     };
@@ -37,7 +37,7 @@ fn start_process(directory: &Path) -> (Child, String) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "queue_server::journal::process_to_be_killed",
+            "queue_server::journal::server_process",
             "--nocapture",
         ])
         .env(ASKED, directory)
@@ -48,7 +48,7 @@ fn start_process(directory: &Path) -> (Child, String) {
     let endpoint = BufReader::new(child.stdout.take().unwrap())
         .lines()
         .find_map(|line| Some(line.unwrap().strip_prefix("serving ")?.to_owned()))
-        .expect("the server process says where it serves");
+        .expect("the server should print its endpoint");
     (child, endpoint)
 }
 
@@ -68,7 +68,7 @@ async fn acknowledged_calls_survive_a_kill() {
         let worker = {
             let (client, url) = (client.clone(), url.clone());
             tokio::spawn(async move {
-                // What was acknowledged, and what may or may not have happened.
+                // A delete that was not acknowledged may or may not have taken effect.
                 let (mut accepted, mut deleted, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
                 loop {
                     let send = client.send_message().queue_url(&url).message_body("x");
@@ -100,7 +100,7 @@ async fn acknowledged_calls_survive_a_kill() {
         for _ in 0..20 {
             told.recv()
                 .await
-                .expect("the worker goes on until the kill");
+                .expect("the worker should run until the server is killed");
         }
         child.kill().unwrap();
         child.wait().unwrap();
@@ -119,7 +119,7 @@ async fn acknowledged_calls_survive_a_kill() {
         &server.address().to_string(),
     );
     let (visible, in_flight, delayed) = counts(&client, &url).await;
-    // At most one unacknowledged send and one unacknowledged delete each round.
+    // Each round can add one unacknowledged send and one unacknowledged delete.
     let found = usize::try_from(visible + in_flight).unwrap();
     assert!(
         (alive.len()..=alive.len() + 6).contains(&found),

@@ -1,4 +1,4 @@
-//! Clients that go away during a long poll take nothing with them.
+//! A client that disconnects during a long poll does not cause message loss.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -18,8 +18,7 @@ fn poll(address: std::net::SocketAddr, url: &str) -> TcpStream {
     stream
 }
 
-/// The client is gone before the message is sent, if only by microseconds: then the
-/// message is there for the next one, each time.
+/// If the client disconnects before the send, even by microseconds, the message must stay visible.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_send_right_after_an_abort_is_never_swallowed() {
     let server = server().await;
@@ -30,7 +29,8 @@ async fn a_send_right_after_an_abort_is_never_swallowed() {
         let stream = poll(server.address(), &url);
         let pause = Duration::from_micros(random.random_range(0..1_500));
         tokio::time::sleep(pause).await;
-        // Closing alone leaves it open in whatever another test has just forked.
+        // Dropping is not enough: a process that another test just forked may still hold the
+        // socket.
         stream.shutdown(Shutdown::Both).unwrap();
         drop(stream);
         let send = json!({ "QueueUrl": url, "MessageBody": round.to_string() });
@@ -51,8 +51,8 @@ async fn a_send_right_after_an_abort_is_never_swallowed() {
     server.stop().await;
 }
 
-/// Aborts and sends at random. A message whose reply was on its way when its client
-/// left is in flight, so it comes back at the end of its visibility: nothing is lost.
+/// Races aborted polls against sends. If a reply was already on its way, its message is in flight
+/// and returns after the visibility timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_aborts_of_the_sdk_lose_nothing() {
     let server = server().await;
@@ -89,7 +89,7 @@ async fn random_aborts_of_the_sdk_lose_nothing() {
     assert_eq!(deleted + visible + in_flight + delayed, accepted);
     assert!(
         deleted > 0 && deleted < accepted,
-        "{deleted} of {accepted}: no race at all"
+        "deleted {deleted} of {accepted} messages, so the race was never triggered"
     );
     println!("{accepted} sent, {deleted} deleted, {visible} visible, {in_flight} orphaned");
     server.stop().await;
@@ -109,7 +109,7 @@ async fn the_end_of_the_clients_stream_ends_the_poll_and_the_connection() {
         let mut rest = Vec::new();
         stream
             .read_to_end(&mut rest)
-            .expect("the server keeps its side open");
+            .expect("the server should close the connection");
         start.elapsed()
     });
     assert!(took.await.unwrap() < NEVER);
@@ -122,7 +122,7 @@ async fn a_woken_poll_whose_client_left_passes_the_message_on() {
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
     for round in 0..50 {
-        // The one that leaves waits first, so it is the first to be woken.
+        // This client polls first, so the server wakes it first.
         let leaving = poll(server.address(), &url);
         let waiting = client
             .receive_message()
@@ -136,7 +136,7 @@ async fn a_woken_poll_whose_client_left_passes_the_message_on() {
         send.send().await.unwrap();
         let reply = tokio::time::timeout(NEVER, waiting)
             .await
-            .unwrap_or_else(|_| panic!("round {round}: nobody got it"));
+            .unwrap_or_else(|_| panic!("round {round}: the remaining poll did not get the message"));
         assert_eq!(reply.unwrap().unwrap().messages().len(), 1);
     }
     server.stop().await;

@@ -1,7 +1,6 @@
-//! The embedded queue server as its clients meet it: through the SDK, through bare
-//! sockets, and across a kill.
+//! The embedded SQS server, tested through the SDK and raw sockets.
 
-#![expect(clippy::unwrap_used, reason = "tests, whose helpers may panic too")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod admin;
 mod client;

@@ -1,4 +1,4 @@
-//! The AWS SDK for Rust against the server.
+//! The server's compatibility with the AWS SDK for Rust.
 
 use aws_sdk_sqs::primitives::Blob;
 use aws_sdk_sqs::types::{
@@ -147,7 +147,7 @@ async fn a_deleted_queue_ends_the_long_polls_on_it() {
     let poll = tokio::spawn(poll);
     client.delete_queue().queue_url(&url).send().await.unwrap();
     let ended = tokio::time::timeout(super::client::NEVER, poll).await;
-    let error = ended.expect("it goes on").unwrap().unwrap_err();
+    let error = ended.expect("the poll should have ended").unwrap().unwrap_err();
     assert!(error.into_service_error().is_queue_does_not_exist());
     server.stop().await;
 }
@@ -166,7 +166,7 @@ async fn a_stopped_server_ends_its_long_polls_and_frees_its_port() {
     let poll = tokio::spawn(poll);
     tokio::time::timeout(super::client::NEVER, server.stop())
         .await
-        .expect("it does not stop");
+        .expect("the server should have stopped");
     assert!(poll.await.unwrap().is_err());
     tokio::net::TcpListener::bind(address).await.unwrap();
 }
@@ -206,7 +206,7 @@ async fn a_deletion_at_the_in_flight_limit_lets_a_long_poll_go_on() {
     let delete = delete.receipt_handle(first.receipt_handle.unwrap());
     delete.send().await.unwrap();
     let second = tokio::time::timeout(super::client::NEVER, poll).await;
-    let second = second.expect("the poll goes on").unwrap().unwrap();
+    let second = second.expect("the poll should have returned").unwrap().unwrap();
     assert_eq!(second.messages()[0].body(), Some("second"));
     server.stop().await;
 }

@@ -1,4 +1,4 @@
-//! `rehearse serve queue`, without the process around it and with it.
+//! `rehearse serve queue`, both as a function and as a process.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -44,7 +44,7 @@ async fn it_tells_its_address_and_serves_until_it_is_stopped() {
     assert!(sdk(endpoint).list_queues().send().await.is_err());
 }
 
-/// A server that a line of the shell starts, in which `$0` is the command.
+/// Starts a server with a shell command in which `$0` is the `rehearse` binary.
 async fn served(line: &str) -> (Child, SocketAddr) {
     let mut serving = Program::new("sh")
         .args(["-c", line, env!("CARGO_BIN_EXE_rehearse")])
@@ -88,7 +88,7 @@ async fn a_queue_that_is_deleted_or_purged_gives_its_memory_back() {
     }
 }
 
-/// Of a process that may open few files unless it asks for more.
+/// The server starts with a low soft limit on open files, so it has to raise the limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_idle_long_polls_are_held_and_one_gets_the_message() {
     const POLLS: usize = 1_000;
@@ -113,7 +113,7 @@ async fn a_thousand_idle_long_polls_are_held_and_one_gets_the_message() {
     assert_eq!(status, 200);
     assert!(body.contains("\"Body\":\"x\""), "{body}");
     assert_eq!(counts(&client, &url).await, (0, 1, 0));
-    // The others leave; the server lives on.
+    // The server keeps working after the other clients disconnect.
     polls.shutdown().await;
     assert_eq!(call(address, "SendMessage", &send).await.0, 200);
     assert_eq!(counts(&client, &url).await, (1, 1, 0));

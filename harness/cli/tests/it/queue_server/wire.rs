@@ -1,4 +1,4 @@
-//! Requests that no SDK sends.
+//! Raw HTTP requests, including malformed ones that an SDK would not send.
 
 use rehearsal_sqs_server::{QueueError, QueueOptions, QueueServer};
 use serde_json::{Value, json};
@@ -12,11 +12,11 @@ use crate::wording::assert_wording;
 async fn queue_urls_start_with_the_address_by_which_the_client_came() {
     let server = server().await;
     let request = request("CreateQueue", r#"{"QueueName":"jobs"}"#)
-        .replace("Host: localhost", "Host: tap.test:4242");
+        .replace("Host: localhost", "Host: proxy.test:4242");
     let (_, _, body) = exchange(server.address(), request.as_bytes()).await;
     let body: Value = serde_json::from_str(&body).unwrap();
-    assert_eq!(body["QueueUrl"], "http://tap.test:4242/000000000000/jobs");
-    // And any host in a queue URL will do.
+    assert_eq!(body["QueueUrl"], "http://proxy.test:4242/000000000000/jobs");
+    // The server ignores the host in a queue URL.
     let send = json!({ "QueueUrl": "http://elsewhere/000000000000/jobs", "MessageBody": "x" });
     let (status, _) = call(server.address(), "SendMessage", &send).await;
     assert_eq!(status, 200);

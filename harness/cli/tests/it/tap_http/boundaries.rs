@@ -1,4 +1,4 @@
-//! What happens before and after, in which order, and what a director can order.
+//! The order of interceptor events, and the actions available before and after a call.
 
 use bytes::Bytes;
 use rehearsal_proxy::http::HttpReply;
@@ -11,7 +11,7 @@ use crate::wording::assert_wording;
 fn teapot() -> Reply {
     Reply::new(HttpReply {
         status: 418,
-        headers: vec![("x-made-by".to_owned(), "director".to_owned())].into(),
+        headers: vec![("x-made-by".to_owned(), "interceptor".to_owned())].into(),
         body: Bytes::from_static(b"short"),
     })
 }
@@ -30,10 +30,10 @@ async fn a_call_is_recorded_before_it_is_passed_on_and_its_reply_before_it_is_de
         "POST /a?b=1 HTTP/1.1\r\nHost: h\r\nX-One: 1\r\ncontent-length: 3\r\n\r\n"
     );
     assert_eq!(body, b"xyz");
-    stand.witness.told("forwarded Whole").await;
+    stand.witness.told("forwarded Full").await;
     assert_eq!(
         stand.witness.words(),
-        ["connected", "before", "forwarded Whole"]
+        ["connected", "before", "forwarded Full"]
     );
 
     peer.send("HTTP/1.1 201 Made\r\nX-Two: 2\r\nContent-Length: 2\r\n\r\nok")
@@ -46,7 +46,7 @@ async fn a_call_is_recorded_before_it_is_passed_on_and_its_reply_before_it_is_de
     assert_eq!(body, b"ok");
     assert_eq!(
         stand.witness.words(),
-        ["connected", "before", "forwarded Whole", "after"]
+        ["connected", "before", "forwarded Full", "after"]
     );
 
     let request = &stand.witness.requests()[0];
@@ -101,7 +101,7 @@ async fn a_director_answers_in_place_of_the_dependency_and_the_connection_lives(
     client.send(GET).await;
     let (head, body) = client.message().await;
     assert!(
-        head.starts_with("HTTP/1.1 418 I'm a teapot\r\nx-made-by: director\r\n"),
+        head.starts_with("HTTP/1.1 418 I'm a teapot\r\nx-made-by: interceptor\r\n"),
         "{head}"
     );
     assert_eq!(body, b"short");
@@ -201,16 +201,16 @@ async fn a_late_call_reaches_its_dependency_though_its_client_left() {
     let mut peer = stand.dependency.accept().await;
     peer.message().await;
     peer.send(REPLY).await;
-    stand.witness.told("after for nobody").await;
+    stand.witness.told("after undeliverable").await;
     drop(peer);
     stand.witness.told("disconnected").await;
     assert_eq!(
         stand.witness.words()[2..],
         [
             "late",
-            "forwarded Whole",
+            "forwarded Full",
             "abandoned After",
-            "after for nobody",
+            "after undeliverable",
             "disconnected"
         ]
     );
@@ -242,16 +242,16 @@ async fn a_reply_that_comes_after_the_client_left_is_reported_as_one_for_nobody(
     client.send(GET).await;
     let mut peer = stand.dependency.accept().await;
     peer.message().await;
-    stand.witness.told("forwarded Whole").await;
+    stand.witness.told("forwarded Full").await;
     drop(client);
-    // The dependency learns of it, as it would without a tap …
+    // The dependency sees the disconnect, as it would without a proxy.
     peer.closed().await;
     stand.witness.told("abandoned After").await;
     assert!(!stand.witness.words().contains(&"disconnected".to_owned()));
-    // … and may answer all the same.
+    // It can still reply.
     peer.send(REPLY).await;
-    stand.witness.told("after for nobody").await;
-    // The connection is over only when the dependency has ended its side.
+    stand.witness.told("after undeliverable").await;
+    // The disconnect is reported only after the dependency has closed its side too.
     tokio::task::yield_now().await;
     assert!(!stand.witness.words().contains(&"disconnected".to_owned()));
     drop(peer);
@@ -271,10 +271,10 @@ async fn a_dependency_that_closes_in_place_of_a_reply_ends_the_call_as_broken() 
     client.closed().await;
     stand.witness.told("broken").await;
     let Told::After(_, reply, true) = &stand.witness.events()[3] else {
-        panic!("no after")
+        panic!("expected a reply event")
     };
     let Reply::Broken { reason } = &**reply else {
-        panic!("not broken")
+        panic!("expected a broken reply")
     };
     assert_wording("http_incomplete_reply", reason);
 }
@@ -304,7 +304,7 @@ async fn an_unreachable_dependency_resets_the_client_and_forwards_nothing() {
         ]
     );
     let Reply::Broken { reason } = &*witness.replies()[0] else {
-        panic!("not broken")
+        panic!("expected a broken reply")
     };
     assert_wording("http_connection_refused", reason);
 }
@@ -378,7 +378,7 @@ async fn closing_the_tap_ends_connections_as_if_their_clients_had() {
         words.iter().filter(|word| *word == "disconnected").count(),
         2
     );
-    assert!(words.contains(&"broken for nobody".to_owned()));
+    assert!(words.contains(&"broken undeliverable".to_owned()));
 }
 
 #[tokio::test]
@@ -398,7 +398,7 @@ async fn a_call_passed_on_twice_takes_effect_twice_and_the_second_reply_counts()
         stand
             .witness
             .words()
-            .contains(&"after for nobody".to_owned())
+            .contains(&"after undeliverable".to_owned())
     );
 }
 
@@ -409,7 +409,7 @@ async fn a_call_can_be_passed_on_with_another_body() {
     let body = Bytes::from_static(b"shorter");
     stand.witness.decide_before(Before::ForwardInstead(body));
     client
-        .send("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nas it was")
+        .send("POST /a HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nunchanged")
         .await;
     let (head, body) = peer.message().await;
     assert!(head.contains("content-length: 7\r\n"), "{head}");

@@ -1,4 +1,4 @@
-//! Announced stages: held, let go, discarded, refused.
+//! The checkpoint endpoint: holding, releasing, discarding and rejecting stage announcements.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ impl Stand {
         }
     }
 
-    /// A connection, and the path that stages stand below.
+    /// Opens a connection and returns it with the token prefix of the stage paths.
     async fn client(&self) -> (Peer, String) {
         let url = self.checkpoint.url();
         let (address, token) = url
@@ -71,12 +71,12 @@ async fn an_announcement_is_a_call_that_is_held_until_the_director_lets_it_go() 
     );
     assert_eq!(
         stand.witness.words(),
-        ["connected", "before", "forwarded Whole"]
+        ["connected", "before", "forwarded Full"]
     );
 
     assert_eq!(stand.witness.calls()[0].dependency.as_str(), DEPENDENCY);
     let request = &stand.witness.requests()[0];
-    assert_eq!(request.path, "/parsing", "the token is a secret");
+    assert_eq!(request.path, "/parsing", "the recorded path should not contain the token");
     let announcement = request.announcement().unwrap();
     assert_eq!(announcement.stage, "parsing");
     assert_eq!(announcement.job.as_deref(), Some("j-1"));
@@ -161,7 +161,7 @@ async fn what_is_no_announcement_is_refused_and_its_reason_recorded() {
         stand.witness.told("disconnected").await;
         assert_eq!(
             stand.witness.words(),
-            ["connected", "misannounced", "disconnected"]
+            ["connected", "invalid announcement", "disconnected"]
         );
         let reasons = stand.witness.reasons();
         assert_wording(snapshot, &reasons[0]);

@@ -1,4 +1,4 @@
-//! The gate: after it has closed nothing of its incarnation reaches the dependency.
+//! Once its gate is closed, no data from an incarnation reaches the dependency.
 
 use std::sync::Arc;
 
@@ -28,9 +28,9 @@ async fn a_process_killed_at_a_held_call_never_made_it() {
     client.send(GET).await;
     stand.witness.told_times("before", 2).await;
     stand.gate.close().await;
-    // The process dies: its socket closes.
+    // Simulate the process's exit by closing its socket.
     drop(client);
-    // The director may be late with its word.
+    // The interceptor's decision may arrive after the exit.
     let _ = release.send(Before::Discard(Discard::Reset));
     peer.closed().await;
     drop(peer);
@@ -39,7 +39,7 @@ async fn a_process_killed_at_a_held_call_never_made_it() {
         !stand
             .witness
             .words()
-            .contains(&"forwarded Partly".to_owned())
+            .contains(&"forwarded Partial".to_owned())
     );
     assert_eq!(stand.witness.words().last().unwrap(), "disconnected");
 }
@@ -55,7 +55,7 @@ async fn a_call_released_into_a_closed_gate_is_recorded_as_not_forwarded() {
     release.send(Before::Forward).unwrap();
     stand.witness.told("forwarded Nothing").await;
     peer.closed().await;
-    // A process that is about to die notices nothing.
+    // A process that is about to be killed must not notice anything.
     assert!(client.silent());
     drop((client, peer));
     stand.witness.told("disconnected").await;
@@ -74,10 +74,10 @@ async fn a_write_under_way_is_cut_off_and_recorded_as_partly_forwarded() {
     client.send(vec![b'x'; length]).await;
     let peer = stand.dependency.accept().await;
     stand.witness.told("before").await;
-    // The dependency has begun to get the call and does not read on.
+    // The dependency has received the start of the request but does not read it.
     soon(peer.stream.peek(&mut [0; 1])).await.unwrap();
     stand.gate.close().await;
-    stand.witness.told("forwarded Partly").await;
+    stand.witness.told("forwarded Partial").await;
     drop((client, peer));
     soon(stand.tap.drain()).await;
     assert_eq!(
@@ -85,8 +85,8 @@ async fn a_write_under_way_is_cut_off_and_recorded_as_partly_forwarded() {
         [
             "connected",
             "before",
-            "forwarded Partly",
-            "broken for nobody",
+            "forwarded Partial",
+            "broken undeliverable",
             "disconnected"
         ]
     );
@@ -98,10 +98,10 @@ async fn a_reply_to_a_dying_process_is_reported_and_not_delivered() {
     let (mut client, mut peer) = stand.warm().await;
     client.send(GET).await;
     peer.message().await;
-    stand.witness.told_times("forwarded Whole", 2).await;
+    stand.witness.told_times("forwarded Full", 2).await;
     stand.gate.close().await;
     peer.send(REPLY).await;
-    stand.witness.told("after for nobody").await;
+    stand.witness.told("after undeliverable").await;
     peer.closed().await;
     assert!(client.silent());
     drop((client, peer));
@@ -128,7 +128,7 @@ async fn bytes_sent_around_the_closing_of_the_gate_arrive_whole_or_not_at_all() 
         drop(peer);
         soon(stand.tap.drain()).await;
         let words = recorded(&stand);
-        let whole = words.contains(&"forwarded Whole".to_owned());
+        let whole = words.contains(&"forwarded Full".to_owned());
         assert_eq!(
             arrived,
             if whole { GET.as_bytes() } else { b"" },

@@ -1,4 +1,4 @@
-//! HTTP/1.1 itself: bodies, lengths, versions, and what is none of it.
+//! HTTP/1.1 framing: bodies, lengths, versions and malformed input.
 
 use crate::tap_http::witness::{HeardOfHttp, Peer};
 use crate::tap_http::{GET, REPLY, Stand};
@@ -22,7 +22,7 @@ async fn pipelined_requests_are_calls_in_their_order() {
         );
         assert!(
             peer.silent(),
-            "the next call is not forwarded before this one's reply"
+            "the next request should wait for this reply"
         );
         peer.send(format!(
             "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{number}"
@@ -159,10 +159,10 @@ async fn an_early_reply_to_a_long_request_is_delivered() {
     drop(peer);
     let (head, _) = client.message().await;
     assert!(head.starts_with("HTTP/1.1 413 "), "{head}");
-    stand.witness.told("forwarded Partly").await;
+    stand.witness.told("forwarded Partial").await;
 }
 
-/// Sends what is no call; gives the reply and the reason for which it ended.
+/// Sends an invalid request. Returns the proxy's reply and the recorded disconnect reason.
 async fn refused(bytes: &[u8]) -> (String, String) {
     let stand = Stand::new().await;
     let mut client: Peer = stand.client().await;

@@ -1,4 +1,5 @@
-//! However bytes are cut the calls are the same, and nothing makes a tap hang or panic.
+//! Property tests: calls do not depend on packet boundaries, and no input makes the proxy hang or
+//! panic.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -56,7 +57,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn calls_do_not_depend_on_how_their_bytes_are_cut(
+    fn calls_do_not_depend_on_packet_boundaries(
         requests in vec(sent(), 1..4),
         cuts in vec(1_usize..60, 1..40),
     ) {
@@ -107,11 +108,12 @@ proptest! {
         runtime().block_on(async {
             let stand = Stand::new().await;
             let mut client = stand.client().await;
-            // The tap may refuse before all is sent.
+            // The proxy may reject the request before all of it is sent.
             let _ = client.stream.write_all(start.as_bytes()).await;
             let _ = client.stream.write_all(&garbage).await;
             let _ = client.stream.shutdown().await;
-            // By chance it can be a call; then the dependency just closes.
+            // If the bytes happen to form a valid request, the dependency just closes the
+            // connection.
             let accepting = async { loop { drop(stand.dependency.accept().await) } };
             tokio::select! {
                 rest = client.rest() => drop(rest),

@@ -1,4 +1,4 @@
-//! Long bodies are passed on as they come, at bounded memory.
+//! Large bodies are streamed in bounded memory.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::tap_http::{GET, REPLY, Stand};
 
 const MIB: usize = 1024 * 1024;
 
-async fn stand() -> Stand {
+async fn streaming_fixture() -> Stand {
     let stand = Stand::new().await;
     stand.witness.read_no_bodies();
     stand
@@ -29,7 +29,7 @@ async fn read(peer: &mut Peer, count: usize) -> Vec<u8> {
     read
 }
 
-/// How many bytes go out before nothing goes on any more.
+/// Writes until the socket blocks or `limit` is reached, and returns the number of bytes written.
 async fn written_until_stuck(peer: &mut Peer, most: usize) -> usize {
     let piece = vec![7; 64 * 1024];
     let mut written = 0;
@@ -45,7 +45,7 @@ async fn written_until_stuck(peer: &mut Peer, most: usize) -> usize {
 
 #[tokio::test]
 async fn a_long_request_arrives_before_its_end_was_sent() {
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let body = bytes(8 * MIB);
     let mut client = stand.client().await;
     let length = body.len();
@@ -64,7 +64,7 @@ async fn a_long_request_arrives_before_its_end_was_sent() {
     let mut arrived = read(&mut peer, MIB).await;
     let (rest, ()) = tokio::join!(read(&mut peer, 7 * MIB), client.send(&body[2 * MIB..]));
     arrived.extend(rest);
-    assert!(arrived == body, "the bytes are the same");
+    assert!(arrived == body, "the body was corrupted");
     peer.send(REPLY).await;
     assert_eq!(client.message().await.1, b"hi");
     let digest = Sha256::digest(&body).to_vec();
@@ -75,7 +75,7 @@ async fn a_long_request_arrives_before_its_end_was_sent() {
     let calls = stand.witness.calls();
     let request = calls[0].request.get::<HttpRequest>().unwrap();
     assert!(request.is_cut);
-    // The connection goes on.
+    // The connection is still usable.
     client.send(GET).await;
     peer.message().await;
     peer.send(REPLY).await;
@@ -84,7 +84,7 @@ async fn a_long_request_arrives_before_its_end_was_sent() {
 
 #[tokio::test]
 async fn a_long_request_in_chunks_arrives_in_chunks() {
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let mut client = stand.client().await;
     client
         .send("POST /a HTTP/1.1\r\nHost: h\r\ntransfer-encoding: chunked\r\n\r\n")
@@ -111,14 +111,14 @@ async fn a_long_request_in_chunks_arrives_in_chunks() {
         }
     };
     let (arrived, ()) = tokio::join!(reading, client.send("0\r\n\r\n"));
-    assert!(arrived == body, "the bytes are the same");
+    assert!(arrived == body, "the body was corrupted");
     accepted.send(REPLY).await;
     assert_eq!(client.message().await.1, b"hi");
 }
 
 #[tokio::test]
 async fn an_event_reaches_its_client_before_the_next_is_sent() {
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let mut client = stand.client().await;
     client.send(GET).await;
     let mut peer = stand.dependency.accept().await;
@@ -147,7 +147,7 @@ async fn an_event_reaches_its_client_before_the_next_is_sent() {
 
 #[tokio::test]
 async fn a_reply_that_takes_its_time_is_passed_on_as_it_comes() {
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let mut client = stand.client().await;
     client.send(GET).await;
     let mut peer = stand.dependency.accept().await;
@@ -165,7 +165,7 @@ async fn a_reply_that_takes_its_time_is_passed_on_as_it_comes() {
 
 #[tokio::test]
 async fn a_reply_that_breaks_off_does_not_look_whole() {
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let mut client = stand.client().await;
     client.send(GET).await;
     let mut peer = stand.dependency.accept().await;
@@ -177,14 +177,14 @@ async fn a_reply_that_breaks_off_does_not_look_whole() {
         drop(peer);
     };
     let (rest, ()) = tokio::join!(client.rest(), sending);
-    let error = rest.expect_err("a reset");
+    let error = rest.expect_err("expected a connection reset");
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
-    stand.witness.told("broken off After").await;
+    stand.witness.told("truncated After").await;
 }
 
 #[tokio::test]
 async fn a_long_request_that_is_answered_or_dropped_before_is_not_passed_on() {
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let head = format!(
         "POST /a HTTP/1.1\r\nHost: h\r\ncontent-length: {}\r\n\r\n",
         8 * MIB
@@ -197,16 +197,16 @@ async fn a_long_request_that_is_answered_or_dropped_before_is_not_passed_on() {
     assert!(stand.dependency.untouched());
 }
 
-/// What nobody takes is not taken in by the tap, either.
+/// If the receiver stops reading, the proxy stops reading too.
 #[tokio::test]
 async fn the_tap_holds_no_more_of_a_stream_than_it_needs() {
     const MOST: usize = 256 * MIB;
-    let stand = stand().await;
+    let stand = streaming_fixture().await;
     let mut client = stand.client().await;
     let head = format!("POST /a HTTP/1.1\r\nHost: h\r\ncontent-length: {MOST}\r\n\r\n");
     client.send(head).await;
     let up = written_until_stuck(&mut client, MOST).await;
-    assert!(up < MOST / 8, "{up} bytes were taken");
+    assert!(up < MOST / 8, "the proxy accepted {up} bytes");
     let _sink = stand.dependency.accept().await;
 
     let mut client = stand.client().await;
@@ -216,5 +216,5 @@ async fn the_tap_holds_no_more_of_a_stream_than_it_needs() {
     peer.send(format!("HTTP/1.1 200 OK\r\ncontent-length: {MOST}\r\n\r\n"))
         .await;
     let down = written_until_stuck(&mut peer, MOST).await;
-    assert!(down < MOST / 8, "{down} bytes were taken");
+    assert!(down < MOST / 8, "the proxy accepted {down} bytes");
 }

@@ -1,4 +1,4 @@
-//! A client and a dependency made of plain sockets, and what a recorder heard of HTTP.
+//! Plain-socket clients and dependencies, and HTTP accessors for `Recorder`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use rehearsal_proxy::tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// How long a test waits for what must come before it counts as hanging.
+/// Timeout for a single wait. It only guards against hangs.
 const HANG: Duration = Duration::from_secs(30);
 
 pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(HANG, future)
         .await
-        .expect("this must not hang")
+        .expect("timed out")
 }
 
 pub(crate) trait HeardOfHttp {
@@ -69,7 +69,7 @@ pub(crate) fn context(upstream: SocketAddr, director: &Arc<Recorder>) -> TapCont
     }
 }
 
-/// A dependency that a test plays by hand.
+/// A listening socket that the test uses to play the dependency.
 pub(crate) struct Dependency {
     listener: TcpListener,
 }
@@ -91,7 +91,7 @@ impl Dependency {
         }
     }
 
-    /// Whether nobody has connected since the last accept.
+    /// Returns whether no connection has arrived since the last accept.
     pub(crate) fn untouched(&self) -> bool {
         futures::FutureExt::now_or_never(self.listener.accept()).is_none()
     }
@@ -113,7 +113,7 @@ impl Peer {
         soon(self.stream.write_all(bytes.as_ref())).await.unwrap();
     }
 
-    /// Reads until what was read ends with `end`.
+    /// Reads up to and including `end`.
     pub(crate) async fn read_to(&mut self, end: &str) -> String {
         let mut read = Vec::new();
         while !read.ends_with(end.as_bytes()) {
@@ -127,7 +127,7 @@ impl Peer {
         String::from_utf8(read).unwrap()
     }
 
-    /// Reads a message with a content-length: its head and its body.
+    /// Reads an HTTP message that is framed by `content-length`, and returns its head and body.
     pub(crate) async fn message(&mut self) -> (String, Vec<u8>) {
         let head = self.read_to("\r\n\r\n").await;
         let length = head
@@ -144,24 +144,24 @@ impl Peer {
         (head, body)
     }
 
-    /// Everything up to the end of the connection, or the error that ends it.
+    /// Reads until the connection closes.
     pub(crate) async fn rest(&mut self) -> std::io::Result<Vec<u8>> {
         let mut rest = Vec::new();
         soon(self.stream.read_to_end(&mut rest)).await?;
         Ok(rest)
     }
 
-    /// The connection ends here without a byte.
+    /// Asserts that the connection closes without further data.
     pub(crate) async fn closed(&mut self) {
         assert_eq!(self.rest().await.unwrap(), b"");
     }
 
     pub(crate) async fn reset(&mut self) {
-        let error = self.rest().await.expect_err("a reset");
+        let error = self.rest().await.expect_err("expected a connection reset");
         assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
     }
 
-    /// No byte has arrived.
+    /// Returns whether the connection is open and has no data to read.
     pub(crate) fn silent(&self) -> bool {
         let read = self.stream.try_read(&mut [0; 1]);
         matches!(read, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock)

@@ -1,4 +1,4 @@
-//! Held calls, the gate, and the order of what a director hears.
+//! Held calls, the gate, and the order of interceptor events.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ async fn nothing_of_a_killed_client_passes_the_closed_gate() {
         .boxed()
     });
     let mut raw = stage.raw().await;
-    // The second insert stands in the socket when the client is killed.
+    // The second insert is still in the socket buffer when the client is killed.
     let inserts = [
         raw::query("INSERT INTO t VALUES (1)"),
         raw::query("INSERT INTO t VALUES (2)"),
@@ -69,7 +69,7 @@ async fn nothing_of_a_killed_client_passes_the_closed_gate() {
         })
         .await;
     assert_eq!(stage.recorder.extents(), [Extent::Nothing]);
-    // The client that is about to die does not see its connection end.
+    // A client that is about to be killed must not see its connection close.
     let silent = futures::poll!(std::pin::pin!(raw.next()));
     assert!(silent.is_pending());
     drop(raw);
@@ -145,7 +145,7 @@ async fn a_caller_that_leaves_a_held_reply_abandons_it() {
     assert_eq!(stage.rows().await, [1]);
 }
 
-/// A server that answers in its own time, for what a real one does too fast to be seen.
+/// Uses a fake server, because a real one replies too quickly to test this order of events.
 #[tokio::test]
 async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
     assert_eq!(
         read_some(&mut server).await,
         0,
-        "the client's end is passed on"
+        "the proxy should forward the client's disconnect"
     );
     server
         .write_all(&[tag, raw::frame(b'Z', b"I")].concat())
@@ -193,7 +193,7 @@ async fn a_reply_that_comes_after_its_caller_left_is_undeliverable() {
     let ended = |event: &Told| matches!(event, Told::Disconnected(..));
     assert!(
         !recorder.events().iter().any(ended),
-        "the server has not ended its side"
+        "the disconnect should not be reported while the server's side is open"
     );
     drop(server);
     recorder.disconnected().await;
@@ -280,7 +280,7 @@ async fn an_answer_larger_than_memory_should_hold_arrives_whole() {
     .await;
     let mut rows = 0;
     assert_eq!(raw.next().await.unwrap().0, b'T');
-    // Held at the end: the last rows and the tag are still missing.
+    // The end of the reply is held, so the last rows and the command tag have not arrived yet.
     while rows < 800 {
         assert_eq!(raw.next().await.unwrap().0, b'D');
         rows += 1;

@@ -1,4 +1,4 @@
-//! COPY: rows pass both ways, however many they are.
+//! `COPY` in both directions, with any number of rows.
 
 use super::raw;
 use super::recorder::LONG;
@@ -23,7 +23,7 @@ async fn the_rows_of_a_copy_pass_both_ways() {
         out.try_collect::<Vec<_>>().await.unwrap().concat()
     };
     assert_eq!(out, b"1\n2\n");
-    // In the extended protocol the server ignores the Sync that came before the rows.
+    // In the extended protocol, the server ignores a Sync that comes before the rows.
     let mut raw = stage.raw().await;
     let copy = "COPY t (id) FROM STDIN";
     raw.send(
@@ -44,10 +44,11 @@ async fn the_rows_of_a_copy_pass_both_ways() {
     assert_eq!(stage.rows().await, [1, 2, 7]);
 }
 
-/// More than a tap lets a client send ahead, and more than it takes in one go.
+/// A size in bytes that exceeds both the proxy's pipelining buffer and its read size.
 const MUCH: usize = 24 << 20;
 
-/// Rows of `width` bytes in frames of `length`, which end anywhere in a row.
+/// Builds rows of `width` bytes and splits them into frames of `length` bytes, regardless of row
+/// boundaries.
 fn rows(width: usize, length: usize) -> Vec<u8> {
     let row: Vec<u8> = (1..width).map(|_| b'x').chain([b'\n']).collect();
     let text: Vec<u8> = row
@@ -101,7 +102,7 @@ async fn rows_that_the_server_refused_are_no_part_of_what_follows() {
     raw.send(&raw::query("COPY t (id) FROM STDIN")).await;
     raw.tags_until(b'G').await;
     let bad = raw::frame(b'd', b"not a number\n");
-    // The rest of the second frame and two more come when the round trip is over.
+    // The rest of the second frame, and more frames, arrive after the round trip has ended.
     let begun = raw::frame(b'd', b"4\n5\n");
     raw.send(&[&bad[..], &begun[..7]].concat()).await;
     assert_eq!(raw.tags_until(b'Z').await, "EZ");

@@ -1,4 +1,4 @@
-//! What becomes durable in ways that a tag alone does not tell.
+//! Durable writes that cannot be derived from the command tag alone.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::raw::{self, Raw};
 use super::recorder::PgRecorder;
 use super::stage::Stage;
 
-/// All that became durable.
+/// Returns all statements that became durable.
 fn durable(recorder: &PgRecorder) -> Vec<Statement> {
     let replies = recorder.replies().into_iter();
     replies.flat_map(|reply| reply.durable).collect()
@@ -122,7 +122,7 @@ async fn rows_of_a_copy_are_known_once_they_are_durable() {
     ] {
         stage.recorder.forget();
         let copy = format!("COPY t FROM STDIN{options}");
-        // The rows are sent ahead: they wait for the server's invitation.
+        // The rows are pipelined, so the proxy has to hold them until the server asks for them.
         let ahead = [raw::query(&copy), raw::frame(b'd', &rows[..5])].concat();
         raw.send(&ahead).await;
         raw.send(&raw::frame(b'd', &rows[5..])).await;

@@ -1,4 +1,4 @@
-//! How connections end on both sides.
+//! Connections that are closed by the client, the server or the proxy.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -112,7 +112,8 @@ async fn a_server_that_ends_a_connection_is_passed_on_with_its_last_words() {
     assert_eq!(raw::sqlstate(&raw.next().await.unwrap()), "57P01");
     assert_eq!(raw.next().await, None);
     drop(raw);
-    // Prose: the reason has no ID, and its end depends on how the server closes the socket.
+    // Matches only a prefix: the reason has no ID, and the rest depends on how the server closes
+    // the socket.
     assert!(
         stage
             .recorder
@@ -121,7 +122,7 @@ async fn a_server_that_ends_a_connection_is_passed_on_with_its_last_words() {
             .starts_with("the dependency")
     );
 
-    // In the middle of a call the director is asked about the broken reply.
+    // If a call is in progress, the interceptor gets a broken reply.
     stage.recorder.forget();
     let mut raw = stage.raw().await;
     raw.send(&raw::query("SELECT pg_sleep(600)")).await;

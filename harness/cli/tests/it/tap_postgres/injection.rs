@@ -1,4 +1,4 @@
-//! Replies in the dependency's place.
+//! Injected errors, fake replies and discarded calls.
 
 use futures::FutureExt;
 use rehearsal_postgres::proxy::{PgError, PgReply, TransactionStatus};
@@ -164,7 +164,8 @@ async fn a_replaced_reply_hides_an_effect_that_took_place() {
     assert_eq!(code(&insert.unwrap_err()), "40001");
     assert_eq!(stage.recorder.durable(), ["INSERT INTO t VALUES ($1)"]);
     assert_eq!(stage.rows().await, [1]);
-    // In an open transaction the dependency's side fails as the client believes.
+    // In an open transaction, the server's transaction fails too, which matches what the client
+    // saw.
     let mut raw = stage.raw().await;
     raw.query("BEGIN").await;
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Round trips that a tap lets misbehave: what the client is told, and what is there.
+//! Protocol mutations. Each test compares the client's reply with the database's contents.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::stage::Stage;
 
 const INSERT: &str = "INSERT INTO t VALUES ($1, $2) RETURNING text";
 
-/// What the client is told of an insert.
+/// Inserts a row and returns the text that the client gets back.
 async fn insert(session: &mut sqlx::PgConnection, id: i32) -> Result<String, sqlx::Error> {
     let row = sqlx::query(INSERT).bind(id).bind("some content");
     Ok(row.fetch_one(session).await?.get(0))
@@ -43,7 +43,7 @@ async fn a_commit_that_is_taken_back_is_answered_and_nothing_of_it_is_there() {
         .recorder
         .before("none", || async { Before::Forward }.boxed());
     assert_eq!(insert(&mut tapped, 3).await.unwrap(), "some content");
-    assert_eq!(stage.rows().await, [3], "the session goes on as it was");
+    assert_eq!(stage.rows().await, [3], "the session should still work");
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn a_row_that_is_dropped_is_answered_as_if_it_were_there() {
         .await
         .unwrap();
     transaction.commit().await.unwrap();
-    assert_eq!(stage.rows().await, [1], "all else of the transaction lasts");
+    assert_eq!(stage.rows().await, [1], "the rest of the transaction should commit");
     assert_eq!(stage.recorder.misdeeds().len(), 2);
     assert!(stage.recorder.misdeeds().iter().all(Result::is_ok));
     let durable = stage.recorder.durable();
@@ -89,7 +89,7 @@ async fn what_fails_by_itself_fails_as_it_would() {
     let mut transaction = tapped.begin().await.unwrap();
     assert!(insert(&mut transaction, 1).await.is_err());
     let failed = sqlx::query("SELECT 1").execute(&mut *transaction).await;
-    assert!(failed.is_err(), "its transaction has failed");
+    assert!(failed.is_err(), "the transaction should be aborted");
     transaction.rollback().await.unwrap();
     assert!(stage.recorder.misdeeds().iter().all(Result::is_err));
     assert_eq!(stage.rows().await, [1]);
@@ -110,9 +110,9 @@ async fn a_commit_is_answered_before_it_is_made_and_made_all_the_same() {
     transaction.commit().await.unwrap();
     assert!(
         stage.recorder.durable().is_empty(),
-        "nothing was durable when the client was told"
+        "the client should get its reply before the commit is durable"
     );
-    // The next call waits until it is.
+    // The next call waits for the commit.
     tapped.ping().await.unwrap();
     assert_eq!(stage.rows().await, [1]);
     assert_eq!(stage.recorder.durable().len(), 1);

@@ -1,4 +1,4 @@
-//! The start of a session, cancellation, notifications, and what is refused.
+//! Session startup, cancellation, `LISTEN`/`NOTIFY` and unsupported input.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ async fn a_cancellation_reaches_the_statement_it_is_meant_for() {
     raw.send(&raw::query("SELECT pg_sleep(600)")).await;
     stage.executing("SELECT pg_sleep(600)").await;
     let cancel = |key: &[u8]| raw::packet(&[&80_877_102_u32.to_be_bytes()[..], key].concat());
-    // A key that no connection of this tap has is not passed on.
+    // The proxy does not forward a cancel key that belongs to none of its connections.
     let mut foreign = Raw::open(stage.tap.address()).await;
     foreign.send(&cancel(&[0; 8])).await;
     assert_eq!(foreign.next().await, None);

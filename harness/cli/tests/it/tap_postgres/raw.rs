@@ -1,4 +1,4 @@
-//! A client that speaks the protocol byte by byte.
+//! A minimal client that sends and receives raw protocol messages.
 
 use std::net::SocketAddr;
 
@@ -7,13 +7,13 @@ use tokio::net::TcpStream;
 
 use super::recorder::LONG;
 
-/// One message: tag and body.
+/// A protocol message's tag and body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message(pub u8, pub Vec<u8>);
 
 pub struct Raw {
     pub stream: TcpStream,
-    /// Process id and secret, for a cancellation.
+    /// The backend's process ID and secret key, for cancel requests.
     pub key: Vec<u8>,
 }
 
@@ -33,7 +33,7 @@ pub fn parse(name: &str, sql: &str) -> Vec<u8> {
     )
 }
 
-/// Text values only.
+/// Builds a Bind message with text-format values.
 pub fn bind(statement: &str, values: &[&str]) -> Vec<u8> {
     let mut body = [b"\0", statement.as_bytes(), b"\0\0\0"].concat();
     body.extend(u16::try_from(values.len()).unwrap().to_be_bytes());
@@ -83,7 +83,7 @@ impl Raw {
         }
     }
 
-    /// A session in `database` of the role that needs no password.
+    /// Opens a session in `database` as the role `raw`, which needs no password.
     pub async fn session(address: SocketAddr, database: &str) -> Self {
         let mut raw = Self::open(address).await;
         raw.send(&startup(&["user", "raw", "database", database]))
@@ -100,12 +100,12 @@ impl Raw {
         self.stream.write_all(bytes).await.unwrap();
     }
 
-    /// The next message, or nothing when the connection has ended.
+    /// Reads the next message. Returns `None` if the connection has closed.
     pub async fn next(&mut self) -> Option<Message> {
         let mut header = [0; 5];
         tokio::time::timeout(LONG, self.stream.read_exact(&mut header))
             .await
-            .expect("a message or an end")
+            .expect("timed out waiting for a message")
             .ok()?;
         let length = u32::from_be_bytes(header[1..].try_into().unwrap()) as usize - 4;
         let mut body = vec![0; length];
@@ -113,11 +113,11 @@ impl Raw {
         Some(Message(header[0], body))
     }
 
-    /// All messages up to one of this tag.
+    /// Reads messages up to and including the first one with `tag`.
     pub async fn until(&mut self, tag: u8) -> Vec<Message> {
         let mut messages = Vec::new();
         loop {
-            let message = self.next().await.expect("the connection goes on");
+            let message = self.next().await.expect("the connection closed unexpectedly");
             let last = message.0 == tag;
             messages.push(message);
             if last {
@@ -126,7 +126,7 @@ impl Raw {
         }
     }
 
-    /// The tags of all messages up to one of this tag.
+    /// Like [`Self::until`], but returns only the tags.
     pub async fn tags_until(&mut self, tag: u8) -> String {
         let messages = self.until(tag).await;
         messages
@@ -135,7 +135,7 @@ impl Raw {
             .collect()
     }
 
-    /// Sends a simple query and returns the SQLSTATE of its error, if any, and the status.
+    /// Sends a simple query. Returns the SQLSTATE of its error, if any, and the transaction status.
     pub async fn query(&mut self, sql: &str) -> (Option<String>, char) {
         self.send(&query(sql)).await;
         self.answer().await

@@ -1,4 +1,4 @@
-//! A recorder as tests of PostgreSQL use it: by statements and command tags.
+//! Wraps `Recorder` with helpers that select calls by statement text and command tag.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use rehearsal_core::boundary::{Extent, Side};
 use rehearsal_postgres::proxy::{PgReply, PgRequest};
 use rehearsal_proxy::tap::{After, Before, Director, Recorder, Told};
 
-/// Far more than anything here takes; reached only when a condition never comes true.
+/// Timeout for a single wait. It only guards against hangs.
 pub const LONG: Duration = Duration::from_mins(1);
 
 pub struct PgRecorder(Arc<Recorder>);
@@ -31,7 +31,7 @@ impl PgRecorder {
         self.0.clone()
     }
 
-    /// Decides on calls with a statement that contains `text`; others are forwarded.
+    /// Applies `decide` to calls with a statement that contains `text`. Other calls are forwarded.
     pub fn before(
         &self,
         text: &'static str,
@@ -45,7 +45,7 @@ impl PgRecorder {
         });
     }
 
-    /// Decides on replies with this command tag; others are delivered.
+    /// Applies `decide` to replies with the command tag `tag`. Other replies are delivered.
     pub fn after(
         &self,
         tag: &'static str,
@@ -57,7 +57,7 @@ impl PgRecorder {
         });
     }
 
-    /// The latest message of a channel.
+    /// Returns the channel and payload of the latest `NOTIFY`.
     pub fn heard(&self) -> Option<String> {
         self.events().iter().rev().find_map(|event| match event {
             Told::Notified(text) => Some(text.clone()),
@@ -65,7 +65,6 @@ impl PgRecorder {
         })
     }
 
-    /// What was asked before each call.
     pub fn requests(&self) -> Vec<PgRequest> {
         let events = self.events();
         events
@@ -77,7 +76,7 @@ impl PgRecorder {
             .collect()
     }
 
-    /// The statements of all calls.
+    /// Returns the SQL of every statement in every call.
     pub fn statements(&self) -> Vec<String> {
         let statements = self
             .requests()
@@ -88,7 +87,6 @@ impl PgRecorder {
             .collect()
     }
 
-    /// Every reply that came.
     pub fn replies(&self) -> Vec<PgReply> {
         let events = self.events();
         events
@@ -100,13 +98,13 @@ impl PgRecorder {
             .collect()
     }
 
-    /// All that became durable.
+    /// Returns the SQL of the statements that became durable.
     pub fn durable(&self) -> Vec<String> {
         let durable = self.replies().into_iter().flat_map(|reply| reply.durable);
         durable.map(|statement| statement.sql.to_string()).collect()
     }
 
-    /// What became of calls that were to misbehave.
+    /// Returns the outcome of each attempted protocol mutation.
     pub fn misdeeds(&self) -> Vec<Result<String, String>> {
         let events = self.events();
         events

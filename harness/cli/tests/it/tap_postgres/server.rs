@@ -1,4 +1,4 @@
-//! A real database server for this test alone.
+//! A throwaway PostgreSQL server for tests.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -12,22 +12,21 @@ use tempfile::TempDir;
 
 use crate::needs::Need;
 
-/// The superuser, who proves its password by SCRAM.
+/// The superuser. It authenticates with SCRAM.
 pub const USER: &str = "owner";
 /// The password of every role that has one.
 pub const PASSWORD: &str = "not-a-secret";
 
-/// A running server; the last that holds it stops it.
+/// A running server, which stops when it is dropped.
 pub struct Server {
     bin: PathBuf,
     root: TempDir,
     account: Option<(u32, u32)>,
-    /// Where it listens.
     pub address: SocketAddr,
 }
 
-/// The server that this process's tests share while any of them runs. Nothing, and a line
-/// that says so, where none is installed.
+/// Returns the server shared by all running tests, starting it if needed. Reports a skip and
+/// returns `None` if PostgreSQL is not installed.
 pub fn server() -> Option<Arc<Server>> {
     static SHARED: Mutex<Weak<Server>> = Mutex::new(Weak::new());
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,14 +42,14 @@ pub fn server() -> Option<Arc<Server>> {
     Some(server)
 }
 
-/// The directory of the server's programs.
+/// Finds the directory that contains the PostgreSQL binaries.
 pub fn find() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut places: Vec<PathBuf> = std::env::split_paths(&path).collect();
     if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {
         places.extend(versions.flatten().map(|version| version.path().join("bin")));
     }
-    // What stands in PATH may be a link to one program of several.
+    // `PATH` may contain a symlink to only some of the binaries, so resolve it.
     let real = places
         .iter()
         .filter_map(|place| place.join("initdb").canonicalize().ok());
@@ -62,7 +61,8 @@ pub fn find() -> Option<PathBuf> {
         })
 }
 
-/// Who may run a server when the test runs as root, which may not.
+/// Returns the UID and GID to run the server as when the test runs as root, which PostgreSQL
+/// rejects.
 fn account() -> Option<(u32, u32)> {
     if !nix::unistd::geteuid().is_root() {
         return None;
@@ -70,14 +70,14 @@ fn account() -> Option<(u32, u32)> {
     let user = ["postgres", "nobody"]
         .iter()
         .find_map(|name| nix::unistd::User::from_name(name).ok().flatten())
-        .expect("an account other than root");
+        .expect("expected a `postgres` or `nobody` user");
     Some((user.uid.as_raw(), user.gid.as_raw()))
 }
 
 impl Server {
     fn start(bin: PathBuf) -> Self {
         let root = tempfile::Builder::new()
-            .prefix("tap-postgres-")
+            .prefix("proxy-postgres-")
             .tempdir()
             .unwrap();
         let account = account();

@@ -1,4 +1,4 @@
-//! A tap before the server, with a database of its own.
+//! The test fixture: a fresh database behind a proxy.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct Stage {
     pub database: String,
 }
 
-/// A tap at `upstream` that knows nobody's database.
+/// Opens a proxy to `upstream` without declaring a database.
 pub async fn tap(upstream: SocketAddr, recorder: &Arc<PgRecorder>, gate: &Arc<Gate>) -> Tap {
     let director = recorder.director();
     postgres::open(TapContext {
@@ -40,11 +40,11 @@ pub async fn tap(upstream: SocketAddr, recorder: &Arc<PgRecorder>, gate: &Arc<Ga
 }
 
 impl Stage {
-    /// Nothing where no server is installed.
+    /// Returns `None` if PostgreSQL is not installed.
     pub async fn new() -> Option<Self> {
         static NUMBER: AtomicU32 = AtomicU32::new(1);
         let server = tokio::task::spawn_blocking(server).await.unwrap()?;
-        let database = format!("stage_{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let database = format!("test_{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         let mut owner = options(server.address, USER, "postgres")
             .connect()
             .await
@@ -71,7 +71,7 @@ impl Stage {
         Some(stage)
     }
 
-    /// A session through the tap.
+    /// Opens a session through the proxy.
     pub async fn tapped(&self) -> PgConnection {
         self.tapped_as(USER).await
     }
@@ -83,7 +83,7 @@ impl Stage {
             .unwrap()
     }
 
-    /// A session that no tap sees.
+    /// Opens a session that bypasses the proxy.
     pub async fn direct(&self) -> PgConnection {
         options(self.server.address, USER, &self.database)
             .connect()
@@ -91,12 +91,12 @@ impl Stage {
             .unwrap()
     }
 
-    /// A session through the tap, byte by byte.
+    /// Opens a raw protocol session through the proxy.
     pub async fn raw(&self) -> Raw {
         Raw::session(self.tap.address(), &self.database).await
     }
 
-    /// Waits until the server has begun to execute `sql`, as this database shows it.
+    /// Waits until `pg_stat_activity` shows that the server is executing `sql`.
     pub async fn executing(&self, sql: &str) {
         let mut direct = self.direct().await;
         let active = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE state = 'active' \
@@ -111,10 +111,10 @@ impl Stage {
         };
         tokio::time::timeout(LONG, waiting)
             .await
-            .expect("the server executes it");
+            .expect("timed out waiting for the statement to start");
     }
 
-    /// The rows of `t` as no tap sees them.
+    /// Reads the IDs in table `t`, bypassing the proxy.
     pub async fn rows(&self) -> Vec<i32> {
         let mut direct = self.direct().await;
         sqlx::query_scalar("SELECT id FROM t ORDER BY id")

@@ -1,4 +1,4 @@
-//! What a call executes, and when it is durable.
+//! Tracking of statements and transactions: which SQL a call executes, and when it becomes durable.
 
 use rehearsal_postgres::proxy::{Bind, TransactionStatus};
 use sqlx::{Connection, Executor};
@@ -89,7 +89,7 @@ async fn a_statement_whose_types_were_asked_for_is_decoded_by_them() {
     )
     .await;
     assert_eq!(raw.tags_until(b'Z').await, "1tTZ");
-    assert!(stage.recorder.requests().is_empty(), "nothing was executed");
+    assert!(stage.recorder.requests().is_empty(), "Describe should not count as a call");
     let bind = raw::frame(b'B', b"\0s\0\0\x01\0\x01\0\x01\0\0\0\x04\0\0\0\x07\0\0");
     raw.send(&[bind, raw::execute(), raw::sync()].concat())
         .await;
@@ -150,7 +150,7 @@ async fn a_deferred_constraint_that_fails_at_commit_leaves_nothing_durable() {
     let reply = stage.recorder.replies().pop().unwrap();
     assert_eq!(reply.error.unwrap().code, "23505");
     assert!(stage.recorder.durable().is_empty());
-    // Outside of a block the constraint fails at the Sync, after the command's tag.
+    // Outside a transaction block, the constraint fails at the Sync, after the command tag.
     sqlx::query("INSERT INTO d VALUES (2), (2)")
         .execute(&mut tapped)
         .await
@@ -237,10 +237,10 @@ async fn each_statement_of_a_simple_query_counts_by_itself() {
         ["INSERT INTO t VALUES (1, ';')", "INSERT INTO t VALUES (2)"]
     );
     stage.recorder.forget();
-    // An error undoes the whole implicit transaction …
+    // An error rolls back the whole implicit transaction.
     raw.query("INSERT INTO t VALUES (3); SELECT 1 / 0").await;
     assert!(stage.recorder.durable().is_empty());
-    // … but not what was committed before it.
+    // It does not roll back an earlier explicit commit.
     let sql = "BEGIN; INSERT INTO t VALUES (4); COMMIT; INSERT INTO t VALUES (5); SELECT 1 / 0";
     raw.query(sql).await;
     assert_eq!(stage.recorder.durable(), ["INSERT INTO t VALUES (4)"]);
@@ -326,7 +326,7 @@ async fn a_name_stands_for_what_the_server_accepted() {
     raw.send(&[raw::parse("s", "select 1"), raw::sync()].concat())
         .await;
     raw.until(b'Z').await;
-    // Refused: the name is taken.
+    // The server rejects this because the name is taken.
     raw.send(&[raw::parse("s", "select 2"), raw::sync()].concat())
         .await;
     raw.until(b'Z').await;

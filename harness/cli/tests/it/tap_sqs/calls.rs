@@ -1,4 +1,4 @@
-//! Actions, queue URLs, invocations, errors, and long polls.
+//! SQS actions, queue URL rewriting, retries, errors and long polls.
 
 use std::sync::Arc;
 
@@ -84,7 +84,7 @@ async fn bodies_of_messages_pass_unchanged() {
     client.message().await;
     assert_eq!(stand.queue.received.lock().unwrap()[0].1, body.as_bytes());
 
-    // An SDK verifies the checksum of what it received.
+    // The SDK verifies the checksum of each received message.
     let received = stand
         .sdk()
         .receive_message()
@@ -149,7 +149,7 @@ async fn an_error_that_a_director_orders_is_understood_by_the_sdk() {
     );
     assert!(stand.queue.bodies().is_empty());
 
-    // A fault of the server is tried again by the SDK, and then succeeds.
+    // The SDK retries a server error, and the retry succeeds.
     stand.witness.decide_before(error("InternalError", 500));
     stand
         .sdk()
@@ -230,7 +230,7 @@ async fn a_dead_clients_long_poll_is_ended_and_what_it_took_is_reported() {
     let mut peer = dependency.accept().await;
     peer.message().await;
     drop(client);
-    // The queue sees the end of the connection, and has handed a message over already.
+    // The queue sees the disconnect, but it has already delivered a message.
     peer.closed().await;
     let taken = r#"{"Messages":[{"ReceiptHandle":"r-1"}]}"#;
     peer.send(format!(
@@ -238,11 +238,11 @@ async fn a_dead_clients_long_poll_is_ended_and_what_it_took_is_reported() {
         taken.len()
     ))
     .await;
-    witness.told("after for nobody").await;
+    witness.told("after undeliverable").await;
     let replies = witness.replies();
     let reply = replies[0].get::<SqsReply>().unwrap();
     assert_eq!(reply.body["Messages"][0]["ReceiptHandle"], "r-1");
-    // Only the queue's own end of the connection makes the death complete.
+    // The proxy is drained only after the queue closes its side of the connection.
     let mut draining = std::pin::pin!(tap.drain());
     assert!(futures::poll!(&mut draining).is_pending());
     drop(peer);
@@ -252,9 +252,9 @@ async fn a_dead_clients_long_poll_is_ended_and_what_it_took_is_reported() {
         [
             "connected",
             "before",
-            "forwarded Whole",
+            "forwarded Full",
             "abandoned After",
-            "after for nobody",
+            "after undeliverable",
             "disconnected"
         ]
     );
@@ -303,7 +303,7 @@ async fn a_health_check_passes_as_plain_http() {
     let stand = Stand::new().await;
     let mut client = Peer::connect(stand.tap.address()).await;
     client.send("GET /health HTTP/1.1\r\nhost: h\r\n\r\n").await;
-    assert_eq!(client.message().await.1, b"well");
+    assert_eq!(client.message().await.1, b"healthy");
     assert!(
         matches!(stand.witness.calls()[0].request.get::<HttpRequest>(), Some(request) if request.path == "/health")
     );

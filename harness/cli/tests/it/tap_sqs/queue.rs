@@ -1,4 +1,4 @@
-//! A server that knows one queue, `jobs`, and remembers what it was sent.
+//! A minimal SQS server that has one queue, `jobs`, and records every request.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use md5::{Digest, Md5};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-/// What the server got: action and body, byte for byte.
+/// The action and raw body of each request.
 type Received = Arc<Mutex<Vec<(String, Bytes)>>>;
 
 pub(crate) struct Queue {
@@ -57,7 +57,7 @@ async fn answer(
     body: Bytes,
 ) -> Response {
     let Some(target) = headers.get("x-amz-target") else {
-        return "well".into_response();
+        return "healthy".into_response();
     };
     let action = target
         .to_str()
@@ -106,7 +106,7 @@ async fn answer(
         .into_response()
 }
 
-/// A client as programs make it, against `address`.
+/// Builds an SDK client for `address` with retries enabled, as in production.
 pub(crate) fn sdk(address: SocketAddr) -> aws_sdk_sqs::Client {
     let config = aws_sdk_sqs::Config::builder()
         .behavior_version(BehaviorVersion::latest())

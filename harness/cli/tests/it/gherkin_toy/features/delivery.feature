@@ -8,7 +8,7 @@ Feature: Scenarios are tests
     Then the totals are
       | handled | 5 |
 
-  Scenario Outline: so many messages
+  Scenario Outline: a list of messages
     When <messages> are handled
     Then the totals are
       | handled | <handled> |
