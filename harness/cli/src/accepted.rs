@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 /// The kind of thing that a command tests, such as a kind of crash point or mutant.
 pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
-    /// The result of testing one.
+    /// The result of testing a subject.
     type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
 
     /// The default file, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
 
-    /// Returns the exit that `mark` causes at the gate, or `None` if it passes.
+    /// Returns the exit status if `mark` is a regression from `accepted`, or else `None`.
     fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
 }
 
@@ -31,7 +31,7 @@ pub struct Accepted<S: Subject> {
     pub manifest: Option<String>,
     /// The results by name.
     pub results: BTreeMap<String, Entry<S>>,
-    /// How long the runs took that tested all subjects of some kinds.
+    /// The durations of the last complete runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timings: Vec<Timing<S>>,
 }
@@ -50,7 +50,7 @@ pub struct Entry<S: Subject> {
     pub fingerprint: Option<String>,
 }
 
-/// How long it took to test all subjects of these kinds.
+/// The time needed to test all subjects of these kinds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing<S> {
     pub kinds: Vec<S>,
@@ -83,8 +83,8 @@ impl<S: Subject> Accepted<S> {
         write_json(path, self)
     }
 
-    /// Lists the results in `found` that are worse than the accepted ones, and the accepted ones
-    /// that are absent from `found` although `is_required` returns true for them.
+    /// Lists the results in `found` that are worse than the accepted ones. An accepted result that
+    /// is missing from `found` is also a regression if `is_required` returns true for it.
     pub fn regressions(
         &self,
         found: &Self,
@@ -98,7 +98,7 @@ impl<S: Subject> Accepted<S> {
         let gone = self.results.iter().filter(|(name, entry)| {
             !found.results.contains_key(*name) && is_required(name, &entry.kind)
         });
-        let gone = gone.map(|(name, _)| self.regression(Exit::Failed, name, "is gone"));
+        let gone = gone.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
         worse.chain(gone).collect()
     }
 
@@ -130,7 +130,7 @@ impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
 }
 
 impl<S: Subject> Entry<S> {
-    /// A result that does not depend on a scenario.
+    /// Creates a result that does not depend on a scenario.
     pub fn new(kind: S, mark: S::Mark) -> Self {
         Self {
             kind,
@@ -143,15 +143,15 @@ impl<S: Subject> Entry<S> {
 
 impl fmt::Display for Regression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}, ", self.name, self.now)?;
+        write!(f, "{}: {} ", self.name, self.now)?;
         match &self.accepted {
-            Some(accepted) => write!(f, "accepted as {accepted}"),
-            None => f.write_str("which is new"),
+            Some(accepted) => write!(f, "(accepted: {accepted})"),
+            None => f.write_str("(not in the accepted results)"),
         }
     }
 }
 
-/// A results file cannot be read or written.
+/// An error reading or writing a results file.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 #[error("cannot {action} {}: {cause}", .path.display())]
 pub struct FileError {

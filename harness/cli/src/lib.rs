@@ -1,9 +1,9 @@
-//! The `rehearse` command: argument parsing, `explore`, `prove`, `record` and `init`.
+//! The `rehearse` command: argument parsing, `explore`, `mutate`, `record` and `init`.
 
 pub mod accepted;
 pub mod cli;
 pub mod explore;
 pub mod init;
-pub mod prove;
+pub mod mutate;
 pub mod record;
 pub mod shards;

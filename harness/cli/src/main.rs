@@ -1,4 +1,4 @@
-//! The command `rehearse`.
+//! The entry point of the `rehearse` binary.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use rehearsal_cli::cli::{Rehearsals, Surroundings};
 use rehearsal_gherkin::Exit;
 
-/// Calls and judging allocate much, and a deleted queue is to give its memory back.
+/// Proxying and checking allocate heavily, and mimalloc returns a deleted queue's memory to the OS.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -20,7 +20,7 @@ fn main() -> ExitCode {
         Err(error) => {
             let _ = writeln!(
                 std::io::stderr(),
-                "cannot find the harness's own program: {error}"
+                "cannot find the path of the `rehearse` executable: {error}"
             );
             return Exit::Broken.into();
         }
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
             .main(std::env::args_os().collect(), &mut surroundings)
             .into(),
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "cannot listen to signals: {error}");
+            let _ = writeln!(std::io::stderr(), "cannot install signal handlers: {error}");
             Exit::Broken.into()
         }
     }

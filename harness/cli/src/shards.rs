@@ -31,11 +31,11 @@ pub struct ShardFile {
     shard: Shard,
 }
 
-/// Shards cannot be merged.
+/// The reason that shards cannot be merged.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum MergeError {
     #[error(transparent)]
-    #[diagnostic(help("name the directories of sharded runs, or their names under `--reports`"))]
+    #[diagnostic(help("pass the directories of sharded runs, or their names under `--reports`"))]
     Unreadable(#[from] FileError),
     #[error("{} and {} are not shards of the same run: they differ in {difference}", .first.display(), .second.display())]
     #[diagnostic(help("run all shards on the same commit with the same options"))]
@@ -45,7 +45,7 @@ pub enum MergeError {
         difference: &'static str,
     },
     #[error("{} and {} are both shard {number}", .first.display(), .second.display())]
-    #[diagnostic(help("name each shard once; of a resumed shard, name only the last run"))]
+    #[diagnostic(help("pass each shard once; for a resumed shard, pass only the last run"))]
     Duplicate {
         first: PathBuf,
         second: PathBuf,
@@ -88,7 +88,7 @@ impl ShardFile {
             (self.shard.of == other.shard.of, "the number of shards"),
             (
                 self.work == other.work,
-                "their scenarios, points or variants",
+                "their scenarios, crash points or mutants",
             ),
         ];
         same.into_iter().find(|(same, _)| !same).map(|(_, it)| it)
@@ -136,7 +136,7 @@ impl Shards {
         self.first.command
     }
 
-    /// The run directories in shard order. There is at least one.
+    /// Returns the run directories in shard order. There is at least one.
     pub fn directories(&self) -> Vec<&Path> {
         self.directories.values().map(PathBuf::as_path).collect()
     }
@@ -144,7 +144,7 @@ impl Shards {
     /// Checks that all shards are present.
     ///
     /// # Errors
-    /// Names the first missing shard.
+    /// Reports the first missing shard.
     pub fn check_complete(&self) -> Result<(), MergeError> {
         let of = self.first.shard.of;
         let missing = (1..=of).find(|number| !self.directories.contains_key(number));

@@ -42,6 +42,7 @@ pub const FLAGS: &[Rename] = &[
 
 /// Values of flags. The scope is the current subcommand and flag.
 pub const FLAG_VALUES: &[Rename] = &[
+    rename("explore --fault", "refused", "rejected"),
     rename("explore --fault", "twice", "duplicated"),
     rename("explore --fault", "delivered-twice", "redelivered"),
     rename("mutate --only", "claims", "totals"),

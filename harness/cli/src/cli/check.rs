@@ -1,4 +1,4 @@
-//! `rehearse check`: whether the manifest and the features could run.
+//! `rehearse check`: validates the manifest and the feature files.
 
 use clap::Args;
 use rehearsal_gherkin::report::terminal::ending::plural;
@@ -13,7 +13,7 @@ pub(super) struct CheckArguments {
     selection: SelectionArguments,
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Start nothing at all: queries are not shown to a prepared database
+    /// Do not start a database to validate the manifest's SQL queries
     #[arg(long = "static")]
     only_static: bool,
 }
@@ -40,7 +40,7 @@ pub(super) fn check<A: Application>(
         return Err(Halt::invalid(miette::miette!("{}", objections.join("\n"))));
     }
     let examination = if arguments.only_static {
-        Examination::NotAsked("`--static` asks for that".to_owned())
+        Examination::NotAsked("`--static` was given".to_owned())
     } else {
         let examined = application.examine(&project, &surroundings.interrupt);
         examined.map_err(Halt::invalid)?
@@ -63,11 +63,11 @@ pub(super) fn check<A: Application>(
     }
     if let Examination::NotAsked(reason) = &examination {
         surroundings.say(&format!(
-            "no database looked at the queries of the manifest: {reason}\n"
+            "skipped validating the manifest's queries: {reason}\n"
         ));
     }
     surroundings.say(&format!(
-        "nothing wrong: {}, {}, {}, {}{queries}\n",
+        "no problems found: {}, {}, {}, {}{queries}\n",
         arguments.manifest.path().display(),
         plural(files.len(), "feature"),
         plural(scenarios.len(), "scenario"),

@@ -15,7 +15,7 @@ pub(super) fn clean<A: Application>(
     };
     application.clean(&mut say).map_err(Halt::step)?;
     if removed == 0 {
-        surroundings.say("nothing was left behind\n");
+        surroundings.say("nothing to clean up\n");
     }
     Ok(Exit::Passed)
 }

@@ -1,18 +1,23 @@
-//! What can stand on the command line can stand in the environment too.
+//! Lets `REHEARSE_*` environment variables set command-line options.
 
 use clap::{Arg, Command};
 
-/// A command whose options, and those of its commands, are read from the environment where
-/// the command line says nothing: `--jobs` from `REHEARSE_JOBS`, whoever takes it.
+/// Makes each long option of `command` and its subcommands fall back to an environment variable.
 pub(super) fn heard(command: Command) -> Command {
     command.mut_args(from_environment).mut_subcommands(heard)
 }
 
+/// Returns the variable for a long flag: `REHEARSE_FAIL_FAST` for `--fail-fast`.
+pub(super) fn variable_name(flag: &str) -> String {
+    let name = flag
+        .trim_start_matches('-')
+        .to_uppercase()
+        .replace('-', "_");
+    format!("REHEARSE_{name}")
+}
+
 fn from_environment(argument: Arg) -> Arg {
-    let name = argument.get_long().map(|long| {
-        let name = long.to_uppercase().replace('-', "_");
-        format!("REHEARSE_{name}")
-    });
+    let name = argument.get_long().map(variable_name);
     match name {
         Some(name) if !is_about_the_command(&argument) => argument.env(name).hide_env_values(true),
         _ => argument,

@@ -1,4 +1,4 @@
-//! `rehearse explore`: every point of a system is found and tried.
+//! `rehearse explore`: finds the crash points of a system and tests each one.
 
 mod scope;
 
@@ -34,13 +34,13 @@ pub(super) struct ExploreArguments {
     system: SystemArguments,
     #[command(flatten)]
     scope: Scope,
-    /// How many rehearsals run side by side [default: two for each core]
-    #[arg(long, short, value_name = "N", value_parser = super::figure::from_one)]
+    /// Number of tests to run in parallel [default: two per CPU core]
+    #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Only the K-th of N shares of the points; `rehearse merge` puts them together
+    /// Run only shard K of N (combine the results with `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
-    /// Go on where this run was interrupted, with its options: its directory
+    /// Resume the interrupted run in this directory, using its original options
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
     #[command(flatten)]
@@ -83,7 +83,7 @@ pub(super) fn explore<A: Application>(
     let mut text = findings(&answer, &course, proving, &request)?;
     if course.interrupted {
         let command = resumption(arguments, &request);
-        let _ = writeln!(text, "interrupted; go on with `{command}`");
+        let _ = writeln!(text, "interrupted; resume with `{command}`");
     }
     surroundings.say(&text);
     if course.interrupted {
@@ -99,15 +99,16 @@ fn halt(error: &ExploreError) -> Halt {
         ExploreError::Ignored { .. } | ExploreError::NoPoints { .. } => Exit::Invalid,
         ExploreError::Blind => Exit::Unproven,
         ExploreError::Interrupted => {
-            return Halt::interrupted("interrupted before a point was tried");
+            return Halt::interrupted("interrupted before any test started");
         }
     };
     let help = match error {
         ExploreError::Unsound { .. } => {
-            Some("mend that first: exploring takes what happens without faults as right")
+            Some("fix this first: `explore` compares every test with a run that has no faults")
         }
         ExploreError::Blind => Some(
-            "name the end of a message under `terminal` (`rehearse record` shows the calls to choose from), or leave less out under `explore.ignore`",
+            "define a terminal state under `terminal` (`rehearse record` suggests one), or \
+             remove entries from `explore.ignore`",
         ),
         _ => None,
     };
@@ -118,7 +119,7 @@ fn halt(error: &ExploreError) -> Halt {
     Halt { exit, report }
 }
 
-/// Writes a counterexample for each failure and runs all of them once more.
+/// Writes a counterexample for each failure and reruns it to confirm the failure.
 fn prove(
     arguments: &ExploreArguments,
     suite: &Arc<Suite>,
@@ -139,7 +140,7 @@ fn prove(
     let files = write_counterexamples(&directory, failed.iter().copied())
         .map_err(|error| Halt::broken(miette::miette!("cannot write counterexamples: {error}")))?;
     surroundings.say(&format!(
-        "\nrunning {} counterexample{} once more\n",
+        "\nrerunning {} counterexample{}\n",
         files.len(),
         if files.len() == 1 { "" } else { "s" }
     ));
@@ -182,7 +183,7 @@ fn rerun(
     ))
 }
 
-/// What was found, for the terminal. The report beside the results says more.
+/// Writes the full report to the run directory and returns a shorter one for the terminal.
 fn findings(
     answer: &Answer<'_>,
     course: &Course,
@@ -193,7 +194,7 @@ fn findings(
     text += &answer.summary(course.tried, course.took);
     let _ = writeln!(
         text,
-        "without faults {:.2} s, points {:.2} s, counterexamples {:.2} s",
+        "time: baseline {:.2} s, tests {:.2} s, counterexamples {:.2} s",
         course.survey.as_secs_f64(),
         course.took.as_secs_f64(),
         proving.as_secs_f64(),
@@ -202,7 +203,7 @@ fn findings(
     let report = format!("{text}\n{}", answer.merged());
     let report = keep_report(&request.directory, report.trim_start(), &answer.proven)
         .map_err(Halt::broken)?;
-    let _ = writeln!(text, "what was merged, and why: {}", report.display());
+    let _ = writeln!(text, "full report: {}", report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
     Ok(text)
 }
@@ -222,18 +223,18 @@ fn told(progress: &Progress<'_>) -> String {
             }
             let _ = write!(
                 text,
-                "two rehearsals without faults: {:.2} s; {} boundaries, {} points",
+                "baseline finished in {:.2} s: {} crash points, {} tests",
                 took.as_secs_f64(),
                 plan.order.len(),
                 plan.points.len(),
             );
             if here < &plan.points.len() {
-                let _ = write!(text, ", {here} of them here");
+                let _ = write!(text, ", {here} in this shard");
             }
             if *done > 0 {
                 let _ = write!(
                     text,
-                    ", {done} known from an earlier run, whatever has changed since"
+                    ", {done} reused from the earlier run (not rerun, even if the system has changed)"
                 );
             }
             text + "\n"
@@ -244,7 +245,7 @@ fn told(progress: &Progress<'_>) -> String {
             of,
             left,
         } => format!(
-            "[{done:>3}/{of}] {:<9}  {}: the {}  {:.2} s, some {} s left\n",
+            "[{done:>3}/{of}] {:<12}  {}: {}  {:.2} s, about {} s left\n",
             outcome.mark,
             outcome.point.strike,
             place(outcome),
@@ -254,7 +255,7 @@ fn told(progress: &Progress<'_>) -> String {
     }
 }
 
-/// The command that goes on with an interrupted run.
+/// Returns the command that resumes an interrupted run.
 fn resumption(arguments: &ExploreArguments, request: &Request) -> String {
     let mut words = vec![
         "--resume".to_owned(),
@@ -270,7 +271,7 @@ fn resumption(arguments: &ExploreArguments, request: &Request) -> String {
     command_line("explore", &words)
 }
 
-/// Compares the results with the accepted ones and writes them, as the gate asks.
+/// Applies `--check` and `--accept`, and returns the exit status.
 fn conclude(
     gate: &Gate<PointKind>,
     scope: &Scope,
@@ -284,7 +285,8 @@ fn conclude(
         let asked = scope.select(accepted)?;
         if asked.results.len() < accepted.results.len() {
             surroundings.say(&format!(
-                "compared with {} of {} accepted points: the others are of other effects or processes\n",
+                "compared with {} of {} accepted results; the rest are for other faults or \
+                 processes\n",
                 asked.results.len(),
                 accepted.results.len()
             ));
@@ -294,7 +296,7 @@ fn conclude(
     }
     if let Some(file) = &gate.output {
         found.write(file).map_err(Halt::broken)?;
-        surroundings.say(&format!("accepted: {}\n", file.display()));
+        surroundings.say(&format!("wrote accepted results to {}\n", file.display()));
     }
     Ok(exit)
 }
@@ -322,11 +324,11 @@ pub(super) fn merge(
     conclude(gate, &Scope::read(runs[0])?, &answer, None, surroundings)
 }
 
-/// What holds because nobody said otherwise.
+/// Describes the effective options at the start of a run.
 fn defaults(request: &Request, manifest: &Manifest) -> String {
     let effects: Vec<&str> = request.strikes.iter().map(|strike| strike.name()).collect();
     let mut text = format!(
-        "exploring {}: {} message{}, struck at {}, effect {}, {} at a time, seed {}\n",
+        "exploring {}: {} message{}, target {}, fault {}, {} in parallel, seed {}\n",
         manifest.name,
         request.messages,
         if request.messages == 1 { "" } else { "s" },
@@ -336,20 +338,16 @@ fn defaults(request: &Request, manifest: &Manifest) -> String {
         request.seed,
     );
     if manifest.terminal.is_empty() {
-        text += "no ends in the manifest (`terminal`): what is durable is compared alone\n";
+        text += "the manifest has no `terminal` states, so only durable state is compared\n";
     }
     text
 }
 
-/// Where a point is, with its second fault.
+/// Describes the crash point of an outcome, and the second fault if there is one.
 fn place(outcome: &Outcome) -> String {
     let mut place = outcome.point.class.boundary.to_string();
     if let Some(then) = &outcome.point.then {
-        let _ = write!(
-            place,
-            ", and then {}: the {}",
-            then.strike, then.class.boundary
-        );
+        let _ = write!(place, ", then {}: {}", then.strike, then.class.boundary);
     }
     place
 }

@@ -1,4 +1,4 @@
-//! `rehearse init`: a first manifest, out of a compose file or a few words.
+//! `rehearse init`: creates a manifest from a Compose file or from command-line options.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,42 +14,46 @@ use crate::init::{Compose, Draft, Flags, Refused, of_compose, of_flags};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct InitArguments {
-    /// A compose file to make it from
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["process", "queue", "database", "outside", "prepare", "env"])]
+    /// Generate the manifest from this Docker Compose file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["process", "queue", "database", "external", "prepare", "env"])]
     from: Option<PathBuf>,
-    /// A program of the system: 'worker=python3 worker.py'; several
+    /// Add a process, such as 'worker=python3 worker.py' (can be repeated)
     #[arg(long, value_name = "NAME=COMMAND")]
     process: Vec<String>,
-    /// The queue: sqs, redis or amqp, with the names of its queues: sqs:orders,shipping; of Redis a
-    /// list (redis:jobs), with the list of what is in hand (redis:jobs+doing), or a stream with
-    /// its group (redis:jobs@workers)
+    /// Add a queue server (sqs, redis or amqp) and its queues, such as sqs:orders,shipping
+    ///
+    /// For Redis, use redis:jobs for a list, redis:jobs+processing for a list with a processing
+    /// list, or redis:jobs@workers for a stream with a consumer group.
     #[arg(long, value_name = "KIND")]
     queue: Option<String>,
-    /// The database: postgres
+    /// Add a database (only postgres is supported)
     #[arg(long, value_name = "KIND")]
     database: Option<String>,
-    /// An outside service, which the harness plays; several
+    /// Add a stub for an external HTTP service (can be repeated)
     #[arg(long, value_name = "NAME")]
-    outside: Vec<String>,
-    /// A command that prepares a fresh database; several
+    external: Vec<String>,
+    /// Command that sets up a new database, such as a migration (can be repeated)
     #[arg(long, value_name = "COMMAND")]
     prepare: Vec<String>,
-    /// A variable that every program gets; several
+    /// Set an environment variable for every process (can be repeated)
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// How a message comes in: 'POST /orders {"item": "${message.name}"}', or 'QUEUE {"id": "${message.key}"}'
-    #[arg(long, value_name = "HOW")]
+    /// HTTP request or queue message that submits a job
+    ///
+    /// Use 'POST /orders {"item": "${message.name}"}' for a request, or 'orders {"id":
+    /// "${message.key}"}' to send directly to the queue `orders`.
+    #[arg(long, value_name = "REQUEST")]
     submit: Option<String>,
-    /// The system's name [default: the directory's, or the compose project's]
+    /// Name of the system [default: the name of the directory or Compose project]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Where the manifest goes
+    /// Path of the manifest to create
     #[arg(long, value_name = "FILE", default_value = MANIFEST)]
     manifest: PathBuf,
-    /// Write also where a file is already
+    /// Overwrite an existing manifest
     #[arg(long)]
     force: bool,
-    /// Do not run the system: leave what can be learnt from it to `rehearse record --write`
+    /// Do not run the system (complete the manifest later with `rehearse record --write`)
     #[arg(long)]
     no_record: bool,
 }
@@ -62,8 +66,8 @@ pub(super) fn init<A: Application>(
     let path = &arguments.manifest;
     if path.exists() && !arguments.force {
         return Err(Halt::invalid(miette::miette!(
-            help = "`--force` writes over it; `rehearse record --write` adds what it lacks",
-            "{} is there already",
+            help = "use `--force` to overwrite it, or `rehearse record --write` to add missing entries",
+            "{} already exists",
             path.display()
         )));
     }
@@ -72,13 +76,13 @@ pub(super) fn init<A: Application>(
     fs::write(path, &text).map_err(|error| {
         Halt::broken(miette::miette!("cannot write {}: {error}", path.display()))
     })?;
-    let mut told = format!("written: {}\n", path.display());
+    let mut told = format!("wrote {}\n", path.display());
     for note in draft.notes() {
         let _ = writeln!(told, "- {note}");
     }
     surroundings.say(&told);
     if arguments.no_record {
-        surroundings.say("`rehearse record --write` learns the rest by watching\n");
+        surroundings.say("run `rehearse record --write` to complete the manifest\n");
         return Ok(Exit::Passed);
     }
     record(application, &RecordArguments::writing(path), surroundings)
@@ -121,7 +125,7 @@ fn draft(arguments: &InitArguments) -> Result<Draft, Halt> {
         processes: arguments.process.clone(),
         queue: arguments.queue.clone(),
         database: arguments.database.clone(),
-        outside: arguments.outside.clone(),
+        outside: arguments.external.clone(),
         prepare: arguments.prepare.clone(),
         environment: arguments.env.clone(),
         submit: arguments.submit.clone(),

@@ -54,7 +54,7 @@ impl KnownFailures {
         })
     }
 
-    /// Applies both options to a finished run, and returns its exit.
+    /// Applies both options to a finished run, and returns its exit status.
     pub(super) fn apply(
         self,
         result: &RunResult,
@@ -77,7 +77,7 @@ impl KnownFailures {
                 outside_scenarios.fold(report_regressions(&regressions, surroundings), Exit::max);
             if exit != result.exit {
                 surroundings.say(&format!(
-                    "exit {} without the accepted failures\n",
+                    "exiting with code {} after ignoring accepted failures\n",
                     exit.code()
                 ));
             }
@@ -94,7 +94,7 @@ impl KnownFailures {
             found.results.retain(|_, entry| entry.mark == Exit::Failed);
             current.results.append(&mut found.results);
             current.write(&path).map_err(Halt::broken)?;
-            surroundings.say(&format!("accepted: {}\n", path.display()));
+            surroundings.say(&format!("wrote accepted results to {}\n", path.display()));
         }
         Ok(exit)
     }
@@ -127,7 +127,7 @@ fn causes(result: &RunResult) -> Accepted<RunSubject> {
     causes.into_iter().collect()
 }
 
-/// The ID of the violated rule or the finding, or else the number of the failed step.
+/// Returns the ID of the violated rule or the finding, or else the number of the failed step.
 fn failure_cause(evidence: &Evidence) -> String {
     let id = evidence.rule.clone().or_else(|| evidence.finding.clone());
     let step = || evidence.step.map(|index| format!("step {}", index + 1));

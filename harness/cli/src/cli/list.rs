@@ -1,4 +1,4 @@
-//! `rehearse --list`: what a selection means.
+//! `rehearse run --list`: prints the selected scenarios.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use serde::Serialize;
 
 use super::{Halt, Surroundings};
 
-/// How a list is shown.
+/// The output format of `--list`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(super) enum Format {
-    /// For people.
+    /// One line per scenario
     Text,
-    /// For programs.
+    /// A JSON array
     Json,
 }
 

@@ -1,4 +1,4 @@
-//! `rehearse merge`: combines the shards of `run`, `explore` or `prove`.
+//! `rehearse merge`: combines the shards of `run`, `explore` or `mutate`.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,23 +12,23 @@ use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
 
 use super::known_failures::KnownFailures;
 use super::options::{GateArguments, SystemArguments};
-use super::{Halt, Surroundings, explore, prove};
+use super::{Halt, Surroundings, explore, mutate};
 use crate::accepted::FileError;
 use crate::shards::{Command, Shards};
 
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
 pub(super) struct MergeArguments {
-    /// The directories of the shards, or their names
+    /// Run directories of the shards, as paths or as names under --reports
     #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
     #[command(flatten)]
     system: SystemArguments,
     #[command(flatten)]
     gate: GateArguments,
-    /// With --accept, for shards of `prove`: update the figures in this Markdown page
+    /// Update the results table in this Markdown file (requires --accept and shards of `mutate`)
     #[arg(long, value_name = "FILE", requires = "accept")]
-    figures: Option<PathBuf>,
+    results_page: Option<PathBuf>,
 }
 
 pub(super) fn merge(
@@ -40,18 +40,18 @@ pub(super) fn merge(
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(Halt::invalid)?;
     match (shards.check_complete(), shards.command()) {
         (Ok(()), _) => {}
-        // An exploration knows its untried points, and cannot pass while it has any.
+        // `explore` knows which tests have not run, and cannot pass until they have.
         (Err(missing), Command::Explore) => surroundings.say(&format!("{missing}\n")),
         (Err(missing), _) => return Err(Halt::invalid(missing)),
     }
-    let (runs, figures) = (shards.directories(), arguments.figures.as_deref());
+    let (runs, figures) = (shards.directories(), arguments.results_page.as_deref());
     match shards.command() {
         Command::Run | Command::Explore if figures.is_some() => Err(Halt::invalid(
-            miette::miette!("`--figures` cannot be used with the shards of this command"),
+            miette::miette!("`--results-page` can only be used with shards of `mutate`"),
         )),
         Command::Run => merge_runs(&runs, system, gate, surroundings),
         Command::Explore => explore::merge(&runs, &gate.open(&system.manifest)?, surroundings),
-        Command::Prove => prove::merge(&runs, system, gate, figures, surroundings),
+        Command::Prove => mutate::merge(&runs, system, gate, figures, surroundings),
     }
 }
 

@@ -1,23 +1,27 @@
-//! The command line: parses, calls the library, maps to an exit code. Generic over what
-//! is rehearsed, so that a team with phrases of its own has the same command.
+//! Parses the command line, runs the command and maps the result to an exit code.
+//!
+//! The code is generic over [`Application`], so a team with custom steps can offer the same
+//! commands.
 
+mod analyze;
 mod check;
 mod clean;
 mod environment;
+mod examples;
 mod explore;
-mod figure;
 mod glue;
 mod init;
-mod judge;
 mod known_failures;
 mod list;
 mod merge;
+mod mutate;
+mod number;
 mod options;
 mod page;
 mod profile;
-mod prove;
 mod record;
 mod rehearsals;
+mod renamed;
 mod report;
 mod run;
 mod selection;
@@ -45,60 +49,62 @@ use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
 pub use rehearsals::Rehearsals;
 
-/// What became of the queries of a manifest.
+/// The result of validating a manifest's SQL queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Examination {
-    /// It has none.
+    /// The manifest has no queries.
     NothingToAsk,
-    /// So many are right.
+    /// All queries are valid. Holds their number.
     Asked(usize),
-    /// No database looked at them, and why.
+    /// The queries were not validated, for this reason.
     NotAsked(String),
-    /// Ctrl-C came.
+    /// The user pressed Ctrl-C.
     Interrupted,
 }
 
-/// What the command line works on.
+/// The project-specific behavior behind the commands.
 pub trait Application {
-    /// What is rehearsed.
+    /// The system under test and its step library.
     type Project: Project;
 
-    /// Reads and checks a manifest. Starts nothing.
+    /// Loads and validates a manifest without starting anything.
     ///
     /// # Errors
-    /// All that is wrong with it, with places and ways to mend it.
+    /// Reports every problem in the manifest, with its location and a hint.
     fn load(&self, manifest: &Path) -> Result<Self::Project, Report>;
 
-    /// What is rehearsed where there is no manifest: the phrases without any names.
+    /// Returns a placeholder project, used to list steps without a manifest.
     ///
     /// # Errors
-    /// Where nothing can be said without one.
+    /// If the application requires a manifest.
     fn general(&self) -> Result<Self::Project, Report> {
-        Err(miette::miette!("there is no manifest"))
+        Err(miette::miette!("no manifest found"))
     }
 
-    /// Reads and checks the manifest of a system that is to be explored. Starts nothing.
+    /// Loads a manifest for `explore` or `mutate` without starting anything.
     ///
     /// # Errors
-    /// All that is wrong with it; or that this program explores no systems.
+    /// If the manifest is invalid, or the application does not support these commands.
     fn suite(&self, manifest: &Path) -> Result<Suite, Report> {
         let _ = manifest;
-        Err(miette::miette!("this program explores no systems"))
+        Err(miette::miette!(
+            "this program does not support `explore` or `mutate`"
+        ))
     }
 
-    /// The suite of a manifest that was read already. Starts nothing.
+    /// Creates a suite from a parsed manifest, for `record`.
     ///
     /// # Errors
-    /// When this program explores no systems.
+    /// If the application does not support that command.
     fn suite_of(&self, manifest: Manifest) -> Result<Suite, Report> {
         let _ = manifest;
-        Err(miette::miette!("this program explores no systems"))
+        Err(miette::miette!("this program does not support `record`"))
     }
 
-    /// Lets a prepared database look at the queries of a manifest, where one can be had.
+    /// Validates the manifest's queries against a prepared database, if one is available.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If a query is invalid.
     fn examine(
         &self,
         project: &Self::Project,
@@ -108,22 +114,21 @@ pub trait Application {
         Ok(Examination::NothingToAsk)
     }
 
-    /// Removes what earlier runs left behind, and says what it removes.
+    /// Removes leftovers from earlier runs, and calls `print` for each one.
     ///
     /// # Errors
     /// If something cannot be removed.
     fn clean(&self, say: &mut dyn FnMut(&str)) -> Result<(), StepError>;
 
-    /// Begins a run that has nothing but a server, and says where a database server
-    /// comes from.
+    /// Registers a run for `rehearse serve`. Also returns the places to search for PostgreSQL.
     ///
     /// # Errors
-    /// If the run's record cannot be made.
+    /// If the run cannot be registered.
     fn begin_serving(&self) -> Result<(RunGuard, Search), RunError>;
 }
 
-/// Drives a real deployment of a queue-worker system to its failure points and proves
-/// what was lost, repeated, blocked or wrongly given up.
+/// Crash-test queue workers: inject faults into a running system and check for lost, duplicated or
+/// stuck messages
 #[derive(Debug, Parser)]
 #[command(
     name = "rehearse",
@@ -134,7 +139,7 @@ pub trait Application {
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Whether to use colours: auto, always or never
+    /// Control colored output
     #[arg(long, value_name = "WHEN", default_value = "auto", global = true)]
     color: ColorChoice,
     #[command(flatten)]
@@ -143,52 +148,68 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run scenarios; also without this word
+    /// Run scenarios (the default command)
+    #[command(after_long_help = examples::RUN)]
     Run(run::RunArguments),
-    /// Find every point at which a process can die or a call can fail, and try each
+    /// Find every crash point, inject a fault at each one and check the result
+    #[command(after_long_help = examples::EXPLORE)]
     Explore(explore::ExploreArguments),
-    /// Make a first manifest, from a compose file or a few words
+    /// Create a manifest from a Compose file or from options
+    #[command(after_long_help = examples::INIT)]
     Init(init::InitArguments),
-    /// Watch the system without faults, and say what its manifest does not say yet
+    /// Run the system without faults and suggest missing manifest entries
+    #[command(after_long_help = examples::RECORD)]
     Record(record::RecordArguments),
-    /// Find out what could be wrong without any scenario noticing
-    Prove(prove::ProveArguments),
-    /// Combine the results of the shards of a run, an exploration or a proof
+    /// Run mutation tests to find bugs that your scenarios miss
+    #[command(after_long_help = examples::MUTATE)]
+    Mutate(mutate::ProveArguments),
+    /// Combine the results of a sharded `run`, `explore` or `mutate`
+    #[command(after_long_help = examples::MERGE)]
     Merge(merge::MergeArguments),
-    /// List the phrases that features may use
+    /// List the steps that you can use in scenarios
+    #[command(after_long_help = examples::STEPS)]
     Steps(steps::StepsArguments),
-    /// Check the manifest and the features; no process of the system is started
+    /// Validate the manifest and feature files without starting the system
+    #[command(after_long_help = examples::CHECK)]
     Check(check::CheckArguments),
-    /// Judge a history that an earlier run wrote; start nothing
-    Judge(judge::JudgeArguments),
-    /// Show the course of a rehearsal: who did what, to which message, and why it did not pass
+    /// Check a saved history against the rules without starting the system
+    #[command(after_long_help = examples::ANALYZE)]
+    Analyze(analyze::JudgeArguments),
+    /// Show the timeline of a scenario
+    #[command(after_long_help = examples::SHOW)]
     Show(show::ShowArguments),
-    /// Make the reports of a run again, from its folder
+    /// Regenerate the reports of an earlier run
+    #[command(after_long_help = examples::REPORT)]
     Report(report::ReportArguments),
-    /// Remove what earlier runs left behind: processes, containers, files
+    /// Remove processes, containers and files left by earlier runs
     Clean,
-    /// Serve an embedded dependency alone, until Ctrl-C
+    /// Run the embedded queue or database on its own until you press Ctrl-C
+    #[command(after_long_help = examples::SERVE)]
     Serve(serve::ServeArguments),
-    /// Write the JSON Schema of the manifest, for editors
+    /// Print the JSON Schema of the manifest
+    #[command(after_long_help = examples::SCHEMA)]
     Schema,
-    /// Write completions for a shell
+    /// Print a shell completion script
+    #[command(after_long_help = examples::COMPLETIONS)]
     Completions(page::CompletionsArguments),
-    /// Write the manual page, of the whole or of one command
+    /// Print the man page for `rehearse` or one of its commands
+    #[command(after_long_help = examples::MAN)]
     Man(page::PageArguments),
-    /// Explain a command, or the manifest: `help manifest`
+    /// Print help for a command, or the manifest reference
+    #[command(after_long_help = examples::HELP)]
     Help(page::PageArguments),
 }
 
-/// Where the manifest is.
+/// The `--manifest` option.
 #[derive(Clone, Debug, Default, clap::Args)]
 struct ManifestArgument {
-    /// What is rehearsed [default: the nearest rehearsal.yaml, here or above]
+    /// Path to the manifest [default: rehearsal.yaml in this directory or the nearest parent]
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
 }
 
 impl ManifestArgument {
-    /// As it was given; else the nearest from this directory upwards, or where it should be.
+    /// Returns the given path, or the nearest manifest, or the default file name if there is none.
     fn path(&self) -> PathBuf {
         self.manifest
             .clone()
@@ -196,12 +217,12 @@ impl ManifestArgument {
             .unwrap_or_else(|| PathBuf::from(MANIFEST))
     }
 
-    /// Whether there is one, or one was asked for.
+    /// Returns whether a manifest was given or can be found.
     fn is_there(&self) -> bool {
         self.manifest.is_some() || nearest_manifest().is_some()
     }
 
-    /// What another command needs to find the same manifest.
+    /// Returns the arguments that make another command use the same manifest.
     fn words(&self) -> Vec<String> {
         match &self.manifest {
             Some(path) if path != Path::new(MANIFEST) => {
@@ -211,7 +232,7 @@ impl ManifestArgument {
         }
     }
 
-    /// A place beside the manifest.
+    /// Returns the path of `name` in the manifest's directory.
     fn beside(&self, name: &str) -> PathBuf {
         self.path().with_file_name(name)
     }
@@ -233,7 +254,7 @@ const MANIFEST: &str = "rehearsal.yaml";
 const FEATURES: &str = "features/";
 const REPORTS: &str = "reports";
 
-/// Why a command did not do what it should: how it exits, and what it says.
+/// An error that ends a command, with its exit status.
 struct Halt {
     exit: Exit,
     report: Report,
@@ -271,7 +292,7 @@ impl Halt {
     }
 
     fn output(error: &std::io::Error) -> Self {
-        // Whoever read the output has seen enough.
+        // A closed pipe, as in `rehearse steps | head`, is not an error.
         let exit = if error.kind() == std::io::ErrorKind::BrokenPipe {
             Exit::Passed
         } else {
@@ -314,25 +335,28 @@ fn on_environment<T>(
     }
 }
 
-/// Does what the arguments say (the first is the program's own name).
+/// Runs the command line and returns the exit status. The first argument is the program name.
 pub fn main<A: Application>(
     application: &A,
     arguments: impl IntoIterator<Item = OsString>,
     surroundings: &mut Surroundings,
 ) -> Exit {
+    let env = |name: &str| std::env::var_os(name);
+    let rewritten = renamed::rewrite(&Arguments::command(), arguments, env);
+    for warning in &rewritten.warnings {
+        surroundings.say_err(&format!("warning: {warning}\n"));
+    }
     let colour = if surroundings.colours_err() {
         ColorChoice::Always
     } else {
         ColorChoice::Never
     };
     let command = || {
-        environment::heard(Arguments::command())
+        root_command()
             .color(colour)
             .term_width(surroundings.width.unwrap_or(100).min(100))
-            .after_help(exit_codes())
     };
-    let words: Vec<OsString> = arguments.into_iter().collect();
-    let parsed = profile::parse(application, command, words);
+    let parsed = profile::parse(application, command, rewritten.args);
     let arguments = match parsed {
         Ok(arguments) => arguments,
         Err(BadArguments::Halt(Halt { exit, report })) => {
@@ -365,11 +389,11 @@ pub fn main<A: Application>(
         Command::Explore(arguments) => explore::explore(application, &arguments, surroundings),
         Command::Init(arguments) => init::init(application, &arguments, surroundings),
         Command::Record(arguments) => record::record(application, &arguments, surroundings),
-        Command::Prove(arguments) => prove::prove(application, &arguments, surroundings),
+        Command::Mutate(arguments) => mutate::prove(application, &arguments, surroundings),
         Command::Merge(arguments) => merge::merge(&arguments, surroundings),
         Command::Steps(arguments) => steps::steps(application, &arguments, surroundings),
         Command::Check(arguments) => check::check(application, &arguments, surroundings),
-        Command::Judge(arguments) => judge::judge(&arguments, surroundings),
+        Command::Analyze(arguments) => analyze::judge(&arguments, surroundings),
         Command::Show(arguments) => show::show(&arguments, surroundings),
         Command::Report(arguments) => report::report(&arguments, surroundings),
         Command::Clean => clean::clean(application, surroundings),
@@ -387,11 +411,18 @@ pub fn main<A: Application>(
     })
 }
 
+/// Builds the full command definition, with environment variables, examples and exit codes.
+fn root_command() -> clap::Command {
+    environment::heard(Arguments::command())
+        .after_help(exit_codes())
+        .after_long_help(format!("{}\n\n{}", examples::REHEARSE, exit_codes()))
+}
+
 fn exit_codes() -> String {
     let mut text = "Exit codes:".to_owned();
     for exit in Exit::ALL {
         let _ = write!(text, "\n  {:>3}  {}", exit.code(), exit.meaning());
     }
-    text += "\nWhere several hold, the first of 130, 2, 1, 3, 4 is taken.";
+    text += "\nIf several codes apply, the order of precedence is 130, 2, 1, 3, 4.";
     text
 }

@@ -9,18 +9,19 @@ use rehearsal_process::DriverKind;
 use super::{Halt, ManifestArgument, REPORTS, Surroundings};
 use crate::accepted::{Accepted, Regression, Subject};
 
-/// The value of an option that takes an accepted-results file when no file is named.
+/// The placeholder value of `--check`, `--accept` or `--current` when no file is given.
 pub(super) const DEFAULT_FILE: &str = "<default>";
 
-/// Which system runs, how it runs, and where results go.
+/// Options that select the system, its driver and the reports directory.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct SystemArguments {
     #[command(flatten)]
     pub(super) manifest: ManifestArgument,
-    /// Where each run gets a directory for its reports [default: reports beside the manifest]
+    /// Directory for reports, with one subdirectory per run [default: reports/ next to the
+    /// manifest]
     #[arg(long, value_name = "DIR")]
     pub(super) reports: Option<PathBuf>,
-    /// How processes are run: processes or containers [default: as the manifest says]
+    /// Run the system as host `processes` or in `containers` [default: the manifest's `driver`]
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
 }
@@ -31,7 +32,7 @@ impl SystemArguments {
         self.reports.clone().unwrap_or_else(default)
     }
 
-    /// The directory of an earlier run, given by its path or its name.
+    /// Resolves the directory of an earlier run from its path or its name.
     pub(super) fn run_directory(&self, run: &Path) -> PathBuf {
         let reports = self.reports();
         if run.exists() || run.starts_with(&reports) {
@@ -55,7 +56,7 @@ impl SystemArguments {
         }
     }
 
-    /// The arguments with which another command starts the same system in the same way.
+    /// Returns the arguments that make another command start the system in the same way.
     pub(super) fn words(&self) -> Vec<String> {
         let mut words = self.manifest.words();
         if let Some(driver) = self.driver {
@@ -68,12 +69,13 @@ impl SystemArguments {
 /// The release gate: compares results with an accepted-results file, or updates that file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct GateArguments {
-    /// Fail only if a result is worse than in this accepted-results file [default, beside the
-    /// manifest: rehearsal-accepted.json for run, rehearsal-explored.json for explore,
-    /// features/rehearsal-proved.json for prove]
+    /// Fail only if a result is worse than in this accepted-results file
+    ///
+    /// The default file is relative to the manifest: rehearsal-accepted.json for `run`,
+    /// rehearsal-explored.json for `explore`, and features/rehearsal-mutants.json for `mutate`.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) check: Option<PathBuf>,
-    /// Write the results to this accepted-results file [default: as for --check]
+    /// Save the results to this accepted-results file [default: same as --check]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "accepted-results")]
     pub(super) accept: Option<PathBuf>,
 }
@@ -90,7 +92,7 @@ impl GateArguments {
     }
 }
 
-/// What `--check` and `--accept` ask for.
+/// The resolved `--check` and `--accept` options.
 pub(super) struct Gate<S: Subject> {
     /// The results to compare with.
     pub(super) accepted: Option<Accepted<S>>,
@@ -106,10 +108,10 @@ pub(super) fn accepted_file<S: Subject>(file: &Path, manifest: &ManifestArgument
     }
 }
 
-/// Prints the regressions and returns the exit of the gate.
+/// Prints the regressions and returns the resulting exit status.
 pub(super) fn report_regressions(all: &[Regression], surroundings: &mut Surroundings) -> Exit {
     for regression in all {
-        surroundings.say(&format!("worse than accepted: {regression}\n"));
+        surroundings.say(&format!("regression: {regression}\n"));
     }
     let exits = all.iter().map(|regression| regression.exit);
     exits.max().unwrap_or(Exit::Passed)

@@ -1,29 +1,28 @@
-//! What the command says of itself: help, manual pages, completions, the manifest's
-//! reference and schema.
+//! The `help`, `man`, `completions` and `schema` commands.
 
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
 use rehearsal_gherkin::Exit;
-use rehearsal_manifest::{nearest, reference_page, schema as of_manifest};
+use rehearsal_manifest::{nearest, reference_page, schema as manifest_schema};
 
 use super::{Arguments, Halt, Surroundings};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct CompletionsArguments {
-    /// Which shell
+    /// Shell to generate completions for
     #[arg(value_name = "SHELL")]
     shell: Shell,
 }
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct PageArguments {
-    /// A command, or `manifest` with `help`
+    /// Name of a command (`rehearse help` also accepts `manifest`)
     #[arg(value_name = "TOPIC")]
     topic: Option<String>,
 }
 
 pub(super) fn schema(surroundings: &mut Surroundings) -> Result<Exit, Halt> {
-    let text = serde_json::to_string_pretty(&of_manifest());
+    let text = serde_json::to_string_pretty(&manifest_schema());
     let text = text.map_err(|error| Halt::broken(miette::miette!("{error}")))?;
     write(surroundings, format!("{text}\n").as_bytes())
 }
@@ -46,8 +45,7 @@ pub(super) fn man(
     arguments: &PageArguments,
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
-    let mut command =
-        super::environment::heard(Arguments::command()).after_help(super::exit_codes());
+    let mut command = super::root_command();
     command.build();
     let command = match &arguments.topic {
         None => command,
@@ -84,12 +82,9 @@ fn find<'c>(command: &'c Command, name: &str) -> Result<&'c Command, Halt> {
         let known: Vec<&str> = names.chain(["manifest"]).collect();
         let help = match nearest(name, known.iter().copied()) {
             Some(nearest) => format!("did you mean `{nearest}`?"),
-            None => format!("there are {}", known.join(", ")),
+            None => format!("available topics: {}", known.join(", ")),
         };
-        Halt::invalid(miette::miette!(
-            help = help,
-            "there is no page about `{name}`"
-        ))
+        Halt::invalid(miette::miette!(help = help, "unknown topic `{name}`"))
     })
 }
 

@@ -1,5 +1,5 @@
-//! Profiles: options that a manifest names, for what neither the command line nor the
-//! environment says.
+//! Applies a profile from the manifest. The command line and environment variables take precedence
+//! over it.
 
 use std::ffi::OsString;
 
@@ -9,11 +9,11 @@ use rehearsal_gherkin::{ProfileOptions, Project as _};
 
 use super::{Application, Arguments, Command, Halt};
 
-/// Why arguments were not taken.
+/// The reason that parsing did not produce a command to run.
 pub(super) enum BadArguments {
-    /// They make no sense, or ask for help.
+    /// The arguments are invalid, or request help or the version.
     Words(clap::Error),
-    /// A profile that there is not, or a manifest that cannot be read.
+    /// The profile is unknown, or the manifest cannot be loaded.
     Halt(Halt),
 }
 
@@ -23,7 +23,7 @@ impl From<clap::Error> for BadArguments {
     }
 }
 
-/// Reads the arguments, and once more with what the profile adds.
+/// Parses the arguments. If they select a profile, adds its options and parses them again.
 pub(super) fn parse<A: Application>(
     application: &A,
     command: impl Fn() -> clap::Command,
@@ -57,13 +57,13 @@ pub(super) fn parse<A: Application>(
     Ok(Arguments::from_arg_matches(&matches)?)
 }
 
-/// Behind which word the options of `run` may stand.
+/// Returns the index just after the `run` subcommand.
 fn subcommand(words: &[OsString]) -> usize {
     let position = words.iter().position(|word| word == "run");
     position.map_or(1, |position| position + 1)
 }
 
-/// Whether the command line or the environment says it.
+/// Returns whether the option was set on the command line or in the environment.
 fn is_given(matches: &ArgMatches, option: &str) -> bool {
     matches!(
         matches.value_source(option),
@@ -71,7 +71,7 @@ fn is_given(matches: &ArgMatches, option: &str) -> bool {
     )
 }
 
-/// An option as words of a command line.
+/// Converts a profile option to command-line arguments.
 fn said(option: &str, values: &[String]) -> Vec<OsString> {
     let option = option.replace('_', "-");
     let word = |value: &String| match value.as_str() {
@@ -88,9 +88,10 @@ fn unknown(name: &str, profiles: &[(String, ProfileOptions)]) -> Halt {
         .map(|(name, _)| format!("`{name}`"))
         .collect();
     let help = if names.is_empty() {
-        "the manifest has no `profiles` yet: add `profiles: { ci: { jobs: 2 } }`".to_owned()
+        "the manifest defines no profiles; add one, such as `profiles: { ci: { jobs: 2 } }`"
+            .to_owned()
     } else {
-        format!("there are {}", names.join(", "))
+        format!("available profiles: {}", names.join(", "))
     };
-    Halt::invalid(miette::miette!(help = help, "there is no profile `{name}`"))
+    Halt::invalid(miette::miette!(help = help, "unknown profile `{name}`"))
 }

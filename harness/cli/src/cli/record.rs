@@ -1,5 +1,4 @@
-//! `rehearse record`: a system is watched without faults, and its manifest gets what it does
-//! not say yet.
+//! `rehearse record`: runs a system without faults and suggests missing manifest entries.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -18,17 +17,17 @@ use crate::record::{Recording, Seen, Step, table, watch};
 pub(super) struct RecordArguments {
     #[command(flatten)]
     system: SystemArguments,
-    /// Put what is missing into the manifest; what stands there stays as it is
+    /// Add the suggested entries to the manifest, without changing existing ones
     #[arg(long)]
     write: bool,
-    /// Every random choice comes from it
+    /// Seed for the random number generator
     #[arg(long, value_name = "N",
-        value_parser = super::figure::whole, default_value_t = 1)]
+        value_parser = super::number::parse_unsigned, default_value_t = 1)]
     seed: u64,
 }
 
 impl RecordArguments {
-    /// Of a manifest that was just made.
+    /// Returns the arguments of `record --write` for a manifest that `init` just created.
     pub(super) fn writing(manifest: &Path) -> Self {
         Self {
             system: SystemArguments {
@@ -51,7 +50,7 @@ pub(super) fn record<A: Application>(
     let path = arguments.system.manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
         Halt::invalid(miette::miette!(
-            help = "`rehearse init` makes one; `--manifest` says where it is",
+            help = "create a manifest with `rehearse init`, or pass its path with `--manifest`",
             "cannot read {}: {error}",
             path.display()
         ))
@@ -62,7 +61,7 @@ pub(super) fn record<A: Application>(
     let doubts = recording.doubts(&manifest, &runs);
     let mut told = String::new();
     if recording.added().is_empty() {
-        told += "the manifest lacks nothing that can be learnt\n";
+        told += "found nothing to add to the manifest\n";
     }
     for line in recording.added() {
         let _ = writeln!(told, "+ {line}");
@@ -81,7 +80,7 @@ pub(super) fn record<A: Application>(
     })
 }
 
-/// Writes what was learnt, if that was asked for.
+/// Saves the manifest if `--write` was given, and returns a line to print.
 fn kept(
     arguments: &RecordArguments,
     path: &Path,
@@ -89,22 +88,22 @@ fn kept(
     recording: &Recording,
 ) -> Result<String, Halt> {
     if !arguments.write {
-        return Ok("`--write` puts this into the manifest\n".to_owned());
+        return Ok("run again with `--write` to add these entries to the manifest\n".to_owned());
     }
     let here = fs::read_to_string(path).unwrap_or_default();
     if here != text {
         return Err(Halt::invalid(miette::miette!(
-            "{} was changed while the system was watched: nothing was written",
+            "cannot update {}: the file changed during the recording",
             path.display()
         )));
     }
     fs::write(path, recording.text()).map_err(|error| {
         Halt::broken(miette::miette!("cannot write {}: {error}", path.display()))
     })?;
-    Ok(format!("written: {}\n", path.display()))
+    Ok(format!("wrote {}\n", path.display()))
 }
 
-/// Watches the system until nothing more can be learnt.
+/// Records the system repeatedly until a round adds nothing to the manifest.
 pub(super) fn watched<A: Application>(
     application: &A,
     path: &Path,
@@ -117,14 +116,14 @@ pub(super) fn watched<A: Application>(
     loop {
         round += 1;
         let manifest = recording.manifest().map_err(Halt::invalid)?;
-        surroundings.say(&format!("watching {}, time {round}\n", manifest.name));
+        surroundings.say(&format!("recording {}, round {round}\n", manifest.name));
         let suite = application
             .suite_of(manifest.clone())
             .map_err(Halt::invalid)?;
-        // Each has servers of its own, and so is a run of its own.
+        // Each round starts its own servers, so it needs its own run ID.
         let run = Arc::new(RunInfo {
             id: new_run_id(),
-            directory: info.directory.join(format!("watch-{round}")),
+            directory: info.directory.join(format!("round-{round}")),
             ..info.clone()
         });
         let interrupt = &surroundings.interrupt;
@@ -132,7 +131,7 @@ pub(super) fn watched<A: Application>(
             watch(environment, &run, interrupt)
                 .map_err(|error| Halt::broken(miette::miette!("{error}")))
         })?;
-        let interrupted = || Halt::interrupted("interrupted; nothing was written");
+        let interrupted = || Halt::interrupted("interrupted; the manifest was not changed");
         let runs = runs.flatten().ok_or_else(interrupted)?;
         if recording.learn(&manifest, &runs) == Step::Done {
             return Ok((recording, manifest, runs));

@@ -1,5 +1,4 @@
-//! Suites for the command line and for test targets: manifests are loaded, leftovers
-//! are swept.
+//! The default [`Application`], which loads manifests and uses the built-in steps.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -17,7 +16,7 @@ use rehearsal_process::{RunError, RunGuard, RunOptions};
 
 use super::{Application, Examination, Surroundings};
 
-/// A manifest with as little as one can hold: phrases are the same with any.
+/// A minimal manifest, used to list the steps outside a project.
 const NAMELESS: &str = "\
 version: 1
 name: any
@@ -29,27 +28,27 @@ messages:
   submit: { queue: queue/jobs, body: { id: \"${message.key}\" } }
 ";
 
-/// Rehearses whichever manifest it is given.
+/// The application behind the `rehearse` binary.
 pub struct Rehearsals {
     machine: Machine,
 }
 
 impl Rehearsals {
-    /// With the environment of this process. `rehearse` is its own program.
+    /// Creates an application that uses the current executable as the `rehearse` binary.
     ///
     /// # Errors
-    /// When the program's own file cannot be told.
+    /// If the path of the current executable is unknown.
     pub fn of_process() -> io::Result<Self> {
         Ok(Self::with_program(env::current_exe()?))
     }
 
-    /// [`main`](super::main) of these. Called by that name, the whole command line is compiled
-    /// again in the caller's crate, which takes half a minute.
+    /// Calls [`main`](super::main). Prefer this method: the generic function is compiled again in
+    /// the caller's crate, which takes half a minute.
     pub fn main(&self, arguments: Vec<OsString>, surroundings: &mut Surroundings) -> Exit {
         super::main(self, arguments, surroundings)
     }
 
-    /// With the environment of this process and the `rehearse` at this place.
+    /// Creates an application that uses the `rehearse` binary at `program`.
     pub fn with_program(program: PathBuf) -> Self {
         Self {
             machine: Machine::with_program(program),
@@ -150,12 +149,12 @@ impl Application for Rehearsals {
         for left in deployment::unrecorded(state_root, &self.machine.ambient) {
             say(&left);
         }
-        // A live run would only have to make them again.
+        // Keep the cached databases while a run is active, because it would have to recreate them.
         if report.alive.is_empty() {
             for base in postgres::usual_bases() {
                 match postgres::remove_templates(&base) {
                     Ok(removed) => removed.iter().for_each(|path| {
-                        say(&format!("removed {}, a cached database", path.display()));
+                        say(&format!("removed cached database {}", path.display()));
                     }),
                     Err(error) => problems.push(error.to_string()),
                 }
@@ -165,7 +164,7 @@ impl Application for Rehearsals {
             return Ok(());
         }
         Err(StepError::broken(format!(
-            "not all could be removed: {}",
+            "cleanup was incomplete: {}",
             problems.join("; ")
         )))
     }

@@ -1,4 +1,4 @@
-//! `rehearse report`: the reports of a run again, from its folder. Starts nothing.
+//! `rehearse report`: regenerates the reports of an earlier run.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use super::{Halt, Surroundings};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReportArguments {
-    /// The folder of a run: `reports/latest`, for instance
+    /// Directory of the run, such as reports/latest
     #[arg(value_name = "RUN")]
     run: PathBuf,
-    /// Only this: html, junit, json, markdown, messages or rerun; `-` is standard output
+    /// Write only this report: html, junit, json, markdown, messages or rerun (FILE `-` is stdout)
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
 }

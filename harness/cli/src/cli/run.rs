@@ -1,4 +1,4 @@
-//! `rehearse run`, and `rehearse` alone.
+//! `rehearse run`, the default command.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -16,66 +16,70 @@ use super::options::{GateArguments, SystemArguments};
 use super::selection::{Picked, SelectionArguments, nothing_again};
 use super::{Application, Halt, REPORTS, Surroundings, list};
 
-const SEED: u64 = 1;
+const DEFAULT_SEED: u64 = 1;
 
 #[derive(Clone, Debug, Args)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "each is a flag of the command line"
+    reason = "each bool is a command-line flag"
 )]
 pub(super) struct RunArguments {
     #[command(flatten)]
     selection: SelectionArguments,
     #[command(flatten)]
     pub(super) system: SystemArguments,
-    /// Options that the manifest names: `profiles: { ci: { jobs: 2 } }`
+    /// Use the options of this profile, defined under `profiles` in the manifest
     #[arg(long, value_name = "NAME")]
     pub(super) profile: Option<String>,
-    /// How many scenarios run side by side [default: two for each core, up to four more while one is idle]
-    #[arg(long, short, value_name = "N", value_parser = super::figure::from_one)]
+    /// Number of scenarios to run in parallel [default: two per CPU core, plus up to four while
+    /// others are idle]
+    #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Start no further scenario once so many did not pass [default: 1]
+    /// Stop starting scenarios after N have not passed [default N: 1]
     #[arg(
         long,
         value_name = "N",
-        value_parser = super::figure::from_one,
+        value_parser = super::number::parse_positive,
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "1"
     )]
     fail_fast: Option<NonZeroUsize>,
-    /// Run each scenario so many times, and tell which are unsteady
-    #[arg(long, value_name = "N", value_parser = super::figure::from_one, default_value = "1")]
+    /// Run each scenario N times and report flaky ones
+    #[arg(long, value_name = "N", value_parser = super::number::parse_positive, default_value = "1")]
     repeat: NonZeroUsize,
-    /// Another report: html, junit, json, markdown, messages or rerun; `-` is standard output
+    /// Write an extra report: html, junit, json, markdown, messages or rerun (FILE `-` is stdout)
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
-    /// What stays of scenarios that passed: all, failed (their history, compressed) or none
-    #[arg(long, value_name = "WHAT", default_value = "failed")]
+    /// Scenarios whose files are kept: all, failed or none
+    ///
+    /// With `failed`, a passing scenario keeps only its compressed history. With `none`, it keeps
+    /// nothing.
+    #[arg(long, value_name = "WHICH", default_value = "failed")]
     keep: Keep,
-    /// Wait for what happens by itself, visibility timeouts for instance
+    /// Wait for visibility timeouts and similar delays instead of skipping them
     #[arg(long)]
     real_time: bool,
-    /// Show what is selected; start nothing
+    /// List the selected scenarios without running them
     #[arg(long)]
     list: bool,
-    /// How `--list` shows it: text or json
+    /// Output format for --list
     #[arg(long, value_name = "FORMAT", default_value = "text", requires = "list")]
     format: list::Format,
-    /// Show the totals of scenarios that passed, too
+    /// Also show the totals of passing scenarios
     #[arg(long, short)]
     verbose: bool,
-    /// Show nothing but what did not pass, and how many
+    /// Show only the summary and the scenarios that did not pass
     #[arg(long, short, conflicts_with = "verbose")]
     quiet: bool,
-    /// Every random choice comes from it
-    #[arg(long, value_name = "N", value_parser = super::figure::whole, default_value_t = SEED)]
+    /// Seed for the random number generator
+    #[arg(long, value_name = "N", value_parser = super::number::parse_unsigned, default_value_t = DEFAULT_SEED)]
     seed: u64,
     #[command(flatten)]
     gate: GateArguments,
 }
 
-/// The reports that are asked for.
+/// Parses the values of `--report`.
 pub(super) fn requests(texts: &[String]) -> Result<Vec<ReportRequest>, Halt> {
     let requests = texts.iter().map(|text| text.parse::<ReportRequest>());
     requests
@@ -83,7 +87,7 @@ pub(super) fn requests(texts: &[String]) -> Result<Vec<ReportRequest>, Halt> {
         .map_err(|error| Halt::invalid(miette::miette!("{error}")))
 }
 
-/// Reports that would overwrite each other, or have no place.
+/// Rejects report paths that are duplicated or unusable.
 fn check_places(requests: &[ReportRequest], reports: &Path) -> Result<(), Halt> {
     for (index, request) in requests.iter().enumerate() {
         if requests[..index]
@@ -91,8 +95,8 @@ fn check_places(requests: &[ReportRequest], reports: &Path) -> Result<(), Halt> 
             .any(|other| other.path == request.path)
         {
             return Err(Halt::invalid(miette::miette!(
-                help = "give each report a path of its own",
-                "two reports are to be written to `{}`",
+                help = "use a different path for each report",
+                "two reports would be written to `{}`",
                 request
                     .path
                     .as_ref()
@@ -106,31 +110,31 @@ fn check_places(requests: &[ReportRequest], reports: &Path) -> Result<(), Halt> 
         .find(|path| path.is_dir())
     {
         return Err(Halt::invalid(miette::miette!(
-            help = "name a file",
-            "`--report …={}` names a directory",
+            help = "pass a file path to `--report`",
+            "cannot write a report to `{}`: it is a directory",
             path.display()
         )));
     }
     if reports.exists() && !reports.is_dir() {
         return Err(Halt::invalid(miette::miette!(
-            help = "name a directory, or one that is to be made",
-            "`--reports {}` names something that is no directory",
+            help = "pass an existing directory, or a path where one can be created",
+            "invalid value `{}` for `--reports`: not a directory",
             reports.display()
         )));
     }
     Ok(())
 }
 
-/// Whether reports can be written at all, before hours of rehearsals.
+/// Checks that the reports directory is writable, so that a long run is not wasted.
 fn writable(reports: &Path) -> Result<(), Halt> {
     let tried = std::fs::create_dir_all(reports).and_then(|()| {
         let mut probe = tempfile::tempfile_in(reports)?;
-        std::io::Write::write_all(&mut probe, b"so much can be written")
+        std::io::Write::write_all(&mut probe, b"write test")
     });
     tried.map_err(|error| {
         Halt::broken(miette::miette!(
-            help = "make room there, or choose another directory with `--reports DIR`",
-            "cannot write to `{}`, the directory of reports: {error}",
+            help = "check the permissions and free space, or choose another directory with `--reports DIR`",
+            "cannot write to the reports directory `{}`: {error}",
             reports.display()
         ))
     })
@@ -171,7 +175,7 @@ pub(super) fn run<A: Application>(
     let plan = Plan::new(&scenarios, &vocabulary, arguments.seed)
         .map_err(Halt::invalid)?
         .repeated(arguments.repeat);
-    // Its expressions take megabytes, and every step has been read.
+    // The compiled step patterns use megabytes of memory and are no longer needed.
     drop(vocabulary);
     let options = RunOptions {
         fail_fast: arguments.fail_fast,
@@ -196,13 +200,13 @@ pub(super) fn run<A: Application>(
         exit = exit.max(Exit::Broken);
     }
     for told in unwritten(reports.errors()) {
-        let help = "`--reports DIR` and `--report KIND=PATH` choose other places";
+        let help = "choose another location with `--reports DIR` or `--report KIND=FILE`";
         surroundings.report(&miette::miette!(help = help, "{told}"));
     }
     Ok(exit)
 }
 
-/// The scenarios that can be part of the run; says which cannot.
+/// Returns the scenarios that can run in this configuration, and prints the skipped ones.
 fn fitting<P: Project>(
     project: &P,
     run: &RunInfo,
@@ -218,14 +222,14 @@ fn fitting<P: Project>(
         };
         let selector = scenario.selector();
         surroundings.say(&format!(
-            "- left out  {}  {selector}: {reason}\n",
+            "- skipped  {}  {selector}: {reason}\n",
             scenario.name
         ));
         last = Some(reason);
     }
     match last {
         Some(reason) if fitting.is_empty() => Err(Halt::invalid(miette::miette!(
-            "no scenario is left to run: {reason}"
+            "all selected scenarios were skipped: {reason}"
         ))),
         _ => Ok(fitting),
     }
@@ -250,7 +254,7 @@ fn reports(
     };
     let out = std::mem::replace(&mut surroundings.out, Box::new(std::io::sink()));
     let out = Stream::new(out);
-    // What a program reads must not be mixed with what a person reads.
+    // If a report goes to stdout, progress goes to stderr so that the two do not mix.
     let piped = requests.iter().any(|request| request.path.is_none());
     let wanted = Wanted {
         reports: arguments.system.reports(),
@@ -270,14 +274,14 @@ fn reports(
     if piped {
         surroundings.err = Box::new(to.clone());
     }
-    // Last, so that the files are there when the terminal says so.
+    // The terminal report comes last, so that the files exist by the time it prints their paths.
     wanted
         .of(run)
         .with(Rerun::new(arguments.system.reports().join("rerun.txt")).of_part(!whole))
         .with(Terminal::new(to, options))
 }
 
-/// The arguments that matter when one scenario is repeated.
+/// Returns the arguments needed to rerun one scenario with the same options.
 fn repeat(arguments: &RunArguments) -> Vec<String> {
     let mut words = arguments.system.manifest.words();
     if let Some(reports) = &arguments.system.reports
@@ -285,7 +289,7 @@ fn repeat(arguments: &RunArguments) -> Vec<String> {
     {
         words.extend(["--reports".to_owned(), reports.display().to_string()]);
     }
-    if arguments.seed != SEED {
+    if arguments.seed != DEFAULT_SEED {
         words.extend(["--seed".to_owned(), arguments.seed.to_string()]);
     }
     if let Some(driver) = arguments.system.driver {

@@ -1,4 +1,4 @@
-//! Which scenarios a command is about.
+//! The options that select scenarios.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,26 +8,26 @@ use regex::Regex;
 use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, Selector};
 
 use super::{FEATURES, Halt, ManifestArgument, Surroundings};
-use crate::prove::fingerprint;
+use crate::mutate::fingerprint;
 use crate::shards::{Command, ShardFile};
 
-/// Which scenarios.
 #[derive(Clone, Debug, Args)]
 pub(super) struct SelectionArguments {
-    /// Feature files, directories, `FILE:LINE`, or @LIST with one of these a line [default:
-    /// features/ beside the manifest]
+    /// Feature files, directories, FILE:LINE, or @LIST for a file that lists one of these per line
+    /// [default: features/ next to the manifest]
     #[arg(value_name = "SELECTION")]
-    places: Vec<String>,
-    /// Only scenarios with these tags: '@slow and not @docker'; several must all hold
+    paths: Vec<String>,
+    /// Select scenarios by tag expression, such as '@slow and not @docker' (if repeated, all must
+    /// match)
     #[arg(long, short, value_name = "EXPRESSION")]
     tags: Vec<String>,
-    /// Only scenarios whose name matches; of several, any
+    /// Select scenarios whose name matches this pattern (if repeated, any may match)
     #[arg(long, short, value_name = "REGEX")]
     name: Vec<String>,
-    /// Only the K-th of N shares
+    /// Select only shard K of N (combine the results with `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
-    /// In which order they start: defined, or random:SEED
+    /// Order in which scenarios start: defined or random:SEED
     #[arg(long, value_name = "ORDER", default_value = "defined")]
     order: String,
 }
@@ -35,19 +35,19 @@ pub(super) struct SelectionArguments {
 impl SelectionArguments {
     pub(super) fn pick(&self, manifest: &ManifestArgument) -> Result<Picked, Halt> {
         let usual = manifest.beside(FEATURES);
-        if self.places.is_empty() && !usual.exists() {
+        if self.paths.is_empty() && !usual.exists() {
             let usual = usual.display();
             if !manifest.path().exists() {
                 return Err(Halt::invalid(miette::miette!(
-                    help = "go to the directory of the system, or begin with `rehearse init`",
-                    "there is neither a manifest `{}` nor a directory `{usual}`",
+                    help = "change to your project's directory, or create a manifest with `rehearse init`",
+                    "cannot find the manifest `{}` or the directory `{usual}`",
                     manifest.path().display()
                 )));
             }
             return Err(Halt::invalid(miette::miette!(
-                help =
-                    "write scenarios there, or name a feature file; `rehearse explore` needs none",
-                "there is no `{usual}`, where the features of this manifest are looked for"
+                help = "add scenarios there, pass a feature file, or use `rehearse explore`, which \
+                     needs no scenarios",
+                "cannot find the features directory `{usual}`"
             )));
         }
         let selection = self.selection(&usual)?;
@@ -60,10 +60,10 @@ impl SelectionArguments {
         }
     }
 
-    /// The same, where it is fine that there are no features yet: a system that is explored
-    /// needs none.
+    /// Like [`Self::pick`], but allows a missing features directory, because `explore` needs no
+    /// scenarios.
     pub(super) fn pick_if_any(&self, manifest: &ManifestArgument) -> Result<Picked, Halt> {
-        if self.places.is_empty() && !manifest.beside(FEATURES).exists() {
+        if self.paths.is_empty() && !manifest.beside(FEATURES).exists() {
             return Ok(Picked::Scenarios(Vec::new(), true));
         }
         self.pick(manifest)
@@ -94,14 +94,17 @@ impl SelectionArguments {
         }
         let names = self.name.iter().map(|name| {
             Regex::new(name).map_err(|error| {
-                let help = "write a regular expression, or escape its special characters with `\\`";
-                Halt::invalid(miette::miette!(help = help, "`--name {name}`: {error}"))
+                let help = "use a valid regular expression; escape special characters with `\\`";
+                Halt::invalid(miette::miette!(
+                    help = help,
+                    "invalid value `{name}` for `--name`: {error}"
+                ))
             })
         });
-        let places = if self.places.is_empty() {
+        let places = if self.paths.is_empty() {
             vec![Selector::Path(usual.to_owned())]
         } else {
-            all::<Selector>(&self.places)?
+            all::<Selector>(&self.paths)?
         };
         Ok(Selection {
             places,
@@ -118,32 +121,32 @@ impl SelectionArguments {
     }
 }
 
-/// What a selection comes to.
+/// The result of a selection.
 pub(super) enum Picked {
-    /// These scenarios, and whether they are all that there are.
+    /// The selected scenarios, and whether they are the whole suite.
     Scenarios(Vec<Arc<Scenario>>, bool),
-    /// The list of what did not pass is empty.
+    /// The rerun list at this path is empty.
     NothingAgain(PathBuf),
 }
 
-/// Says of an empty list that there is nothing to do.
+/// Reports that the rerun list is empty.
 pub(super) fn nothing_again(path: &Path, surroundings: &mut Surroundings) -> Exit {
     surroundings.say(&format!(
-        "nothing is to run again: `{}` is empty, as all passed that ran last\n",
+        "nothing to rerun: `{}` is empty because the last run passed\n",
         path.display()
     ));
     Exit::Passed
 }
 
-/// Why nothing was selected; a command may have been meant.
+/// Converts a selection error, with a hint if the path looks like a command.
 fn unpicked(error: SelectionError) -> Halt {
     let SelectionError::Missing { path } = &error else {
         return Halt::invalid(error);
     };
     match mistyped(path) {
         Some(command) if path.as_os_str() == command.as_str() => Halt::invalid(miette::miette!(
-            help = format!("write the command first: `rehearse {command} …`"),
-            "`{command}` is a command, and stands where a feature file is expected"
+            help = format!("put the command before any options: `rehearse {command} …`"),
+            "expected a feature file, found the command `{command}`"
         )),
         Some(command) => Halt::invalid(miette::miette!(
             help = format!("did you mean the command `rehearse {command}`?"),
@@ -153,7 +156,7 @@ fn unpicked(error: SelectionError) -> Halt {
     }
 }
 
-/// A path that is probably meant to be a command.
+/// Returns the command that `path` is probably a typo of.
 fn mistyped(path: &Path) -> Option<String> {
     let word = path.to_str()?;
     let command = super::Arguments::command();
@@ -161,7 +164,7 @@ fn mistyped(path: &Path) -> Option<String> {
         .get_subcommands()
         .map(|command| command.get_name().to_owned())
         .collect();
-    // Short words are near to many.
+    // Allow fewer typos in short names, which resemble many words.
     let slip = |name: &String| if name.len() > 3 { 2 } else { 1 };
     let near = |name: &String| strsim::damerau_levenshtein(name, word) <= slip(name);
     names.into_iter().find(near)

@@ -1,5 +1,5 @@
-//! `rehearse serve`: an embedded dependency alone, for people and for conformance
-//! tests with other SDKs.
+//! `rehearse serve`: runs an embedded dependency on its own, for manual use and for SDK conformance
+//! tests.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -34,7 +34,9 @@ pub(super) fn serve<A: Application>(
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Halt::broken(miette::miette!("cannot start threads: {error}")))?;
+        .map_err(|error| {
+            Halt::broken(miette::miette!("cannot start the async runtime: {error}"))
+        })?;
     let interrupt = surroundings.interrupt.clone();
     match arguments.what {
         Served::Queue(arguments) => {
@@ -49,7 +51,7 @@ pub(super) fn serve<A: Application>(
                 .begin_serving()
                 .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
             let say = Arc::new(|line: &str| {
-                // Whoever stopped reading has seen enough.
+                // Keep serving if stdout is closed.
                 let _ = writeln!(io::stdout(), "{line}");
             });
             let served = runtime.block_on(async {

@@ -1,5 +1,4 @@
-//! `rehearse serve database`: the embedded database alone, for people and for other
-//! test suites.
+//! `rehearse serve database`: runs the embedded PostgreSQL server on its own.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -8,20 +7,19 @@ use rehearsal_postgres::provider::{DatabaseError, PostgresServer, Search, Server
 use rehearsal_process::Registry;
 use rehearsal_proxy::dependency::Tell;
 
-/// Starts a Postgres server on 127.0.0.1 and stops it at Ctrl-C.
+/// Serve a PostgreSQL database on 127.0.0.1
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ServeDatabase {
-    /// Where it listens; 0 takes a free port.
+    /// Port to listen on (0 picks a free port)
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) port: u16,
-    /// A directory that keeps the data; made if it does not exist. Without it the data
-    /// goes with the server.
+    /// Keep the data in this directory, creating it if needed [default: discard the data on exit]
     #[arg(long, value_name = "DIR")]
     pub(super) data: Option<PathBuf>,
 }
 
-/// Serves until `stopped` is ready, or the server dies. `say` gets the lines for the
-/// terminal; one of them holds the URL to connect with.
+/// Serves until `stopped` completes or the server exits. Passes status lines, including the
+/// connection URL, to `print`.
 pub(super) async fn run(
     arguments: ServeDatabase,
     search: Search,
@@ -40,7 +38,7 @@ pub(super) async fn run(
         () = &mut stopped => return Ok(()),
     };
     say(&format!(
-        "Postgres {} listens on {}; Ctrl-C stops it\n{}",
+        "PostgreSQL {} is listening on {}; press Ctrl-C to stop\n{}",
         server.version(),
         server.address(),
         server.url_for("postgres")

@@ -1,4 +1,4 @@
-//! `rehearse show`: the course of a rehearsal, a line an entry.
+//! `rehearse show`: prints the timeline of a rehearsal, one line per history entry.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -22,26 +22,26 @@ use super::{Halt, ManifestArgument, Surroundings};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ShowArguments {
-    /// A scenario's folder, its `history.jsonl`, or a run's folder for what did not pass
+    /// A scenario's directory or `history.jsonl`, or a run's directory to show its failures
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
-    /// Only what is about this message, and the steps
+    /// Show only the steps and the entries for this message
     #[arg(long, value_name = "NAME")]
     message: Option<String>,
-    /// Only what this process did or suffered: worker, worker-1 or worker-1#2
+    /// Show only the steps and the entries for this process, such as worker, worker-1 or worker-1#2
     #[arg(long, value_name = "NAME")]
     process: Option<String>,
-    /// All that stands around this entry
+    /// Show all entries near the one with this number
     #[arg(long, value_name = "SEQ")]
     around: Option<u64>,
-    /// Also calls, connections, polls, and other details
+    /// Include calls, connections, polls and other details
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     manifest: ManifestArgument,
 }
 
-/// So many entries are shown on both sides of one.
+/// The number of entries that `--around` shows on each side.
 const AROUND: u64 = 20;
 
 pub(super) fn show(
@@ -64,7 +64,7 @@ enum Shown {
     Run(Recorded),
 }
 
-/// The history of a scenario's folder.
+/// Finds the history file in a scenario's directory.
 fn history_of(folder: &Path) -> Option<PathBuf> {
     ["history.jsonl", "history.jsonl.gz"]
         .iter()
@@ -82,8 +82,8 @@ fn history_in(path: &Path) -> Result<Shown, Halt> {
     Recorded::read(path).map(Shown::Run).map_err(Halt::invalid)
 }
 
-/// What did not pass in a run: the whole course of one scenario, or what convicts each of
-/// several.
+/// Renders the failures of a run: the full timeline if there is one failure, or else an excerpt of
+/// each.
 fn of_run(
     recorded: &Recorded,
     arguments: &ShowArguments,
@@ -105,7 +105,7 @@ fn of_run(
     }
     let mut text = String::new();
     let told = if failed.is_empty() {
-        text += "every scenario of this run passed; name one to see its course:\n";
+        text += "all scenarios in this run passed; choose one to see its timeline:\n";
         scenarios.iter().collect()
     } else {
         failed
@@ -117,13 +117,12 @@ fn of_run(
         }
         if let Some(history) = with_history(outcome) {
             let folder = history.parent().unwrap_or(&history).display();
-            let _ = writeln!(text, "    all of it: rehearse show {folder}");
+            let _ = writeln!(text, "    full timeline: rehearse show {folder}");
         }
     }
     Ok(printable(&text))
 }
 
-/// The course of one history.
 fn course(
     path: &Path,
     arguments: &ShowArguments,
@@ -167,13 +166,12 @@ fn course(
         text.push('\n');
     }
     if let Some(why) = broken_off {
-        text += &printable(&format!("it breaks off here: {why}\n"));
+        text += &printable(&format!("the history is truncated here: {why}\n"));
     }
     Ok(text)
 }
 
-/// The lines that are asked for. What convicts is always among those of a message or a
-/// process, if it is about them.
+/// Selects the lines to show. Lines cited as evidence are shown even if they are minor details.
 fn choose<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
@@ -199,7 +197,7 @@ fn choose<'l>(
         && !lines.iter().any(|line| line.seq == seq)
     {
         return Err(Halt::invalid(miette::miette!(
-            help = format!("its entries are 1 to {}", lines.len()),
+            help = format!("choose an entry from 1 to {}", lines.len()),
             "the history has no entry {seq}"
         )));
     }
@@ -217,7 +215,7 @@ fn choose<'l>(
         let around = arguments
             .around
             .is_none_or(|seq| line.seq.abs_diff(seq) <= AROUND);
-        // Calls matter to whoever looks at one message, or at one process.
+        // When filtering by message or process, individual calls are useful too.
         let least = match (&arguments.message, &arguments.process) {
             (None, None) => Weight::Notable,
             _ => Weight::Plain,
@@ -237,9 +235,9 @@ fn check_known(what: &str, name: &str, known: BTreeSet<&str>) -> Result<(), Halt
     }
     let names: Vec<&str> = known.iter().copied().collect();
     let known_are = if names.is_empty() {
-        format!("it has no {what} at all")
+        format!("the history does not mention any {what}")
     } else {
-        format!("it has {}", names.join(", "))
+        format!("available: {}", names.join(", "))
     };
     let help = match nearest(name, known) {
         Some(nearest) => format!("did you mean `{nearest}`? ({known_are})"),
@@ -247,12 +245,12 @@ fn check_known(what: &str, name: &str, known: BTreeSet<&str>) -> Result<(), Halt
     };
     Err(Halt::invalid(miette::miette!(
         help = help,
-        "the history knows no {what} `{name}`"
+        "the history has no {what} `{name}`"
     )))
 }
 
-/// The entries that show why the scenario did not pass: as its run found, or as this
-/// manifest's rules find.
+/// Returns the entries that show why the scenario did not pass. Uses the run's results if they
+/// exist, or else checks the history again.
 fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
     if let Some(cited) = cited_by_run(path) {
         return cited;

@@ -1,4 +1,4 @@
-//! `rehearse steps`: the phrases that features may use.
+//! `rehearse steps`: lists the steps that scenarios can use.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -13,14 +13,14 @@ use super::{Application, Halt, ManifestArgument, Surroundings, glue};
 pub(super) struct StepsArguments {
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Only what has all of these words: a name, an explanation, a synonym
+    /// Show only steps and names that match all of these words
     #[arg(value_name = "WORD")]
     words: Vec<String>,
-    /// For programs
+    /// Print the steps as JSON
     #[arg(long)]
     json: bool,
-    /// Write the phrases to `DIR/rehearse.steps.ts`, from which the cucumber language server
-    /// completes and checks features in an editor
+    /// Write DIR/rehearse.steps.ts, which the Cucumber language server uses for completion and
+    /// checks in your editor
     #[arg(long, value_name = "DIR", conflicts_with_all = ["json", "words"])]
     glue: Option<PathBuf>,
 }
@@ -56,7 +56,7 @@ pub(super) fn steps<A: Application>(
     if let Some(directory) = &arguments.glue {
         let path = glue::write(directory, &vocabulary)?;
         surroundings.say(&format!(
-            "{}: {} phrases; name it in the editor's setting `cucumber.glue`\n",
+            "wrote {} with {} steps; add it to your editor's `cucumber.glue` setting\n",
             path.display(),
             vocabulary.steps().len()
         ));
@@ -79,7 +79,7 @@ pub(super) fn steps<A: Application>(
     } else {
         let mut text = list(&steps);
         let mut found = !steps.is_empty();
-        // Without a manifest the names are nobody's.
+        // The names in the placeholder manifest would mean nothing to the user.
         let named = vocabulary.names().filter(|_| !nameless);
         for (kind, names) in named {
             let doc = |name: &str| vocabulary.doc_of(kind, name).unwrap_or_default().to_owned();
@@ -95,16 +95,17 @@ pub(super) fn steps<A: Application>(
         }
         if !found {
             let words = arguments.words.join(" ");
-            let help = "`rehearse steps` lists all phrases";
+            let help = "run `rehearse steps` to list all steps";
             return Err(Halt::invalid(miette::miette!(
                 help = help,
-                "no phrase and no name has `{words}`"
+                "no step or name matches `{words}`"
             )));
         }
         if words.is_empty() {
             text += OWN_PARAMETERS;
             if nameless {
-                text += "\nThere is no manifest here or above, which would give the names that stand in braces.\n";
+                text += "\nNo manifest was found, so the names of your processes, stages and queues are \
+                 not listed.\n";
             }
         }
         text
@@ -116,7 +117,7 @@ pub(super) fn steps<A: Application>(
     Ok(Exit::Passed)
 }
 
-/// Names of one kind: in one line, or each with what it means.
+/// Formats the names of one parameter type: on one line, or one per line if they have descriptions.
 fn shown(kind: &str, names: &[&String], doc: impl Fn(&str) -> String) -> String {
     if names.iter().all(|name| doc(name).is_empty()) {
         let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
@@ -139,9 +140,9 @@ const OWN_PARAMETERS: &str = "\
 {signal}: SIGKILL, SIGTERM, SIGSTOP …
 {message}: M3
 {messages}: M1; M1 to M5; M1, M2 and M4
-{whose}: messages, each counted for itself; each message; any message, counted together
+{whose}: M1 to M5 or each message (counted per message); any message (counted together)
 {times}: every time; once; the first time; the first 3 times; on time 2
-{int}: 3   {float}: 0.5   {word}: anything without a blank, or in quotes   {string}: \"in quotes\"
+{int}: 3   {float}: 0.5   {word}: a single word, or text in quotes   {string}: \"in quotes\"
 ";
 
 fn entry<W>(step: &Step<W>) -> Entry<'_> {
@@ -158,7 +159,7 @@ fn entry<W>(step: &Step<W>) -> Entry<'_> {
     }
 }
 
-/// Whether all of these words stand somewhere in a phrase or in what is said of it.
+/// Returns whether every word appears in the step's text, description, example or synonyms.
 fn says<W>(step: &Step<W>, words: &[String]) -> bool {
     let texts = [&step.expression, &step.doc, &step.example, &step.group];
     let texts = texts.into_iter().chain(&step.aliases).chain(&step.synonyms);
@@ -168,7 +169,7 @@ fn says<W>(step: &Step<W>, words: &[String]) -> bool {
         .all(|word| texts.iter().any(|text| text.contains(word)))
 }
 
-/// The phrases under their headings; headings and phrases in the order of the packs.
+/// Formats the steps by group, in the order in which they were defined.
 fn list<W>(steps: &[&Step<W>]) -> String {
     let mut groups: Vec<&str> = Vec::new();
     for step in steps {

@@ -1,4 +1,4 @@
-//! What a command sees of the world around it. Only the binary looks at the real one.
+//! A command's output streams, terminal settings and signals. Tests substitute their own.
 
 use std::env;
 use std::io::{self, IsTerminal as _, Write};
@@ -9,40 +9,40 @@ use rehearsal_gherkin::Interrupt;
 use rehearsal_gherkin::report::Ci;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
 
-/// How wide the terminal is now, if results go to one.
+/// Returns the current width of stdout, if it is a terminal.
 pub(super) fn columns() -> Option<usize> {
     let (_, columns) = console::Term::stdout().size_checked()?;
     Some(usize::from(columns))
 }
 
-/// Where a command writes to, and how it may.
+/// The output streams and terminal settings of a command.
 pub struct Surroundings {
-    /// For results.
+    /// The stream for results.
     pub out: Box<dyn Write + Send>,
-    /// For errors.
+    /// The stream for errors and warnings.
     pub err: Box<dyn Write + Send>,
-    /// Whether a person watches the results.
+    /// Whether `out` is a terminal.
     pub out_is_terminal: bool,
-    /// Whether what happens now is shown, and taken away again.
+    /// Whether to show live progress that is redrawn in place.
     pub live: bool,
-    /// Whether a person watches the errors.
+    /// Whether `err` is a terminal.
     pub err_is_terminal: bool,
-    /// Whether colours are wanted; if not said, terminals get them.
+    /// Whether to use color. `None` enables it for terminals only.
     pub colour: Option<bool>,
-    /// How wide the terminal is.
+    /// The terminal width in columns.
     pub width: Option<usize>,
-    /// Ctrl-C and SIGTERM.
+    /// Raised by Ctrl-C or SIGTERM.
     pub interrupt: Interrupt,
-    /// What a CI system asks for.
+    /// The detected CI system.
     pub ci: Ci,
 }
 
 impl Surroundings {
-    /// Those of this process: its standard streams, `NO_COLOR`, `CLICOLOR`,
-    /// `CLICOLOR_FORCE`, and its signals.
+    /// Connects to the standard streams and signals of this process. Respects `NO_COLOR`,
+    /// `CLICOLOR` and `CLICOLOR_FORCE`.
     ///
     /// # Errors
-    /// If signals cannot be listened to.
+    /// If the signal handlers cannot be installed.
     pub fn of_process() -> io::Result<Self> {
         let interrupt = Interrupt::new();
         interrupt.listen()?;
@@ -57,7 +57,7 @@ impl Surroundings {
             None
         };
         let dumb = env::var_os("TERM").is_none_or(|term| term == "dumb");
-        // Where a service builds, nobody watches, whatever its terminal says.
+        // CI logs should not contain live progress, even if the job has a terminal.
         let ci = is_set("CI").is_some_and(|value| value != "false" && value != "0");
         let out_is_terminal = io::stdout().is_terminal() && !dumb;
         Ok(Self {
@@ -101,7 +101,7 @@ impl Surroundings {
             .and_then(|()| self.err.flush());
     }
 
-    /// Shows an error with its places.
+    /// Prints an error with its source locations.
     pub(super) fn report(&mut self, report: &Report) {
         let text = diagnostic(report, self.colours_err(), self.width);
         self.say_err(&text);

@@ -1,4 +1,4 @@
-//! The answer of an exploration: a table per process, and what failed, with its cause.
+//! Formats the results of an exploration: a table per process, and each failure with its cause.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,25 +17,25 @@ use super::mark::Mark;
 use super::point::{Plan, Point};
 use super::results::Outcome;
 
-/// A place as wide as a table bears it.
+/// The maximum width of a crash point in a table, in characters.
 const WIDEST: usize = 72;
 
-/// What an exploration found, for people.
+/// The results of an exploration, ready to be printed.
 pub struct Answer<'a> {
-    /// All points.
     pub plan: &'a Plan,
-    /// What was found, in the order of the plan.
+    /// The outcomes, in plan order.
     pub outcomes: &'a [Outcome],
-    /// Counterexamples, by the key of their point.
+    /// The counterexample reruns, by [`Point::key`].
     pub proven: BTreeMap<String, Proven>,
 }
 
 impl Answer<'_> {
-    /// How a run exits that was to try all points, or those of one shard.
+    /// Returns the exit status of a run that should have covered the whole plan, or one shard of
+    /// it.
     pub fn exit(&self, shard: Option<Shard>) -> Exit {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
         let worst = exits.max().unwrap_or(Exit::Passed);
-        // Of pairs a sample is enough, which is told.
+        // Pairs are only sampled, so an untested pair does not make the run inconclusive.
         let points = self.plan.share(shard);
         let due = points.iter().filter(|(_, point)| point.then.is_none());
         let tried = self.outcomes.iter().filter(|one| one.point.then.is_none());
@@ -45,13 +45,13 @@ impl Answer<'_> {
         worst
     }
 
-    /// The points of one fault.
+    /// Returns the tests that inject a single fault.
     fn alone(&self) -> impl Iterator<Item = &Point> {
         let points = self.plan.points.iter();
         points.filter(|point| point.then.is_none())
     }
 
-    /// A table for each process, in the order of its calls.
+    /// Renders one table per process, with its crash points in call order.
     pub fn tables(&self) -> String {
         let mut text = String::new();
         let mut roles: Vec<&RoleName> = Vec::new();
@@ -82,7 +82,7 @@ impl Answer<'_> {
         text
     }
 
-    /// The places of a process in order, each with its mark by effect.
+    /// Returns the crash points of a process in order, each with its result per fault kind.
     fn rows(&self, role: &RoleName) -> Vec<(String, BTreeMap<Strike, String>)> {
         let mut rows: Vec<(String, BTreeMap<Strike, String>)> = Vec::new();
         let found: BTreeMap<String, &Outcome> = self
@@ -99,7 +99,7 @@ impl Answer<'_> {
             let place = point.class.boundary.place();
             let mark = found
                 .get(&point.key())
-                .map_or_else(|| "not tried".to_owned(), |outcome| shown(outcome.mark));
+                .map_or_else(|| "not tested".to_owned(), |outcome| shown(outcome.mark));
             match rows.iter_mut().find(|(known, _)| *known == place) {
                 Some((_, marks)) => _ = marks.insert(point.strike, mark),
                 None => rows.push((place, BTreeMap::from([(point.strike, mark)]))),
@@ -108,18 +108,18 @@ impl Answer<'_> {
         rows
     }
 
-    /// Which boundaries each point stands for, and why.
+    /// Lists the crash points that were merged into each test, with the reason.
     pub fn merged(&self) -> String {
         let mut text = String::new();
         for point in self.alone().filter(|point| !point.class.merged.is_empty()) {
             let why = if point.class.is_idle {
-                "a call that handles no message is one point"
+                "the call does not process a message"
             } else {
-                "nothing became durable between them"
+                "nothing is committed between them"
             };
             let _ = writeln!(
                 text,
-                "{} also stands for these, because {why}:",
+                "{} also covers these crash points, because {why}:",
                 point.key()
             );
             for boundary in &point.class.merged {
@@ -127,12 +127,12 @@ impl Answer<'_> {
             }
         }
         if text.is_empty() {
-            text += "nothing was merged\n";
+            text += "no crash points were merged\n";
         }
         text
     }
 
-    /// What failed: points with one cause together, each with its counterexample.
+    /// Describes the failures, grouped by cause, with their counterexamples.
     pub fn failures(&self) -> String {
         let mut text = String::new();
         for group in self.groups() {
@@ -141,16 +141,16 @@ impl Answer<'_> {
             for outcome in &group {
                 for (index, part) in outcome.point.parts().iter().enumerate() {
                     let (strike, boundary) = (part.strike, &part.class.boundary);
-                    let and = if index == 0 { "" } else { "and then " };
+                    let and = if index == 0 { "" } else { "then " };
                     let every = if part.every { ", every time" } else { "" };
-                    let _ = writeln!(text, "    {and}{strike}: the {boundary}{every}");
+                    let _ = writeln!(text, "    {and}{strike}: {boundary}{every}");
                 }
             }
             for reason in &first.reasons {
                 let _ = writeln!(text, "    {}", reason.replace('\n', "\n    "));
             }
             if let Some(rule) = first.mark.rule() {
-                let _ = writeln!(text, "    rule: {rule}");
+                let _ = writeln!(text, "    hint: {rule}");
             }
             if !first.excerpt.is_empty() {
                 let _ = writeln!(
@@ -167,25 +167,25 @@ impl Answer<'_> {
                     continue;
                 };
                 let told = match proven.proof {
-                    Proof::Confirmed => "fails again",
-                    Proof::Unsteady => "passed when it was run again: unsteady",
-                    Proof::Unproven => "proved nothing when it was run again",
+                    Proof::Confirmed => "failed again",
+                    Proof::Unsteady => "flaky: passed on rerun",
+                    Proof::Unproven => "inconclusive on rerun",
                 };
                 let _ = writeln!(
                     text,
-                    "    repeat:  {} ({told})",
+                    "    rerun:   {} ({told})",
                     command_line(&proven.feature.to_string_lossy(), &proven.arguments)
                 );
                 if let (Proof::Unsteady, Some(history)) = (proven.proof, &proven.history) {
-                    let _ = writeln!(text, "    the other history: {}", history.display());
+                    let _ = writeln!(text, "    history of the rerun: {}", history.display());
                 }
             }
         }
         text
     }
 
-    /// Outcomes that did not go well; those of one process with one mark and the same
-    /// reasons have one cause.
+    /// Groups the outcomes that did not pass. Outcomes with the same process, mark and reasons are
+    /// assumed to have the same cause.
     fn groups(&self) -> Vec<Vec<&Outcome>> {
         let mut groups: Vec<Vec<&Outcome>> = Vec::new();
         let bad = self.outcomes.iter();
@@ -207,7 +207,7 @@ impl Answer<'_> {
         groups
     }
 
-    /// How many pairs of faults were tried, and of how many.
+    /// Describes how many of the fault pairs were tested.
     fn pairs(&self) -> String {
         if self.plan.pairs == 0 {
             return String::new();
@@ -215,13 +215,13 @@ impl Answer<'_> {
         let tried = self.outcomes.iter().filter(|one| one.point.then.is_some());
         let tried = tried.count();
         format!(
-            "pairs of faults: {tried} of {} tried ({} %)\n",
+            "fault pairs: {tried} of {} tested ({} %)\n",
             self.plan.pairs,
             percent(tried, self.plan.pairs),
         )
     }
 
-    /// What stays unknown whatever was found, in a few words each.
+    /// Lists the kinds of bug that this exploration cannot find.
     pub fn limits(&self) -> String {
         let most = self
             .plan
@@ -234,13 +234,14 @@ impl Answer<'_> {
             _ => "two faults at once (`--depth 2`)",
         };
         format!(
-            "not tried, and not found: what these messages do not do without a fault; {faults}; \
-             what crosses no wire; half a call; what an outside write carries; what is durable nowhere but in Redis. \
-             Merging takes it that reads change nothing (`--unmerged`). See docs/exploring.md\n"
+            "not tested: error paths that the baseline does not reach, {faults}, partial calls, \
+            effects that bypass the proxies, the contents of external writes, and state kept only in Redis\n\
+            crash points are merged assuming that reads have no side effects (disable with `--unmerged`); \
+            see docs/concepts/limitations.md\n"
         )
     }
 
-    /// How much was tried, and what came of it, in a few lines.
+    /// Summarizes the results, coverage and speed.
     pub fn summary(&self, tried: usize, took: Duration) -> String {
         let count = |mark: Mark| self.outcomes.iter().filter(|one| one.mark == mark).count();
         let marks = [
@@ -269,14 +270,15 @@ impl Answer<'_> {
         let per_minute = pace(tried, took);
         let pairs = self.pairs();
         format!(
-            "{} points: {}\n{pairs}coverage {} % ({} of {} boundaries{}) · {:.2} s · {per_minute} points a minute\n",
+            "{} tests: {}\n{pairs}coverage {} % ({} of {} crash points{}) · {:.2} s · \
+             {per_minute} tests per minute\n",
             self.plan.points.len(),
             counts.join(", "),
             percent(Plan::covered(&proven), Plan::covered(&all)),
             Plan::covered(&proven),
             Plan::covered(&all),
             if Plan::covered(&all) > all.len() {
-                format!(", merged into {} points", all.len())
+                format!(", merged into {} tests", all.len())
             } else {
                 String::new()
             },
@@ -311,7 +313,7 @@ fn sign(mark: Mark) -> char {
 
 fn shortened(place: &str) -> String {
     match place.char_indices().nth(WIDEST) {
-        // The message and the time stand at the end.
+        // Shorten only the call, and keep the message and the call number that follow it.
         Some((end, _)) => match place.rfind("\" of ") {
             Some(quote) if quote > end => format!("{}…{}", &place[..end], &place[quote..]),
             _ => place.to_owned(),

@@ -1,8 +1,8 @@
-//! What is durable without faults, and which of it is the same each time.
+//! The baseline: the durable state that a system produces without faults.
 //!
-//! Two rehearsals without faults are compared. Of a column that differs between them it only
-//! counts that it is set; a table, a service or a queue that does not even hold as much both
-//! times is left out.
+//! Two rehearsals without faults are compared to find out which state is deterministic. If a column
+//! differs between them, tests only check that it is set. If a table, service or queue differs in
+//! size, it is excluded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,28 +16,29 @@ use rehearsal_manifest::{Explore, Manifest, nearest};
 use super::difference::{Difference, DurableAt};
 use super::survey::Written;
 
-/// What is durable without faults.
+/// The expected durable state, and the rules for comparing a test with it.
 #[derive(Clone, Debug)]
 pub(super) struct Baseline {
     durable: Durable,
-    /// The columns of each table that are compared.
+    /// The columns to compare in each table.
     columns: BTreeMap<String, Mask>,
     left_out: BTreeSet<DurableAt>,
     ignored: BTreeSet<String>,
-    /// Tables of which the rows that name no message are compared too.
+    /// Tables that are compared in full, including rows that contain no message ID.
     whole: BTreeSet<String>,
-    /// What was written, and how often.
+    /// The writes of the baseline run.
     pub(super) written: Written,
-    /// Tables that are written for messages and are a process's bookkeeping too.
+    /// Tables that hold both message data and a process's own bookkeeping.
     pub(super) mixed: BTreeSet<String>,
-    /// Whether something became durable after everything seemed quiet.
+    /// Whether the durable state changed after the system first appeared idle.
     pub(super) is_late: bool,
-    /// When who deleted a message and only receives is at rest; none: after the usual time.
+    /// How long a worker that deleted a message must only poll before it counts as idle. `None`
+    /// uses the default.
     pub(super) rest: Option<Duration>,
 }
 
 impl Baseline {
-    /// Compares two rehearsals without faults.
+    /// Builds the baseline from two rehearsals without faults.
     pub(super) fn of(
         explore: &Explore,
         first: Durable,
@@ -62,7 +63,7 @@ impl Baseline {
                 baseline.left_out.insert(DurableAt::Table(table.clone()));
                 continue;
             }
-            // Rows that name nobody may come to be compared under a fault.
+            // Rows without a message ID may need to be compared once a fault is injected.
             let of = |durable| values(&rows(durable, table, whole || one.is_empty()));
             let wanted = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
             let steady = Mask::agreed(&of(&first), &of(second), &wanted);
@@ -92,7 +93,7 @@ impl Baseline {
         self.whole.contains(table)
     }
 
-    /// The same for one rehearsal with faults: with the tables that only it wrote for messages.
+    /// Returns the baseline for one test, extended with the tables that only that test wrote to.
     pub(super) fn beside(&self, durable: &Durable, survey: &[Site]) -> Self {
         let written = Written::of(survey.iter().filter(|site| site.named));
         let further = durable.tables.iter().filter(|table| {
@@ -105,7 +106,8 @@ impl Baseline {
         baseline
     }
 
-    /// What no end excuses: work that was done more often than without faults.
+    /// Finds work that was done more often than in the baseline. No allowed terminal state excuses
+    /// this.
     pub(super) fn repetitions(&self, seen: &Durable, survey: &[Site]) -> Vec<Difference> {
         let written = Written::of(survey.iter());
         let mut differences = self.differences(seen, &[]);
@@ -121,7 +123,7 @@ impl Baseline {
         differences
     }
 
-    /// Whether nothing that is compared shows that a message was handled at all.
+    /// Returns whether the compared state is the same as if no message had been processed.
     pub(super) fn is_blind(&self) -> bool {
         let nothing = Durable {
             queues: self
@@ -135,7 +137,7 @@ impl Baseline {
         self.differences(&nothing, &[]).is_empty()
     }
 
-    /// What `explore.ignore` names and is not there, with the nearest name.
+    /// Returns the unknown names in `explore.ignore`, each with the closest known name.
     pub(super) fn unknown(&self, manifest: &Manifest) -> Vec<(String, Option<String>)> {
         let mut known: BTreeSet<String> = self.durable.tables.clone();
         known.extend(self.durable.queues.keys().cloned());
@@ -144,7 +146,7 @@ impl Baseline {
             let columns = row.columns.keys();
             known.extend(columns.map(|column| format!("{}.{column}", row.table)));
         }
-        // A table without a row that names a message shows no columns.
+        // The columns of a table are only known if one of its rows contains a message ID.
         let seen: BTreeSet<&String> = self.durable.rows.iter().map(|row| &row.table).collect();
         let unknown = self.ignored.iter().filter(|name| {
             let of_unseen = name.split_once('.').is_some_and(|(table, _)| {
@@ -162,21 +164,23 @@ impl Baseline {
             .collect()
     }
 
-    /// What is not compared although nobody asked for that, in words.
+    /// Describes the state that was excluded from the comparison automatically.
     pub(super) fn left_out(&self) -> Vec<String> {
         self.left_out
             .iter()
             .map(|place| {
-                format!("{place} is not compared: two rehearsals without faults differ in it")
+                format!("not comparing {place}: the two baseline runs gave different results")
             })
             .chain(self.mixed.difference(&self.ignored).map(|table| {
-                format!("table {table} is not compared: its rows name no message, and a process also writes it when it starts or idles")
+                format!(
+                    "not comparing table {table}: its rows contain no message ID, and it is also \
+                 written at startup or while idle"
+                )
             }))
             .collect()
     }
 
-    /// How something durable differs from this; what concerns an excused message is left
-    /// out on both sides.
+    /// Compares durable state with the baseline, ignoring the `excused` messages on both sides.
     pub(super) fn differences(&self, seen: &Durable, excused: &[MessageName]) -> Vec<Difference> {
         let mut differences = Vec::new();
         for table in self.durable.tables.union(&seen.tables) {
@@ -222,7 +226,7 @@ impl Baseline {
         differences
     }
 
-    /// What is durable at a place without faults, as lines of what is compared.
+    /// Returns the baseline contents of a table, service or queue as comparable lines.
     pub(super) fn expected(&self, place: &DurableAt) -> Vec<String> {
         match place {
             DurableAt::Table(table) => self.lines(&self.durable, table, &[]),
@@ -234,13 +238,13 @@ impl Baseline {
         }
     }
 
-    /// The rows of a table as lines of what is compared.
+    /// Returns the rows of a table as comparable lines.
     fn lines(&self, durable: &Durable, table: &str, excused: &[MessageName]) -> Vec<String> {
-        // Where there is no row without faults, any is too much, and shown as a whole.
+        // If the baseline has no rows, every row is unexpected and is shown in full.
         let whole = self.is_whole(table);
         let known = !rows(&self.durable, table, whole).is_empty();
         let compared = self.columns.get(table).filter(|_| known);
-        // Nobody can tell an excused message's share in a row that names none.
+        // A row without a message ID may belong to an excused message, so it cannot be compared.
         let mut rows = rows(durable, table, whole && excused.is_empty());
         rows.retain(|row| !excused.iter().any(|message| row.messages.contains(message)));
         compared.unwrap_or(&Mask::Exact).lines(&values(&rows))
@@ -306,7 +310,7 @@ mod tests {
             told,
             [
                 r#"table jobs: missing {"at":"<any>","id":1,"tries":1} unexpected {"at":"<any>","id":1,"tries":2}"#,
-                "writes of partner: unexpected POST /labels of M1",
+                "writes to partner: unexpected POST /labels of M1",
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! A counterexample: a feature of its own that shows what an exploration found at a point.
+//! Counterexamples: generated feature files that reproduce the failures of an exploration.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -16,12 +16,12 @@ use super::difference::{Difference, DurableAt};
 use super::point::Point;
 use super::results::Outcome;
 
-/// What should be durable at a place.
+/// The expected contents of a table, service or queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expected {
-    /// A table, a service or a queue: `table parcels`.
+    /// The kind and name of the store, such as `table parcels`.
     pub place: String,
-    /// What is there without faults; empty: nothing.
+    /// The contents in the baseline.
     pub lines: Vec<String>,
 }
 
@@ -43,41 +43,40 @@ impl Expected {
                     _ => baseline.expected(place),
                 },
             })
-            // A write with a secret in its path has no wildcard, and would never match.
+            // A masked secret in a path could never match, because paths have no wildcards.
             .filter(|it| it.lines.iter().all(|line| redactor().text(line) == *line))
             .collect()
     }
 }
 
-/// Whether a counterexample shows again what was found.
+/// The result of rerunning a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Proof {
     /// It failed again.
     Confirmed,
-    /// It passed: what was found does not happen each time.
+    /// It passed, so the failure is not deterministic.
     Unsteady,
-    /// It could not be run, or proved nothing.
+    /// It could not run, or its verdict was inconclusive.
     Unproven,
 }
 
-/// A counterexample that was run once more.
+/// A counterexample and the result of rerunning it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Proven {
     pub feature: PathBuf,
-    /// What `rehearse` needs besides to run it on the same deployment.
+    /// The extra `rehearse` arguments that run it on the same deployment.
     #[serde(default)]
     pub arguments: Vec<String>,
-    /// What came of it.
     pub proof: Proof,
-    /// The history of that run.
+    /// The history of the rerun.
     pub history: Option<PathBuf>,
 }
 
-/// Writes the feature of each outcome into a directory; gives their files in order.
+/// Writes one feature file per outcome into `directory`, and returns the paths in order.
 ///
 /// # Errors
-/// When they cannot be written.
+/// If a file cannot be written.
 pub fn write<'o>(
     directory: &Path,
     outcomes: impl IntoIterator<Item = &'o Outcome>,
@@ -105,7 +104,7 @@ pub fn write<'o>(
     Ok(files)
 }
 
-/// The feature of an outcome.
+/// Generates the feature that reproduces an outcome.
 fn feature(outcome: &Outcome) -> String {
     let lines: Vec<String> = outcome.point.parts().iter().flat_map(struck).collect();
     let messages: Vec<String> = match &outcome.alone {
@@ -119,7 +118,7 @@ fn feature(outcome: &Outcome) -> String {
         many => format!("messages M1 to M{}", many.len()),
     };
     let mut text = format!(
-        "Feature: found by exploring: {}\n\n  Scenario: {}\n",
+        "Feature: Counterexample from rehearse explore ({})\n\n  Scenario: {}\n",
         outcome.mark,
         lines.join(", and ").replace('"', "'"),
     );
@@ -167,7 +166,7 @@ fn feature(outcome: &Outcome) -> String {
     text
 }
 
-/// What a feature says of what is done at a point, for each effect.
+/// Returns the steps that inject the fault of a test.
 fn struck(point: &Point) -> Vec<String> {
     let boundary = &point.class.boundary;
     let whose = boundary
@@ -189,12 +188,12 @@ fn struck(point: &Point) -> Vec<String> {
     lines.collect()
 }
 
-/// A text as a cell of a table in a feature.
+/// Escapes text for a Gherkin table cell.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('|', "\\|")
 }
 
-/// What a run of the features proved, in the order of the files.
+/// Extracts the rerun result of each file, in the order of `files`.
 pub fn proofs(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Vec<Proven> {
     files
         .iter()

@@ -1,4 +1,4 @@
-//! The course of an exploration: two rehearsals without faults, then one for each point.
+//! Runs an exploration: two baseline rehearsals, then one rehearsal per test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -17,129 +17,119 @@ use super::point::{Plan, Point};
 use super::results::{Journal, Outcome};
 use crate::accepted::FileError;
 
-/// What is to be explored.
+/// The options of an exploration.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The run that it belongs to.
+    /// The run ID.
     pub run: String,
-    /// How many messages each rehearsal submits.
+    /// The number of messages that each rehearsal submits.
     pub messages: u32,
-    /// At whose calls faults strike.
+    /// The message that the faults target.
     pub of: MessageName,
-    /// Of which processes; none: of all.
+    /// The processes to test. Empty means all.
     pub processes: Vec<RoleName>,
-    /// What is done at each point.
+    /// The faults to inject at each crash point.
     pub strikes: Vec<Strike>,
-    /// Whether boundaries are tried that are one to a dying process.
+    /// Whether to test equivalent crash points separately.
     pub unmerged: bool,
-    /// Whether faults strike at every passage.
+    /// Whether to inject a fault every time its crash point is reached.
     pub every: bool,
-    /// How many pairs of faults are tried; none: no pairs.
+    /// The maximum number of fault pairs to test. `None` disables pairs.
     pub pairs: Option<usize>,
-    /// When no further point is begun.
+    /// The time after which no new test starts.
     pub until: Option<Duration>,
-    /// How many rehearsals run side by side.
+    /// The number of rehearsals to run in parallel.
     pub jobs: NonZeroUsize,
-    /// Which share of the points.
     pub shard: Option<Shard>,
-    /// Every random choice comes from it.
     pub seed: u64,
-    /// Where results and histories go.
+    /// The directory for results and histories.
     pub directory: PathBuf,
-    /// What an earlier run found already, by [`Point::key`].
+    /// The outcomes of a resumed run, by [`Point::key`].
     pub done: BTreeMap<String, Outcome>,
 }
 
-/// Why an exploration came to no answer.
+/// The reason that an exploration produced no results.
 #[derive(Debug, thiserror::Error)]
 pub enum ExploreError {
     /// A rehearsal could not be run.
     #[error(transparent)]
     Rehearsal(#[from] RehearsalError),
-    /// Results could not be kept.
+    /// The results could not be saved.
     #[error(transparent)]
     Results(#[from] FileError),
-    /// Without any fault something is wrong already.
-    #[error("without any fault the system {}: {}", .mark.without_faults(), .reasons.join("; "))]
-    Unsound {
-        /// What became of it.
-        mark: Mark,
-        /// What was found.
-        reasons: Vec<String>,
-    },
-    /// The manifest ignores what is not there.
-    #[error("`explore.ignore` names `{name}`, which is no table, column, queue or service here{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
+    /// The baseline itself did not pass.
+    #[error("even without faults, the system {}: {}", .mark.without_faults(), .reasons.join("; "))]
+    Unsound { mark: Mark, reasons: Vec<String> },
+    /// `explore.ignore` contains an unknown name.
+    #[error("`explore.ignore` contains `{name}`, which is not a known table, column, queue or service{}", .nearest.as_ref().map(|nearest| format!("; did you mean `{nearest}`?")).unwrap_or_default())]
     Ignored {
         name: String,
-        /// What is there.
+        /// The closest known name.
         nearest: Option<String>,
     },
-    /// Every point would survive, whatever the system does.
+    /// Every test would pass, regardless of what the system does.
     #[error(
-        "a lost message would go unseen: without faults it leaves no row, no outside write and nothing in a queue that is compared, and the manifest names no end"
+        "cannot detect lost messages: processing a message changes none of the compared tables, \
+         services or queues, and the manifest has no terminal state"
     )]
     Blind,
-    /// There is nothing to try.
-    #[error("no process made a call that could be struck{}", .of.as_ref().map(|of| format!(" for {of}")).unwrap_or_default())]
+    /// There is nothing to test.
+    #[error("found no crash points{}: no process made a call that supports the selected faults", .of.as_ref().map(|of| format!(" for {of}")).unwrap_or_default())]
     NoPoints {
-        /// The message that was to be struck.
+        /// The target message.
         of: Option<MessageName>,
     },
-    /// It was interrupted before there was anything to tell.
+    /// The run was interrupted before it had any results.
     #[error("interrupted")]
     Interrupted,
 }
 
-/// What happens now.
+/// A progress event.
 #[derive(Debug)]
 pub enum Progress<'a> {
-    /// The points are known.
+    /// The baseline has finished and the tests are known.
     Planned {
-        /// All of them.
         plan: &'a Plan,
-        /// How many are tried in this run.
+        /// The number of tests in this shard.
         here: usize,
-        /// How many of them an earlier run tried.
+        /// The number of those that a resumed run has already finished.
         done: usize,
-        /// How long the rehearsals without faults took.
+        /// The duration of the baseline.
         took: Duration,
-        /// What is not compared, in words.
+        /// Descriptions of the state that is not compared.
         left_out: Vec<String>,
     },
-    /// A point was tried.
+    /// A test has finished.
     Tried {
-        /// With which result.
         outcome: &'a Outcome,
-        /// How many were tried by now.
+        /// The number of finished tests.
         done: usize,
-        /// Of how many.
+        /// The number of tests in this shard.
         of: usize,
-        /// How long the rest will take at this pace.
+        /// The estimated remaining time.
         left: Duration,
     },
 }
 
-/// What an exploration found.
+/// The results of an exploration.
 #[derive(Debug)]
 pub struct Course {
-    /// All points.
     pub plan: Plan,
-    /// What was found at each that was tried, in the order of the plan.
+    /// The outcomes of the finished tests, in plan order.
     pub outcomes: Vec<Outcome>,
-    /// How long all points took.
+    /// The duration of all tests.
     pub took: Duration,
-    /// How long the rehearsals without faults took.
+    /// The duration of the baseline.
     pub survey: Duration,
-    /// How many were tried in this run.
+    /// The number of tests in this run, excluding resumed results.
     pub tried: usize,
-    /// Whether it was cut short.
     pub interrupted: bool,
 }
 
-/// Explores a system on a warm environment.
+/// Explores a system in an environment that is already running.
 ///
 /// # Errors
-/// When no answer can be had: see [`ExploreError`].
+/// See [`ExploreError`].
 pub fn explore(
     environment: &Arc<Environment>,
     request: &Request,
@@ -175,7 +165,7 @@ pub fn explore(
     let begun = Instant::now();
     let (before, due) = (outcomes.len(), open.len());
     let deadline = request.until.map(|until| begun + until);
-    // A pair is tried once it is known that neither fault alone is too much.
+    // Test pairs last, so that they can be skipped if one of their faults already fails alone.
     let (alone, pairs): (Vec<_>, Vec<_>) = open
         .into_iter()
         .partition(|(_, point)| point.then.is_none());
@@ -244,7 +234,7 @@ fn time_left(tried: usize, due: usize, elapsed: Duration, limit: Option<Duration
 }
 
 impl Request {
-    /// What an earlier exploration found at a point. What the harness failed at is tried again.
+    /// Returns the outcome from a resumed run. Tests that hit a harness error are run again.
     fn outcome_of(&self, key: &str) -> Option<&Outcome> {
         let known = self.done.get(key);
         known.filter(|outcome| outcome.mark != Mark::Error)

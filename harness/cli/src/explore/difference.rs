@@ -1,4 +1,4 @@
-//! What is durable at the end, beside what it is without faults.
+//! Differences between the durable state of a test and the baseline.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,30 +7,29 @@ use rehearsal_checker::history::Event;
 
 use super::mark::Mark;
 
-/// A place where something else is durable than without faults.
+/// A table, service or queue whose contents differ from the baseline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// A table, a service, or a queue.
     pub place: DurableAt,
-    /// What is there without faults and is missing.
+    /// Items that are only in the baseline.
     pub missing: Vec<String>,
-    /// What is there and should not be.
+    /// Items that are only in the test.
     pub surplus: Vec<String>,
 }
 
-/// Where something is durable.
+/// A store of durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DurableAt {
-    /// Rows of a table.
+    /// The rows of a table.
     Table(String),
-    /// Writes of a service.
+    /// The writes to an external service.
     Service(String),
-    /// Messages in a queue.
+    /// The messages in a queue.
     Queue(String),
 }
 
 impl Difference {
-    /// What differs between two collections, each thing as often as it is there.
+    /// Compares two multisets. Returns `None` if they are equal.
     pub(super) fn between(place: DurableAt, expected: &[String], seen: &[String]) -> Option<Self> {
         let mut counts: BTreeMap<&String, i64> = BTreeMap::new();
         for thing in expected {
@@ -57,7 +56,8 @@ impl Difference {
         })
     }
 
-    /// Whether an event wrote to its place, or gave up a message whose work is missing.
+    /// Returns whether an event explains the difference: it wrote to this store, or dropped a
+    /// message whose work is missing.
     pub(super) fn is_shown_by(&self, event: &Event) -> bool {
         match (&self.place, event) {
             (
@@ -77,13 +77,13 @@ impl Difference {
                 },
             ) => dependency.as_str() == service,
             (DurableAt::Queue(_), Event::Sent { .. }) => true,
-            // The excerpt ends with the last line that it cites.
+            // Cite these events so that the excerpt extends to the point where the work was lost.
             (_, Event::Deleted { .. } | Event::Landed { .. }) => self.surplus.is_empty(),
             _ => false,
         }
     }
 
-    /// What it comes to by itself.
+    /// Classifies this difference on its own.
     pub(super) fn mark(&self) -> Mark {
         match (
             &self.place,
@@ -115,7 +115,7 @@ impl fmt::Display for DurableAt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Table(name) => write!(f, "table {name}"),
-            Self::Service(name) => write!(f, "writes of {name}"),
+            Self::Service(name) => write!(f, "writes to {name}"),
             Self::Queue(name) => write!(f, "queue {name}"),
         }
     }

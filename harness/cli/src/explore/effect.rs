@@ -1,4 +1,4 @@
-//! What is done at a point.
+//! The kinds of fault that `explore` can inject.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,36 +10,35 @@ use rehearsal_engine::fault::Effect;
 use rehearsal_manifest::protocol::Protocol;
 use serde::{Deserialize, Serialize};
 
-/// What is done at a point.
+/// A value of `--fault`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Strike {
-    /// The process dies of SIGKILL.
+    /// The process is killed with SIGKILL.
     Kill,
-    /// The process is asked to stop: SIGTERM.
+    /// The process receives SIGTERM.
     Terminate,
     /// The call never reaches its dependency.
     LostRequest,
-    /// The call takes effect and its reply never arrives.
+    /// The call takes effect, but its reply is lost.
     LostReply,
-    /// The dependency refuses the call.
+    /// The dependency returns a transient error.
     Refused,
-    /// The dependency gets the call twice.
+    /// The dependency receives the call twice.
     Twice,
-    /// The queue hands the message out again while the process works on it.
+    /// The queue redelivers the message while the process is still working on it.
     DeliveredTwice,
-    /// The call arrives so late that somebody else has got the message meanwhile.
+    /// The call is delayed until another instance has received the message.
     Delayed,
-    /// The process stands still so long that somebody else has got the message meanwhile.
+    /// The process is suspended until another instance has received the message.
     Paused,
 }
 
-/// How long what is to outlast the visibility of a message takes: its visibility ends at
-/// once, and whoever gets it then has this time for it.
+/// The length of a delay or pause. The visibility timeout expires immediately, so another instance
+/// has this long to process the message.
 const OUTLASTING: Duration = Duration::from_millis(1500);
 
 impl Strike {
-    /// All of them.
     pub const ALL: [Self; 9] = [
         Self::Kill,
         Self::Terminate,
@@ -52,28 +51,28 @@ impl Strike {
         Self::Paused,
     ];
 
-    /// As the command line writes it.
+    /// Returns the name used on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
             Self::Terminate => "terminate",
             Self::LostRequest => "lost-request",
             Self::LostReply => "lost-reply",
-            Self::Refused => "refused",
-            Self::Twice => "twice",
-            Self::DeliveredTwice => "delivered-twice",
+            Self::Refused => "rejected",
+            Self::Twice => "duplicated",
+            Self::DeliveredTwice => "redelivered",
             Self::Delayed => "delayed",
             Self::Paused => "paused",
         }
     }
 
-    /// Whether it ends the process, so that calls between which nothing durable happened
-    /// make no difference.
+    /// Returns whether the fault stops the process. If so, crash points with no commit between them
+    /// are equivalent.
     pub fn ends_its_process(self) -> bool {
         matches!(self, Self::Kill | Self::Terminate)
     }
 
-    /// The boundary at which it strikes a call, if only one is possible.
+    /// Returns the side of a call that the fault applies to, or `None` for both sides.
     pub fn side(self) -> Option<Side> {
         match self {
             Self::Kill | Self::Terminate => None,
@@ -87,13 +86,12 @@ impl Strike {
         }
     }
 
-    /// Whether it can be done to a call of this protocol.
+    /// Returns whether the fault can be injected into calls of this protocol.
     pub fn suits(self, protocol: &'static dyn Protocol) -> bool {
         self != Self::Twice || protocol.check_repetition(None).is_ok()
     }
 
-    /// Whether it strikes somebody who has a message of a queue in hand, and gives that to
-    /// somebody else.
+    /// Returns whether the fault redelivers an in-flight message to another instance.
     pub fn gives_away(self) -> bool {
         matches!(self, Self::DeliveredTwice | Self::Delayed | Self::Paused)
     }
@@ -112,7 +110,7 @@ impl Strike {
         }]
     }
 
-    /// What a feature says of a process, for each of its effects: `is killed before`.
+    /// Returns a step fragment for each effect of the fault, such as `is killed before`.
     pub(super) fn phrases(self, side: Side, protocol: &'static dyn Protocol) -> Vec<String> {
         let at = match side {
             Side::Before => "before",
@@ -152,7 +150,10 @@ impl FromStr for Strike {
         };
         found.ok_or_else(|| {
             let known: Vec<&str> = Self::ALL.into_iter().map(Self::name).collect();
-            format!("`{text}` is no effect; known: {}", known.join(", "))
+            format!(
+                "unknown fault `{text}`; expected one of: {}",
+                known.join(", ")
+            )
         })
     }
 }
@@ -191,7 +192,7 @@ mod tests {
         }
         assert_eq!("SIGTERM".parse(), Ok(Strike::Terminate));
         assert_eq!("lost reply".parse(), Ok(Strike::LostReply));
-        let refused = "kil".parse::<Strike>().expect_err("no effect");
-        assert!(refused.contains("known: kill"), "{refused}");
+        let refused = "kil".parse::<Strike>().expect_err("the name is misspelled");
+        assert!(refused.contains("one of: kill"), "{refused}");
     }
 }

@@ -1,4 +1,4 @@
-//! The rehearsals of an exploration: those without faults, and one for a point.
+//! Runs the baseline rehearsals and the individual tests of an exploration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,10 +22,10 @@ use super::results::Outcome;
 use super::survey::{Written, deletes_last, tables_of_work};
 use super::trial::{Ends, Order, Trial, rehearse, rehearse_both};
 
-/// How often a point is tried at which the fault does not land.
+/// The maximum number of attempts for a test whose fault is not confirmed.
 const TRIES: u32 = 3;
-/// Where the ids of databases begin: no small number is taken for one, and what a sequence
-/// hands out differs between the two rehearsals without faults.
+/// The starting values of database sequences in the two baseline runs. They are large so that small
+/// numbers are not mistaken for IDs, and different so that generated IDs are not compared.
 const OFFSETS: [i64; 2] = [700_000, 810_000];
 
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub(super) struct Explorer {
     environment: Arc<Environment>,
     request: Arc<Request>,
     interrupt: Interrupt,
-    /// Whether only the message that is struck is submitted.
+    /// Whether to submit only the target message.
     alone: bool,
 }
 
@@ -63,7 +63,7 @@ impl Explorer {
         Order {
             title: Title {
                 run: self.request.run.clone(),
-                scenario: point.map_or_else(|| "no fault".to_owned(), Point::key),
+                scenario: point.map_or_else(|| "baseline".to_owned(), Point::key),
                 place: name.to_owned(),
                 seed: self.request.seed,
                 real_time: false,
@@ -80,7 +80,7 @@ impl Explorer {
         }
     }
 
-    /// Two instances at least of everybody who takes messages from a queue.
+    /// Returns instance counts that give every consumer at least two instances.
     fn in_company(&self) -> Vec<(RoleName, u32)> {
         let processes = self.environment.manifest().processes.iter();
         let consumers = processes.filter(|(_, process)| !process.consumes.is_empty());
@@ -90,7 +90,7 @@ impl Explorer {
             .collect()
     }
 
-    /// Whoever is to take what others lose needs to be there: a second instance.
+    /// Returns instance counts that provide a second instance to receive a redelivered message.
     fn company(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
         let mut roles: BTreeSet<RoleName> = BTreeSet::new();
         for part in points.iter().flat_map(Point::parts) {
@@ -106,10 +106,10 @@ impl Explorer {
         several.collect()
     }
 
-    /// Two rehearsals without faults: what is durable then, and where faults can strike.
+    /// Runs two rehearsals without faults, and derives the baseline and the test plan from them.
     pub(super) fn without_faults(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
         let manifest = self.environment.manifest();
-        let name = |number: u32| format!("no-fault-{number}-of-{}", self.messages().len());
+        let name = |number: u32| format!("baseline-{number}-of-{}", self.messages().len());
         let first = self.order(&name(1), OFFSETS[0], None);
         let mut company = self.order(&name(2), OFFSETS[1], None);
         if self
@@ -118,7 +118,8 @@ impl Explorer {
             .iter()
             .any(|strike| strike.gives_away())
         {
-            // What tells instances apart is not compared.
+            // Run several instances, so that instance-specific values are excluded from the
+            // comparison.
             company.instances = self.in_company();
         }
         let trials = rehearse_both(&self.environment, [first, company], &self.interrupt)?;
@@ -160,7 +161,7 @@ impl Explorer {
         Ok((Arc::new(baseline), plan))
     }
 
-    /// Tells failures with one message where one is enough.
+    /// Simplifies each failure that can be reproduced with only the target message.
     pub(super) fn with_one_message(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
         if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
             return Ok(());
@@ -169,7 +170,7 @@ impl Explorer {
             alone: true,
             ..self.clone()
         };
-        // Alone the message may take another course, and there is nothing to compare with.
+        // The baseline may fail with a single message. In that case, keep the original failures.
         let baseline = match alone.without_faults() {
             Ok((baseline, _)) => baseline,
             Err(ExploreError::Interrupted) => return Err(ExploreError::Interrupted),
@@ -190,8 +191,8 @@ impl Explorer {
         Ok(())
     }
 
-    /// Tries points in parallel and yields each outcome with the index of its point. No point
-    /// starts after `deadline` or an interrupt. An urgent interrupt also cancels running ones.
+    /// Runs tests in parallel and yields each outcome with its index in the plan. No test starts
+    /// after `deadline` or an interrupt. An urgent interrupt also cancels running tests.
     pub(super) fn try_points(
         &self,
         points: &[(usize, &Point)],
@@ -217,8 +218,8 @@ impl Explorer {
         })
     }
 
-    /// Tries a point; one at which the fault does not land is tried again. What cannot be
-    /// run is an error of this point alone.
+    /// Runs one test, and retries it if the fault is not confirmed. A harness error affects only
+    /// this test.
     fn try_point(
         &self,
         index: usize,
@@ -230,15 +231,15 @@ impl Explorer {
         let mut tries = 0;
         loop {
             tries += 1;
-            let fewer = if self.alone { "alone-" } else { "" };
+            let fewer = if self.alone { "single-" } else { "" };
             let name = format!("{fewer}{:04}-{tries}", index + 1);
             let mut order = self.order(&name, OFFSETS[0], Some(point));
             let parts = point.parts();
             let begins_anew = parts.iter().all(|part| part.strike.ends_its_process());
             order.rest = baseline.rest;
             if begins_anew && !baseline.is_late {
-                // The dead remember nothing: where all that is durable is as it is without
-                // faults, so is what comes later, and that was watched.
+                // A restarted process has no memory. If the durable state matches the baseline, the
+                // rest of the run will too, so the observation period can be skipped.
                 let (baseline, manifest) = (
                     Arc::clone(baseline),
                     Arc::clone(self.environment.manifest()),
@@ -267,7 +268,7 @@ impl Explorer {
             }
             let went_well = matches!(mark, Mark::Survived | Mark::Unreached);
             if went_well {
-                // Of what went well nobody reads the history; there may be thousands.
+                // There may be thousands of passing tests, so do not keep their histories.
                 let _ = fs::remove_dir_all(&directory);
             }
             if mark == Mark::Unproven && tries < TRIES {
@@ -293,8 +294,8 @@ impl Explorer {
         }
     }
 
-    /// Messages with an end that the manifest allows under faults; one that is struck every
-    /// time may also be put aside for a person.
+    /// Returns the messages to exclude from the comparison. In addition to [`allowed`], a message
+    /// that gets a fault every time may be dead-lettered.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.ends);
@@ -315,7 +316,7 @@ impl Explorer {
     }
 }
 
-/// Messages with an end that the manifest allows under faults.
+/// Returns the messages whose terminal state is listed in `explore.allowed`.
 fn allowed(manifest: &Manifest, ends: &Ends) -> Vec<MessageName> {
     let allowed = ends
         .iter()
@@ -323,7 +324,7 @@ fn allowed(manifest: &Manifest, ends: &Ends) -> Vec<MessageName> {
     allowed.map(|(message, _)| message.clone()).collect()
 }
 
-/// The lines of a history that show what was found.
+/// Returns the history lines that explain a failure.
 fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
     let violated = trial
         .judgement

@@ -12,7 +12,7 @@ use super::point::{Plan, Point};
 use super::results::Outcome;
 use crate::accepted::{Accepted, Entry, Regression, Subject};
 
-/// How the accepted-results file classifies a point.
+/// The category of a test in the accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PointKind {
     effect: Strike,
@@ -31,7 +31,8 @@ impl PointKind {
         }
     }
 
-    /// Whether it has one of these effects and processes. An empty `processes` selects all.
+    /// Returns whether the test uses one of these faults and processes. An empty `processes`
+    /// selects all.
     pub fn is_selected(&self, effects: &[Strike], processes: &[RoleName]) -> bool {
         effects.contains(&self.effect)
             && (processes.is_empty() || processes.contains(&self.process))
@@ -62,7 +63,7 @@ pub fn found(outcomes: &[Outcome]) -> Accepted<PointKind> {
     listed.map(|it| (it.point.key(), entry(it))).collect()
 }
 
-/// Lists worse results, points that no longer exist, and untried points of this shard.
+/// Lists worse results, tests that no longer exist, and tests of this shard that did not run.
 pub fn regressions(
     accepted: &Accepted<PointKind>,
     found: &Accepted<PointKind>,
@@ -73,7 +74,7 @@ pub fn regressions(
     let mut all = accepted.regressions(found, |name, kind| !kind.pair && !planned.contains(name));
     for (_, point) in plan.share(shard) {
         if point.then.is_none() && !found.results.contains_key(&point.key()) {
-            all.push(accepted.regression(Exit::Failed, &point.key(), "not tried"));
+            all.push(accepted.regression(Exit::Failed, &point.key(), "not tested"));
         }
     }
     all

@@ -1,4 +1,4 @@
-//! What became of the system at a point.
+//! Classifies the result of a test.
 
 use std::fmt;
 
@@ -10,55 +10,54 @@ use serde::{Deserialize, Serialize};
 use super::difference::Difference;
 use super::trial::Trial;
 
-/// What became of the system at a point.
+/// The result of injecting a fault at a crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mark {
-    /// All that is durable is as it is without faults, or as the manifest allows.
+    /// The durable state matches the baseline, or differs only as the manifest allows.
     Survived,
-    /// The second fault of a pair was never reached: behind the first nobody passes there.
+    /// The second fault of a pair was never triggered after the first one.
     Unreached,
-    /// The fault did not land: nothing is proven.
+    /// The fault was not confirmed, so the test shows nothing.
     Unproven,
-    /// The harness or its environment failed, or could not tell.
+    /// The harness or its environment failed, or an observation was ambiguous.
     Error,
-    /// Something that should be durable is missing.
+    /// Durable state is missing.
     Lost,
-    /// Something was done more often than it should have been.
+    /// Work was done more often than in the baseline.
     Twice,
-    /// The system does not come to rest, or leaves something behind in a queue.
+    /// The system did not become idle, or left a message in a queue.
     Stuck,
-    /// What is durable differs in another way, or a rule of the judge was broken.
+    /// The durable state differs in another way, or another checker rule was violated.
     WrongEnd,
 }
 
 impl Mark {
-    /// In a word or two.
     pub fn word(self) -> &'static str {
         match self {
             Self::Survived => "survived",
-            Self::Unreached => "never met",
-            Self::Unproven => "unproven",
+            Self::Unreached => "not reached",
+            Self::Unproven => "inconclusive",
             Self::Error => "error",
             Self::Lost => "lost",
-            Self::Twice => "twice",
+            Self::Twice => "duplicated",
             Self::Stuck => "stuck",
-            Self::WrongEnd => "wrong end",
+            Self::WrongEnd => "wrong state",
         }
     }
 
-    /// What it means of a system to which nothing was done.
+    /// Describes this result for a baseline run, as the predicate of "the system ...".
     pub(crate) fn without_faults(self) -> &'static str {
         match self {
-            Self::Survived | Self::Unreached => "does what it should",
-            Self::Unproven => "shows too little",
-            Self::Error => "cannot be watched",
-            Self::Stuck => "does not come to rest",
-            Self::Lost | Self::Twice | Self::WrongEnd => "breaks a promise already",
+            Self::Survived | Self::Unreached => "behaves correctly",
+            Self::Unproven => "gives an inconclusive result",
+            Self::Error => "cannot be observed reliably",
+            Self::Stuck => "does not become idle",
+            Self::Lost | Self::Twice | Self::WrongEnd => "violates an invariant",
         }
     }
 
-    /// Whether the system broke a promise there.
+    /// Returns whether the system violated an invariant.
     pub fn is_failure(self) -> bool {
         matches!(
             self,
@@ -66,7 +65,6 @@ impl Mark {
         )
     }
 
-    /// How a run with this mark exits.
     pub fn exit(self) -> Exit {
         match self {
             Self::Survived | Self::Unreached => Exit::Passed,
@@ -76,26 +74,28 @@ impl Mark {
         }
     }
 
-    /// What the system should have done, in a sentence.
+    /// Returns advice on how to fix this kind of failure.
     pub fn rule(self) -> Option<&'static str> {
         match self {
             Self::Survived | Self::Unreached | Self::Unproven | Self::Error => None,
-            Self::Lost => Some(
-                "whatever is accepted must be durable before its source is told that it is done",
-            ),
+            Self::Lost => Some("commit the work before you acknowledge the message or request"),
             Self::Twice => Some(
-                "what cannot be undone needs a durable intent, or a key by which its receiver knows it, before it is repeated",
+                "make the write idempotent, or commit a record of it first so that a retry can \
+                 detect it",
             ),
-            Self::Stuck => Some("what was begun must be taken up again by whoever comes next"),
-            Self::WrongEnd => Some("a repetition must come to the same end as a first attempt"),
+            Self::Stuck => {
+                Some("make sure that another instance or a restart picks up unfinished work")
+            }
+            Self::WrongEnd => {
+                Some("make sure that a retry produces the same result as the first attempt")
+            }
         }
     }
 
-    /// The mark of a rehearsal, with its reasons.
+    /// Classifies a rehearsal, and returns the reasons too.
     pub(crate) fn of(trial: &Trial, differences: &[Difference]) -> (Self, Vec<String>) {
         let judgement = &trial.judgement;
-        // What becomes of messages counts: a process that ends at an error, and is started
-        // again, may be as right as one that goes on.
+        // After a fault, a process may exit and be restarted. Only the effect on messages matters.
         let violations = || {
             let all = judgement.violations.iter();
             all.filter(|violation| !(trial.struck && violation.rule == Rule::UnexpectedExit))
@@ -106,7 +106,7 @@ impl Mark {
         if !judgement.errors.is_empty() {
             return (Self::Error, texts(&judgement.errors));
         }
-        // What never landed convicts nobody.
+        // A test whose fault was not confirmed cannot fail.
         if !judgement.unproven.is_empty() {
             return (Self::Unproven, texts(&judgement.unproven));
         }
@@ -114,7 +114,7 @@ impl Mark {
         reasons.extend(differences.iter().map(ToString::to_string));
         if let Some(unrest) = &trial.unrest {
             reasons.push(unrest.text.clone());
-            // Who is struck every time and never given up is tried for ever.
+            // If a fault is injected every time, a system that never gives up retries forever.
             let mark = match unrest.blame {
                 Blame::Harness => Self::Error,
                 Blame::Scenario if !trial.for_ever => Self::Unproven,
@@ -127,8 +127,7 @@ impl Mark {
         (Self::gravest(&marks).unwrap_or(Self::Survived), reasons)
     }
 
-    /// The failure that says most: what is missing outweighs what is there too often, and
-    /// what lies in a queue although all else is as it should be comes last.
+    /// Returns the most serious failure: lost, then duplicated, then wrong state, then stuck.
     pub(super) fn gravest(marks: &[Self]) -> Option<Self> {
         let order = [Self::Lost, Self::Twice, Self::WrongEnd, Self::Stuck];
         order.into_iter().find(|mark| marks.contains(mark))

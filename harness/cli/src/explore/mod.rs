@@ -1,12 +1,12 @@
-//! Exploring: every point at which a process can die or a call can fail is found in a
-//! rehearsal without faults, and tried in a rehearsal of its own. No stage and no scenario
-//! is needed; what is right is what happens without faults.
+//! Tests a system without stages or scenarios. A rehearsal without faults reveals the crash points
+//! and defines the correct result. Each fault is then injected at each crash point in a separate
+//! rehearsal, called a test.
 //!
 //! ```text
-//! two rehearsals without faults ─▶ points, merged ─▶ one rehearsal for each point × effect
-//!            │                                                     │
-//!            └───────── what is durable at the end ── compared ────┘─▶ marks ─▶ answer
-//!                                                                        └─▶ counterexamples
+//! two baseline runs ─▶ crash points, merged ─▶ one test per crash point and fault
+//!         │                                              │
+//!         └────────── compare the durable state ─────────┴─▶ marks ─▶ summary
+//!                                                              └─▶ counterexamples
 //! ```
 
 mod answer;

@@ -1,4 +1,4 @@
-//! Pairs of faults: one, and another behind it, or in the repetition that follows it.
+//! Generates pairs of faults. The second fault comes later in the processing, or during the retry.
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -6,10 +6,10 @@ use rand::seq::SliceRandom as _;
 
 use super::point::Point;
 
-/// All pairs of these points.
+/// Returns all pairs of these tests.
 ///
-/// Behind the first fault its process begins anew: what comes earlier in its handling, and
-/// the place itself, is passed a second time. Of two processes each passes its own once.
+/// After the first fault, the process starts over, so it reaches that crash point and all earlier
+/// ones a second time. Other processes reach their crash points only once.
 pub(super) fn of(points: &[Point]) -> Vec<Point> {
     let mut pairs = Vec::new();
     for (first, one) in points.iter().enumerate() {
@@ -17,7 +17,7 @@ pub(super) fn of(points: &[Point]) -> Vec<Point> {
             let same_process = one.class.boundary.process == other.class.boundary.process;
             let named = other.class.boundary.message.is_some();
             let earlier = second <= first;
-            // In a repetition what names nobody cannot be told from the first time.
+            // Without a message ID, a retried call cannot be distinguished from the original.
             if earlier && !(same_process && named) {
                 continue;
             }
@@ -34,8 +34,7 @@ pub(super) fn of(points: &[Point]) -> Vec<Point> {
     pairs
 }
 
-/// Some of them, chosen by a seed, in the order in which they were chosen: a run that ends
-/// early has tried a fair sample too.
+/// Returns a random sample in random order, so that a run that stops early is still unbiased.
 pub(super) fn some(mut pairs: Vec<Point>, most: usize, seed: u64) -> Vec<Point> {
     pairs.sort_by_cached_key(Point::key);
     pairs.shuffle(&mut StdRng::seed_from_u64(seed));
@@ -68,7 +67,7 @@ mod tests {
         }
     }
 
-    /// Each as `first, second`, the second with its time where that is not the first.
+    /// Formats each pair as `first, second`, adding `again` if the second fault is in a retry.
     fn told(points: &[Point]) -> Vec<String> {
         let pairs = of(points).into_iter().map(|pair| {
             let then = pair.then.expect("a second fault").class.boundary;
@@ -127,10 +126,10 @@ mod tests {
         assert_eq!(all.len(), 81);
         let unlimited = some(all.clone(), usize::MAX, 1);
         assert!(all.iter().all(|pair| unlimited.contains(pair)));
-        let sample = some(all.clone(), 10, 1);
-        assert_eq!(unlimited[..10], sample);
-        assert_eq!(sample.len(), 10);
-        assert_eq!(some(all.clone(), 10, 1), sample);
-        assert_ne!(some(all, 10, 2), sample);
+        let first_ten = some(all.clone(), 10, 1);
+        assert_eq!(unlimited[..10], first_ten);
+        assert_eq!(first_ten.len(), 10);
+        assert_eq!(some(all.clone(), 10, 1), first_ten);
+        assert_ne!(some(all, 10, 2), first_ten);
     }
 }

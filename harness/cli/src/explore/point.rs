@@ -1,9 +1,8 @@
-//! Points: the calls of a system, before and after, and which of them are one to a process
-//! that dies there.
+//! Crash points and the test plan. Each call has two crash points: before it and after it.
 //!
-//! A process that dies leaves nothing but what is durable. Two boundaries between which
-//! nothing became durable are therefore one point: after a call, and before the next;
-//! before and after a call that changes nothing for good.
+//! A crashed process leaves only durable state behind. Two crash points with no commit between them
+//! are therefore equivalent, and are merged into one test. Examples are the points after one call
+//! and before the next, and the two sides of a read.
 
 mod calls;
 
@@ -24,69 +23,68 @@ use super::pairs;
 use super::survey::QueueCalls;
 use super::trial::Trial;
 
-/// One boundary of a call, as it can be found again in another rehearsal.
+/// One side of a call, identified in a way that is stable across rehearsals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Boundary {
-    /// Whose call.
+    /// The process that makes the call.
     pub process: RoleName,
     pub side: Side,
-    /// What names it: a part of its shape.
+    /// A pattern that matches the normalized call.
     pub call: String,
-    /// Which of the process's calls of that name, from 1.
+    /// The position among the process's matching calls, starting at 1.
     pub nth: u32,
-    /// With which message; none: whichever, because the call names nobody.
+    /// The message that the call belongs to, or `None` if it contains no message ID.
     pub message: Option<MessageName>,
 }
 
-/// A boundary together with those that are the same to a process that dies there.
+/// A group of equivalent crash points.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Class {
-    /// The one that is tried.
+    /// The crash point that is tested.
     pub boundary: Boundary,
-    /// The others.
+    /// The other crash points in the group.
     pub merged: Vec<Boundary>,
-    /// Whether they were merged as the two sides of a poll, a timer or a call at the start.
+    /// Whether the group is the two sides of a poll, a timer or a startup call.
     #[serde(default)]
     pub is_idle: bool,
 }
 
-/// A point with what is done there.
+/// One test: a fault to inject at a crash point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Point {
     pub class: Class,
     pub strike: Strike,
-    /// Whether it strikes at every passage of the message.
+    /// Whether to inject the fault every time the message reaches the crash point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub every: bool,
-    /// A second fault.
+    /// The second fault of a pair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub then: Option<Box<Point>>,
 }
 
-/// All points of an exploration, in the order of processes and calls.
+/// All tests of an exploration, ordered by process and call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     pub points: Vec<Point>,
-    /// The boundaries of all calls that were found, in their order.
+    /// All crash points, in call order.
     #[serde(default)]
     pub order: Vec<Boundary>,
-    /// How many pairs of faults there are; some of them stand at the end of the points.
+    /// The number of possible fault pairs. A sample of them is at the end of `points`.
     #[serde(default)]
     pub pairs: usize,
 }
 
 impl Boundary {
-    /// Where a fault strikes.
     fn fault_point(&self) -> FaultPoint {
         FaultPoint::Call {
             role: self.process.clone(),
             instance: None,
             side: self.side,
-            wanted: Wanted::parse(&self.call).expect("a shape is named by its own text"),
+            wanted: Wanted::parse(&self.call).expect("a normalized call is a valid pattern"),
         }
     }
 
-    /// `after "DeleteMessage" of M1`.
+    /// Describes the crash point without its process, such as `after "DeleteMessage" of M1`.
     pub fn place(&self) -> String {
         let side = match self.side {
             Side::Before => "before",
@@ -102,7 +100,7 @@ impl Boundary {
     fn time(&self) -> String {
         match self.nth {
             1 => String::new(),
-            nth => format!(" (time {nth})"),
+            nth => format!(" (call {nth})"),
         }
     }
 }
@@ -114,7 +112,7 @@ impl fmt::Display for Boundary {
 }
 
 impl Point {
-    /// What names it in results: process, place and effect.
+    /// Returns the name of the test in results: its fault, process and crash point.
     pub fn key(&self) -> String {
         let every = if self.every { " every time" } else { "" };
         let own = format!("{} {}{every}", self.strike, self.class.boundary);
@@ -124,7 +122,7 @@ impl Point {
         }
     }
 
-    /// Its own fault and the second one, if there is one, each for itself.
+    /// Splits a pair into two single-fault tests. A single-fault test is returned unchanged.
     pub fn parts(&self) -> Vec<Self> {
         let alone = |point: &Self| Self {
             then: None,
@@ -136,7 +134,8 @@ impl Point {
             .collect()
     }
 
-    /// The faults that strike there; of a pair the second need not come to it.
+    /// Returns the faults to arm. The second fault of a pair is optional, because it may never be
+    /// reached.
     pub(super) fn faults(&self) -> Vec<Fault> {
         let mut faults = self.own_faults(false);
         if let Some(then) = &self.then {
@@ -168,29 +167,28 @@ impl Point {
             .collect()
     }
 
-    /// Which protocol the call speaks.
     pub fn protocol(&self) -> &'static dyn Protocol {
         Wanted::parse(&self.class.boundary.call)
-            .expect("a shape is named by its own text")
+            .expect("a normalized call is a valid pattern")
             .protocol()
     }
 }
 
-/// What is asked of the search for points.
+/// The options that determine the test plan.
 pub(super) struct Wish<'a> {
     pub(super) of: &'a MessageName,
     pub(super) processes: &'a [RoleName],
     pub(super) strikes: &'a [Strike],
-    /// Whether each boundary is tried, also those that are the same to a dying process.
+    /// Whether to test equivalent crash points separately.
     pub(super) unmerged: bool,
-    /// Whether faults strike at every passage.
+    /// Whether to inject a fault every time its crash point is reached.
     pub(super) every: bool,
-    /// How many pairs of faults are tried, chosen by a seed; none: no pairs.
+    /// The maximum number of fault pairs and the seed for sampling them. `None` disables pairs.
     pub(super) pairs: Option<(usize, u64)>,
 }
 
 impl Plan {
-    /// Finds the points in what a rehearsal without faults showed.
+    /// Builds the plan from the calls of a baseline run.
     pub(super) fn of(manifest: &Manifest, trial: &Trial, wish: &Wish<'_>) -> Self {
         let mut plan = Self::default();
         let queue_calls = QueueCalls::of(trial);
@@ -198,7 +196,7 @@ impl Plan {
             if !wish.processes.is_empty() && !wish.processes.contains(role) {
                 continue;
             }
-            // An API that dies of a request every time has accepted nothing, and owes nothing.
+            // An API that crashes on every attempt never accepts the message, so it cannot lose it.
             let only_accepts =
                 manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
             if wish.every
@@ -232,7 +230,8 @@ impl Plan {
                     {
                         return false;
                     }
-                    // What strikes every passage of nobody in particular lets nothing begin.
+                    // Failing a call every time for any message would prevent all work from
+                    // starting.
                     strike.side().is_none_or(|only| only == side)
                         && (!wish.every || class.boundary.message.is_some())
                 });
@@ -254,7 +253,7 @@ impl Plan {
         plan
     }
 
-    /// Where a boundary stands among the calls; a later poll stands with the first.
+    /// Returns the position of a crash point in call order. Later polls sort with the first one.
     pub(super) fn position(&self, wanted: &Boundary) -> Option<usize> {
         let find = |wanted: &Boundary| self.order.iter().position(|one| one == wanted);
         find(wanted).or_else(|| {
@@ -265,8 +264,8 @@ impl Plan {
         })
     }
 
-    /// The points that fall to a shard, with their indexes. They are dealt by name, because
-    /// the order in which timers first call differs from machine to machine.
+    /// Returns the tests of a shard with their indexes. Tests are assigned by name, because the
+    /// order of timer calls differs between machines.
     pub fn share(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
         let mut points: Vec<(usize, &Point)> = self.points.iter().enumerate().collect();
         if let Some(shard) = shard {
@@ -278,7 +277,7 @@ impl Plan {
         points
     }
 
-    /// How many boundaries the points of one effect stand for.
+    /// Counts the crash points that the single-fault tests cover, including merged ones.
     pub fn covered(points: &[&Point]) -> usize {
         let alone = points.iter().filter(|point| point.then.is_none());
         alone.map(|point| 1 + point.class.merged.len()).sum()

@@ -1,5 +1,4 @@
-//! What was found, written as it comes: an interrupted exploration goes on where it was,
-//! and shards are put together.
+//! Saves outcomes as they arrive, so that an exploration can be resumed and its shards merged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -23,45 +22,43 @@ const PROVEN: &str = "counterexamples.json";
 const REPORT: &str = "report.txt";
 const POINTS: &str = "points.jsonl";
 
-/// What was found at a point.
+/// The result of one test.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// Where, and what was done.
     pub point: Point,
-    /// How many messages were submitted; nought: it was not tried.
+    /// The number of submitted messages. Zero if the test did not run.
     #[serde(default)]
     pub messages: u32,
-    /// The only message that was submitted, if the failure needs no other.
+    /// The target message, if the failure was reproduced with that message alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alone: Option<MessageName>,
-    /// What became of the system.
     pub mark: Mark,
-    /// What was found.
+    /// The violations and differences that led to the mark.
     pub reasons: Vec<String>,
-    /// How often it was tried until the fault landed.
+    /// The number of attempts until the fault was confirmed.
     pub tries: u32,
-    /// How long that took.
+    /// The duration of all attempts.
     pub took: Duration,
-    /// The history, unless all went well.
+    /// The path of the history. It is not kept for passing tests.
     pub history: Option<PathBuf>,
-    /// The lines of that history that lead to the mark.
+    /// The history lines that explain the mark.
     #[serde(default)]
     pub excerpt: Vec<String>,
-    /// What should have been durable, where something else is.
+    /// The expected contents of each store that differs from the baseline.
     pub expected: Vec<Expected>,
 }
 
 impl Outcome {
-    /// A pair of which one fault alone is too much already.
+    /// Creates the outcome of a pair that is skipped because `part` already fails alone.
     pub(super) fn known(point: &Point, part: &Point) -> Self {
         Self {
             mark: Mark::Unreached,
-            reasons: vec![format!("not tried: {} is too much alone", part.key())],
+            reasons: vec![format!("skipped: {} already fails on its own", part.key())],
             ..Self::error(point, "", 0, Duration::ZERO)
         }
     }
 
-    /// A point at which the harness or its environment failed.
+    /// Creates the outcome of a test that hit a harness error.
     pub(super) fn error(point: &Point, reason: &str, tries: u32, took: Duration) -> Self {
         Self {
             point: point.clone(),
@@ -93,7 +90,7 @@ impl Journal {
         shard: Option<Shard>,
     ) -> Result<Self, FileError> {
         write_redacted_json(&directory.join(PLAN), plan)?;
-        // Each shard samples its own pairs and may find the points in another order.
+        // Each shard samples its own pairs and may find the crash points in a different order.
         let single = plan.points.iter().filter(|point| point.then.is_none());
         let keys: BTreeSet<String> = single.map(Point::key).collect();
         ShardFile::new(Command::Explore, system, shard, keys).write(directory)?;
@@ -103,17 +100,17 @@ impl Journal {
     }
 
     pub(super) fn append(&mut self, outcome: &Outcome) -> Result<(), FileError> {
-        let mut line = serde_json::to_string(outcome).expect("an outcome is plain data");
+        let mut line = serde_json::to_string(outcome).expect("an outcome is always serializable");
         line.push('\n');
         let written = self.file.write_all(redactor().json(&line).as_bytes());
         written.map_err(|error| FileError::new("write", &self.path, error))
     }
 }
 
-/// Keeps the report of a run, and what came of its counterexamples; gives the report's path.
+/// Saves the report and the counterexample results, and returns the report's path.
 ///
 /// # Errors
-/// When they cannot be written.
+/// If a file cannot be written.
 pub fn keep_report(
     directory: &Path,
     report: &str,
@@ -125,11 +122,10 @@ pub fn keep_report(
     Ok(path)
 }
 
-/// Reads what a run found, by [`Point::key`]. A last line that was cut off by its end is
-/// left out.
+/// Reads the outcomes of a run, by [`Point::key`]. An incomplete last line is ignored.
 ///
 /// # Errors
-/// When the directory holds no results.
+/// If the results are missing or invalid.
 pub fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, FileError> {
     let path = directory.join(POINTS);
     let text = fs::read_to_string(&path).map_err(|error| FileError::new("read", &path, error))?;
@@ -144,7 +140,7 @@ pub fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, File
 #[derive(Default)]
 pub struct Merged {
     pub plan: Plan,
-    /// In the order of the plan.
+    /// The outcomes, in plan order.
     pub outcomes: Vec<Outcome>,
     /// Counterexamples by [`Point::key`].
     pub proven: BTreeMap<String, Proven>,
@@ -174,13 +170,13 @@ pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
         merged.plan = read_json(&first.join(PLAN))?;
     }
     for point in &merged.plan.points {
-        // Each shard found by itself for what a point stands; one of them is told.
+        // Shards may have merged crash points differently, so use the first shard's plan.
         if let Some(outcome) = found.remove(&point.key()) {
             let point = point.clone();
             merged.outcomes.push(Outcome { point, ..outcome });
         }
     }
-    // Pairs that only another shard's sample has.
+    // Add the pairs that only other shards sampled.
     merged.outcomes.extend(found.into_values());
     Ok(merged)
 }

@@ -1,4 +1,4 @@
-//! What the rehearsals without faults tell about the habits of a system.
+//! Infers a system's call patterns from the baseline runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use rehearsal_engine::rehearsal::Site;
 
 use super::trial::Trial;
 
-/// Calls by what they did to a queue, whatever its protocol.
+/// Queue calls grouped by their effect, independent of the protocol.
 #[derive(Default)]
 pub(super) struct QueueCalls {
     pub(super) receives: BTreeSet<CallId>,
@@ -35,18 +35,18 @@ impl QueueCalls {
         calls
     }
 
-    /// Whether a call ended a delivery.
+    /// Returns whether a call deleted or released a message.
     pub(super) fn settles(&self, call: CallId) -> bool {
         self.deletes.contains(&call) || self.releases.contains(&call)
     }
 }
 
-/// How often each call for a message took effect, and how often for good.
+/// Counts of the calls made for messages, and of those that were committed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Written {
     made: BTreeMap<Shape, usize>,
     durable: Vec<Shape>,
-    /// Durable calls, also those for no message.
+    /// All committed calls, including those that belong to no message.
     by_anybody: BTreeSet<Shape>,
 }
 
@@ -57,7 +57,7 @@ impl Written {
             if site.durable {
                 written.by_anybody.insert(site.shape.clone());
             }
-            // What a start seeds is written again by every restart.
+            // Skip startup writes, because every restart repeats them.
             if !site.messages().is_empty() {
                 *written.made.entry(site.shape.clone()).or_default() += 1;
                 written
@@ -79,8 +79,8 @@ impl Written {
         self.by_anybody.iter().any(|shape| shape.writes_to(table))
     }
 
-    /// Whether one of the `usual` writes to a table was made again, and not just rolled back or
-    /// compensated by another statement.
+    /// Returns whether a baseline write to the table was committed again, and was not just rolled
+    /// back or compensated by another statement.
     pub(super) fn repeats(&self, usual: &Self, table: &str) -> bool {
         let again = |(shape, times): (&Shape, _)| {
             shape.writes_to(table) && self.made.get(shape) > Some(times)
@@ -89,7 +89,7 @@ impl Written {
     }
 }
 
-/// When a process writes.
+/// The phase of a process in which it writes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Starting,
@@ -117,9 +117,11 @@ fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
     phases
 }
 
-/// Tables that are written for messages although no row of them names one (a balance, a counter,
-/// the lines of an order): those that can be compared, and those that are bookkeeping too, which
-/// every restart changes. A start that leaves the very same rows each time only seeds them.
+/// Finds the tables that are written for messages but whose rows contain no message ID, such as
+/// balances and counters.
+///
+/// Returns the comparable tables first, and then those that also hold bookkeeping, which every
+/// restart changes. Seed rows that are identical on each start are not bookkeeping.
 pub(super) fn tables_of_work(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
     let tables = trials[0].durable.tables.iter().filter(|table| {
         trials.iter().all(|trial| {
@@ -138,8 +140,8 @@ pub(super) fn tables_of_work(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet
     })
 }
 
-/// Whether nobody wrote anything between deleting a message and getting the next, timers
-/// aside: then nobody works on in silence under a fault either.
+/// Returns whether deleting a message is always the last write for it, ignoring timers. If so, a
+/// worker is assumed to do no further work after a delete, even with faults.
 pub(super) fn deletes_last(trial: &Trial) -> bool {
     let QueueCalls {
         receives, deletes, ..

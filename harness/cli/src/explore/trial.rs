@@ -1,5 +1,5 @@
-//! One rehearsal of an exploration: the messages are submitted, a fault strikes or none
-//! does, and what is durable at the end is read.
+//! Runs one rehearsal of an exploration: submits the messages, injects any faults and reads the
+//! final durable state.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -17,70 +17,70 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 
-/// How often a client that was not told its job tries again.
+/// The maximum number of times that the client submits a message without getting a job ID.
 const TRIES: u32 = 20;
-/// How long it waits before.
 const BETWEEN_TRIES: Duration = Duration::from_millis(50);
 
-/// What a rehearsal is to do.
+/// The configuration of one rehearsal.
 pub(crate) struct Order {
     pub(crate) title: Title,
     pub(crate) messages: Vec<MessageName>,
     pub(crate) faults: Vec<Fault>,
-    /// How much later the ids of databases begin.
+    /// The starting offset of database sequences.
     pub(crate) offset: i64,
     pub(crate) directory: PathBuf,
-    /// How many instances of processes run, where it is not as the manifest says.
+    /// Instance counts that override the manifest.
     pub(crate) instances: Vec<(RoleName, u32)>,
-    /// Whether its calls are kept as they pass.
+    /// Whether to keep the full contents of each call.
     pub(crate) recorded: bool,
-    /// When who deleted a message and only receives is at rest; none: after the usual time.
+    /// How long a worker that deleted a message must only poll before it counts as idle. `None`
+    /// uses the default.
     pub(crate) rest: Option<Duration>,
-    /// Kinds of content for some of the messages; the others are of the manifest's first.
+    /// The kinds of specific messages. Other messages use the first kind in the manifest.
     pub(crate) kinds: BTreeMap<MessageName, String>,
-    /// Asked once everything is quiet: whether to watch for `limits.linger` more.
+    /// Called once the system is idle, to decide whether to keep observing it for `limits.observe`.
     pub(crate) lingers: Lingers,
 }
 
-/// Decides by what is durable, and by the ends of messages, whether a rehearsal lingers.
+/// Decides from the durable state and the terminal states whether an observation period is needed.
 pub(crate) type Lingers = Box<dyn Fn(&Durable, &Ends) -> bool + Send>;
 
-/// The last end of each message that has one, for each of its subscribers.
+/// The last terminal state of each finished message, once per subscriber.
 pub(crate) type Ends = Vec<(MessageName, String)>;
 
-/// How things stood when everything was quiet for the first time.
+/// The state when the system first became idle.
 #[derive(Default)]
 pub(crate) struct FirstQuiet {
     pub(crate) durable: Durable,
-    /// How many calls had been made.
+    /// The number of calls so far.
     pub(crate) calls: usize,
 }
 
-/// What a rehearsal came to.
+/// The results of one rehearsal.
 pub(crate) struct Trial {
     pub(crate) judgement: Judgement,
     pub(crate) durable: Durable,
-    /// Every call.
+    /// All calls.
     pub(crate) survey: Vec<Site>,
-    /// Empty unless it lingered.
+    /// Empty unless there was an observation period.
     pub(crate) first_quiet: FirstQuiet,
     pub(crate) ends: Ends,
-    /// Its history, without what its end did to the processes.
+    /// The history, excluding the shutdown of the processes.
     pub(crate) entries: Vec<Entry>,
-    /// Why it did not come to rest.
+    /// The reason that the system did not become idle.
     pub(crate) unrest: Option<Restless>,
     pub(crate) history: PathBuf,
-    /// Whether there was a fault at all.
+    /// Whether any fault was armed.
     pub(crate) struck: bool,
-    /// Whether a fault strikes every time.
+    /// Whether a fault is injected every time.
     pub(crate) for_ever: bool,
-    /// Whether a fault that need not come to it was never met.
+    /// Whether an optional fault was never reached.
     pub(crate) unreached: bool,
-    /// Its calls as they passed, if they were asked for, and all ids that are known.
+    /// The recorded calls, if requested, and all known IDs.
     pub(crate) recording: (Vec<Passed>, BTreeMap<String, MessageName>),
 }
 
-/// Why a rehearsal did not come to rest.
+/// The reason that a system did not become idle.
 pub(crate) struct Restless {
     pub(crate) text: String,
     pub(crate) blame: Blame,
@@ -105,7 +105,7 @@ pub(crate) fn rehearse_both(
     Ok(trials.collect::<Result<Vec<_>, _>>()?.try_into().ok())
 }
 
-/// Runs one rehearsal, from a fresh deployment to its end.
+/// Runs one rehearsal on a fresh deployment.
 pub(super) fn rehearse(
     environment: &Arc<Environment>,
     order: Order,
@@ -146,7 +146,7 @@ async fn rehearse_here(
     }
     for fault in order.faults {
         plan.arm(fault)
-            .expect("exploring strikes messages that it declared");
+            .expect("faults only target declared messages");
     }
     let directory = order.directory;
     let mut rehearsal = Rehearsal::start(environment, &plan, &order.title, directory).await?;
@@ -207,14 +207,14 @@ async fn drive(
     let unrest = match driven {
         Ok(unrest) => unrest?,
         Err(_) => Some(Restless {
-            text: format!("it took longer than {limit:?} (`limits.scenario`)"),
+            text: format!("the rehearsal exceeded `limits.scenario` ({limit:?})"),
             blame: Blame::Harness,
         }),
     };
     Ok((rehearsal.durable().await?, unrest))
 }
 
-/// Submits all messages and waits until everything is quiet.
+/// Submits all messages and waits until the system is idle.
 async fn settle(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
@@ -235,7 +235,7 @@ async fn settle(
         }
         if let Some((reason, refusal)) = refusal {
             return Ok(Some(Restless {
-                text: format!("the client of {message} was never told its job: {reason}"),
+                text: format!("the client never received a job ID for {message}: {reason}"),
                 blame: match refusal {
                     Refusal::System => Blame::System,
                     Refusal::Scenario => Blame::Scenario,

@@ -1,4 +1,4 @@
-//! A compose file, as far as a rehearsal needs it.
+//! Reads the parts of a Docker Compose file that a manifest needs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,18 +9,18 @@ use serde_json::Value;
 
 use super::substitute::{Variables, substitute, variables_of};
 
-/// A compose file, with the values of its variables in it.
+/// A Compose file with its variables substituted.
 #[derive(Clone, Debug)]
 pub struct Compose {
     pub(super) name: String,
-    /// Where its relative paths begin.
+    /// The base directory for relative paths.
     pub(super) directory: PathBuf,
     pub(super) services: IndexMap<String, Service>,
-    /// What it says that a rehearsal does not keep, in words.
+    /// Notes for the user about settings that were ignored.
     pub(super) notes: Vec<String>,
 }
 
-/// A service of it.
+/// A Compose service.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Service {
     pub(super) image: Option<String>,
@@ -28,18 +28,18 @@ pub(super) struct Service {
     pub(super) entrypoint: Option<Vec<String>>,
     pub(super) command: Option<Vec<String>>,
     pub(super) environment: IndexMap<String, String>,
-    /// Ports that it listens on, in its container.
+    /// The container ports that the service listens on.
     pub(super) ports: Vec<String>,
-    /// Paths of this machine by the paths that they have in the container.
+    /// Bind mounts, as (container path, host path).
     pub(super) volumes: Vec<(String, String)>,
     pub(super) after: Vec<String>,
-    /// Services that wait for its end.
+    /// Whether the service runs to completion, like a migration.
     pub(super) ends: bool,
     pub(super) health: Option<String>,
     pub(super) instances: Option<u32>,
 }
 
-/// How an image is built.
+/// The `build` section of a service.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Build {
     pub(super) context: PathBuf,
@@ -48,7 +48,7 @@ pub(super) struct Build {
     pub(super) arguments: IndexMap<String, String>,
 }
 
-/// A compose file that cannot be used.
+/// An unreadable or unsupported Compose file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", .path.display())]
 pub struct Unreadable {
@@ -56,7 +56,7 @@ pub struct Unreadable {
     pub reason: String,
 }
 
-/// What changes nothing in a rehearsal.
+/// Service keys that do not affect a rehearsal and are silently ignored.
 const WITHOUT_EFFECT: &[&str] = &[
     "container_name",
     "hostname",
@@ -98,10 +98,11 @@ const KEPT: &[&str] = &[
 ];
 
 impl Compose {
-    /// Reads a file, with variables of this environment and of the `.env` beside it.
+    /// Reads a Compose file, substituting variables from the environment and the `.env` file next
+    /// to it.
     ///
     /// # Errors
-    /// When it cannot be read, or is no compose file.
+    /// If the file cannot be read or is not a supported Compose file.
     pub fn read(path: &Path, ambient: &BTreeMap<String, String>) -> Result<Self, Unreadable> {
         let refused = |reason: String| Unreadable {
             path: path.to_owned(),
@@ -119,8 +120,9 @@ impl Compose {
             serde_yaml::from_str(&text).map_err(|error| refused(error.to_string()))?;
         let file = merged(&filled(&file, &variables).map_err(refused)?);
         let services = file.get("services").and_then(Value::as_object);
-        let services = services
-            .ok_or_else(|| refused("it has no `services`: is it a compose file?".to_owned()))?;
+        let services = services.ok_or_else(|| {
+            refused("not a Compose file: the `services` key is missing".to_owned())
+        })?;
         let absolute = fs::canonicalize(&directory).unwrap_or_else(|_| directory.clone());
         let folder = absolute
             .file_name()
@@ -134,7 +136,8 @@ impl Compose {
         };
         if file.get("include").is_some() {
             return Err(refused(
-                "`include` is not followed: give what `docker compose config` prints".to_owned(),
+                "`include` is not supported; use the output of `docker compose config` instead"
+                    .to_owned(),
             ));
         }
         for (name, service) in services {
@@ -143,7 +146,7 @@ impl Compose {
         Ok(compose)
     }
 
-    /// The same under another name.
+    /// Overrides the project name.
     #[must_use]
     pub fn named(mut self, name: &str) -> Self {
         name.clone_into(&mut self.name);
@@ -153,25 +156,29 @@ impl Compose {
     fn add(&mut self, name: &str, service: &Value) -> Result<(), String> {
         if service.get("extends").is_some() {
             return Err(format!(
-                "`extends` of `{name}` is not followed: give what `docker compose config` prints"
+                "`extends` in service `{name}` is not supported; use the output of `docker \
+                 compose config` instead"
             ));
         }
         if service.get("profiles").is_some() {
-            self.notes
-                .push(format!("{name} is left out: it belongs to a profile"));
+            self.notes.push(format!(
+                "skipped `{name}` because it belongs to a Compose profile"
+            ));
             return Ok(());
         }
         for key in service.as_object().into_iter().flat_map(|keys| keys.keys()) {
             let known = |list: &[&str]| list.contains(&key.as_str()) || key.starts_with("x-");
             if !known(KEPT) && !known(WITHOUT_EFFECT) {
-                self.notes.push(format!("{name}: `{key}` is not kept"));
+                self.notes
+                    .push(format!("ignored `{key}` in service `{name}`"));
             }
         }
         let mut environment = IndexMap::new();
         for file in texts(service.get("env_file")) {
             let path = self.directory.join(&file);
-            let text = fs::read_to_string(&path)
-                .map_err(|error| format!("`env_file` {file} of `{name}`: {error}"))?;
+            let text = fs::read_to_string(&path).map_err(|error| {
+                format!("cannot read the `env_file` {file} of service `{name}`: {error}")
+            })?;
             environment.extend(variables_of(&text));
         }
         environment.extend(pairs(service.get("environment")));
@@ -199,7 +206,8 @@ impl Compose {
                 .and_then(|count| u32::try_from(count).ok()),
         };
         self.services.insert(name.to_owned(), read);
-        // It ends if somebody waits for that, or if it is not started again.
+        // A service runs to completion if another one waits for that, or if it is a setup job that
+        // is never restarted.
         if let Some(Value::Object(services)) = service.get("depends_on") {
             for (other, condition) in services {
                 let waits = condition.get("condition").and_then(Value::as_str);
@@ -236,7 +244,7 @@ impl Compose {
     }
 }
 
-/// A value with variables filled in everywhere.
+/// Substitutes variables in all strings, recursively.
 fn filled(value: &Value, variables: &Variables) -> Result<Value, String> {
     Ok(match value {
         Value::String(text) => Value::String(substitute(text, variables)?),
@@ -256,7 +264,7 @@ fn filled(value: &Value, variables: &Variables) -> Result<Value, String> {
     })
 }
 
-/// A value with `<<` merged everywhere.
+/// Resolves YAML merge keys (`<<`), recursively.
 fn merged(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
@@ -288,7 +296,7 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-/// A text, or a list of texts or of tables with a path.
+/// Reads a string, or a list of strings or of mappings with a `path`.
 fn texts(value: Option<&Value>) -> Vec<String> {
     match value {
         Some(Value::Array(items)) => items
@@ -300,7 +308,7 @@ fn texts(value: Option<&Value>) -> Vec<String> {
     }
 }
 
-/// `NAME: value`, or a list of `NAME=value`.
+/// Reads a mapping, or a list of `NAME=value` strings.
 fn pairs(value: Option<&Value>) -> IndexMap<String, String> {
     match value {
         Some(Value::Object(members)) => members
@@ -319,18 +327,18 @@ fn pairs(value: Option<&Value>) -> IndexMap<String, String> {
     }
 }
 
-/// A command: a list of words, or a line.
+/// Reads a command given as a list or as a single string.
 fn words(value: Option<&Value>) -> Result<Option<Vec<String>>, String> {
     match value {
         Some(Value::Array(items)) => Ok(Some(items.iter().map(scalar).collect())),
         Some(Value::String(line)) => rehearsal_manifest::split_command(line)
             .map(Some)
-            .map_err(|fault| format!("`{line}`: {fault}")),
+            .map_err(|fault| format!("invalid command `{line}`: {fault}")),
         _ => Ok(None),
     }
 }
 
-/// The ports in the container.
+/// Reads the container ports.
 fn ports(value: Option<&Value>) -> Vec<String> {
     let items = value.and_then(Value::as_array);
     let items = items.into_iter().flatten();
@@ -343,7 +351,7 @@ fn ports(value: Option<&Value>) -> Vec<String> {
         .collect()
 }
 
-/// Directories and files of this machine, by their place in the container.
+/// Reads the bind mounts as (container path, host path).
 fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
     let items = value.and_then(Value::as_array);
     let mut volumes = Vec::new();
@@ -359,7 +367,7 @@ fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
                 parts.next().unwrap_or_default(),
             )
         };
-        // Anything else is a volume of the engine, which begins empty.
+        // Any other source is a named volume, which starts empty.
         if source.starts_with('.') || source.starts_with('/') {
             let path = directory.join(&source);
             let path = fs::canonicalize(&path).unwrap_or(path);
@@ -369,7 +377,7 @@ fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
     volumes
 }
 
-/// The path that a health check asks for over HTTP.
+/// Extracts the URL path from an HTTP health check.
 fn health(check: Option<&Value>) -> Option<String> {
     let test = texts(check?.get("test")).join(" ");
     let at = test.find("http://")?;

@@ -1,10 +1,10 @@
-//! A manifest that is being made, and its text.
+//! A draft manifest and its YAML rendering.
 
 use std::fmt::Write as _;
 
 use rehearsal_manifest::protocol::Protocol;
 
-/// A manifest that is being made.
+/// A manifest that `init` is generating.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Draft {
     pub(super) name: String,
@@ -13,47 +13,47 @@ pub struct Draft {
     pub(super) prepare: Vec<Program>,
     pub(super) dependencies: Vec<Dependency>,
     pub(super) processes: Vec<Process>,
-    /// `submit`, as a manifest writes it.
+    /// The YAML value of `messages.submit`.
     pub(super) submit: String,
-    /// What could not be kept, or was decided, in words.
+    /// Notes for the user about ignored settings and guesses.
     pub(super) notes: Vec<String>,
 }
 
-/// A program with its environment.
+/// A command and its environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Program {
     pub(super) words: Vec<String>,
     pub(super) environment: Vec<(String, String)>,
 }
 
-/// What processes talk to.
+/// A server that the processes connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Dependency {
     pub(super) name: String,
     pub(super) kind: DependencyKind,
-    /// The image that it runs in; none: the harness's own.
+    /// The container image, or `None` for the embedded server.
     pub(super) image: Option<String>,
-    /// Why it is provided so.
+    /// A comment that explains how the dependency is provided.
     pub(super) why: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DependencyKind {
     Postgres,
-    /// With its queues.
+    /// SQS, with its queue names.
     Sqs(Vec<String>),
-    /// With its queues.
+    /// Redis, with its queues.
     Redis(Vec<RedisQueue>),
-    /// With its queues.
+    /// An AMQP broker, with its queue names.
     Amqp(Vec<String>),
-    /// An outside service that the harness plays.
+    /// An external HTTP service, replaced by a stub.
     Outside,
-    /// Of a protocol whose queues, if it has any, are left to whoever writes the manifest.
+    /// Another protocol. The user has to add its queues, if it has any.
     Other(&'static dyn Protocol),
 }
 
 impl DependencyKind {
-    /// A server of this protocol, of whose queues nothing is known yet.
+    /// Returns the kind for a protocol, with no queues yet.
     pub(super) fn of(protocol: &'static dyn Protocol) -> Self {
         match protocol.key() {
             "postgres" => Self::Postgres,
@@ -66,17 +66,17 @@ impl DependencyKind {
     }
 }
 
-/// A queue in Redis: a list, or a stream where a group reads it.
+/// A Redis queue: a stream if it has a consumer group, or else a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RedisQueue {
     pub(super) key: String,
-    /// Where elements are while somebody works on them.
+    /// The list that holds in-flight elements.
     pub(super) processing: Option<String>,
     pub(super) group: Option<String>,
 }
 
 impl RedisQueue {
-    /// As the command line writes it: `jobs`, `jobs+doing`, `jobs@workers`.
+    /// Parses `jobs`, `jobs+processing` or `jobs@workers`.
     pub(super) fn read(written: &str) -> Self {
         let mut queue = Self {
             key: written.to_owned(),
@@ -91,7 +91,7 @@ impl RedisQueue {
         queue
     }
 
-    /// What the manifest calls it.
+    /// Returns the queue's name in the manifest.
     pub(super) fn name(&self) -> String {
         let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
         self.key.chars().map(plain).collect()
@@ -107,7 +107,7 @@ impl RedisQueue {
     }
 }
 
-/// A process of the system.
+/// A process of the system under test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Process {
     pub(super) name: String,
@@ -115,15 +115,15 @@ pub(super) struct Process {
     pub(super) image: Option<String>,
     pub(super) instances: Option<u32>,
     pub(super) listens: bool,
-    /// The path of its health check.
+    /// The URL path of the health check.
     pub(super) health: Option<String>,
     pub(super) doc: Option<String>,
-    /// The queues that it takes from, where nobody else can.
+    /// The queues that the process consumes, if that is unambiguous.
     pub(super) consumes: Vec<String>,
 }
 
 impl Draft {
-    /// The text of the manifest.
+    /// Renders the manifest as YAML.
     pub fn text(&self) -> String {
         let mut text = format!("version: 1\nname: {}\n", quoted(&self.name));
         if self.in_containers {
@@ -157,7 +157,7 @@ impl Draft {
         text
     }
 
-    /// What a person should know of it.
+    /// Returns the notes for the user.
     pub fn notes(&self) -> &[String] {
         &self.notes
     }
@@ -252,7 +252,7 @@ fn list(words: &[String]) -> String {
     format!("[{}]", words.join(", "))
 }
 
-/// A text as YAML has it anywhere.
+/// Quotes a string for YAML, unless it is safe as a plain scalar in any context.
 pub(super) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
     let begins = text

@@ -1,4 +1,4 @@
-//! A manifest out of a few words on the command line and the sources of the programs.
+//! Generates a manifest from command-line options and the programs' source code.
 
 use std::path::PathBuf;
 
@@ -8,36 +8,35 @@ use super::draft::{Dependency, DependencyKind, Draft, Process, Program, RedisQue
 use super::values::{note, outside_name};
 use super::{Refused, scan, submit};
 
-/// What is said on the command line.
+/// The options of `rehearse init`.
 #[derive(Clone, Debug, Default)]
 pub struct Flags {
-    /// The system's name.
     pub name: String,
-    /// Where its programs are.
+    /// The directory that contains the programs.
     pub root: PathBuf,
-    /// `NAME=COMMAND`.
+    /// The processes, each as `NAME=COMMAND`.
     pub processes: Vec<String>,
-    /// `sqs`, `redis` or `amqp`, or `sqs:orders,shipping`.
+    /// `sqs`, `redis` or `amqp`, optionally with queue names, as in `sqs:orders,shipping`.
     pub queue: Option<String>,
-    /// `postgres`.
+    /// The database kind. Only `postgres` is supported.
     pub database: Option<String>,
-    /// Services outside, by name.
+    /// The names of external services.
     pub outside: Vec<String>,
     /// Commands that prepare the database.
     pub prepare: Vec<String>,
-    /// `NAME=VALUE`, for all processes.
+    /// Variables for all processes, each as `NAME=VALUE`.
     pub environment: Vec<String>,
-    /// How a message comes in.
+    /// The request or queue message that submits a job.
     pub submit: Option<String>,
 }
 
-/// What variables that end so name.
+/// Words in a variable name that indicate an address.
 const ADDRESSES: &[&str] = &["URL", "URI", "ENDPOINT", "BASE", "ADDRESS"];
 
-/// A manifest of what was said.
+/// Generates a manifest from the options.
 ///
 /// # Errors
-/// When something was said that makes no sense, or nobody can tell how a message comes in.
+/// If an option is invalid, or it is unclear how messages are submitted.
 pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     let mut draft = Draft {
         name: flags.name.clone(),
@@ -47,7 +46,7 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     let given = given(flags)?;
     for command in &flags.prepare {
         let words = split(command)?;
-        // Nothing but the database is there yet.
+        // Only the database is running when `prepare` commands run.
         let is_there =
             |(_, value): &&(String, String)| !value.contains("${") || value.contains("${database.");
         let mut program = Program {
@@ -76,8 +75,9 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     }
     if draft.processes.is_empty() {
         return Err(Refused::new(
-            "what does the system consist of?",
-            "--process 'worker=python3 worker.py' for each program, or --from compose.yaml",
+            "no processes were given",
+            "add `--process 'worker=python3 worker.py'` for each program, or use `--from \
+             compose.yaml`",
         ));
     }
     let default_queue = |dependency: &mut Dependency| {
@@ -90,8 +90,9 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     draft.dependencies.iter_mut().for_each(default_queue);
     if draft.dependencies.is_empty() {
         return Err(Refused::new(
-            "what does the system talk to?",
-            "--queue sqs:NAME, --database postgres, --queue redis, --outside NAME",
+            "no dependencies were given",
+            "add at least one, such as `--queue sqs:NAME`, `--queue redis`, `--database \
+             postgres` or `--external NAME`",
         ));
     }
     name_consumers(&mut draft);
@@ -103,8 +104,8 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     Ok(draft)
 }
 
-/// Who takes from queues of Redis or AMQP: the only process, or a person says it. A look at the wires
-/// tells it only once somebody waits for it.
+/// Assigns the Redis and AMQP queues to the only process, or asks the user if there are several. A
+/// recording cannot reliably find these consumers.
 fn name_consumers(draft: &mut Draft) {
     let named = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
@@ -128,14 +129,14 @@ fn name_consumers(draft: &mut Draft) {
         return;
     }
     draft.notes.push(format!(
-        "who takes from {}? say `consumes: [{}]` at that process",
+        "cannot determine which process consumes {}; add `consumes: [{}]` to that process",
         queues.join(" and "),
         queues[0]
     ));
 }
 
-/// Programs that share a file share the names of its variables: a port is the one's that
-/// messages are submitted to.
+/// Removes the port variables from all processes except the one that accepts submissions. Programs
+/// that share a source file appear to read the same variables.
 fn close_others(draft: &mut Draft, door: &str) {
     let Draft {
         processes, notes, ..
@@ -154,14 +155,15 @@ fn close_others(draft: &mut Draft, door: &str) {
         environment.retain(|(_, value)| !is_port(value));
         process.listens = false;
         notes.push(format!(
-            "the sources of {} name {}, as those of {door} do: if it listens too, say `listens: true` and give it its port",
+            "assuming that `{}` does not listen on a port, although its source reads {} like \
+             `{door}`; if it does, add `listens: true` and set that variable",
             process.name,
             ports.join(" and ")
         ));
     }
 }
 
-/// The usual name of a database's address, where no source that could be read has another.
+/// Adds `DATABASE_URL` if no other variable points to the database.
 fn usual(draft: &Draft, environment: &mut Vec<(String, String)>) {
     let has_one = draft
         .dependencies
@@ -191,8 +193,8 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
         }
         Some(other) => {
             return Err(Refused::new(
-                format!("--database: `{other}` is not known"),
-                "known: postgres",
+                format!("unsupported database `{other}`"),
+                "use `--database postgres`",
             ));
         }
     }
@@ -215,8 +217,9 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
             }
             other => {
                 return Err(Refused::new(
-                    format!("--queue: `{other}` is not known"),
-                    "known: sqs, redis, amqp; with the names of its queues: sqs:orders,shipping; redis:jobs for a list, redis:jobs+doing with the list of what is in hand, redis:jobs@workers for a stream with a group",
+                    format!("unsupported queue kind `{other}`"),
+                    "use sqs, redis or amqp, followed by the queue names, as in `--queue \
+                     sqs:orders,shipping`; see `rehearse init --help`",
                 ));
             }
         }
@@ -232,7 +235,10 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
 fn given(flags: &Flags) -> Result<Vec<(String, String)>, Refused> {
     let pairs = flags.environment.iter().map(|pair| {
         let split = pair.split_once('=').ok_or_else(|| {
-            Refused::new(format!("--env: `{pair}` has no value"), "write NAME=VALUE")
+            Refused::new(
+                format!("`--env {pair}` has no value"),
+                "use `--env NAME=VALUE`",
+            )
         });
         split.map(|(name, value)| (name.to_owned(), value.to_owned()))
     });
@@ -241,7 +247,12 @@ fn given(flags: &Flags) -> Result<Vec<(String, String)>, Refused> {
 
 fn split(command: &str) -> Result<Vec<String>, Refused> {
     let words = split_command(command);
-    words.map_err(|fault| Refused::new(format!("`{command}`: {fault}"), "quote it as for a shell"))
+    words.map_err(|fault| {
+        Refused::new(
+            format!("invalid command `{command}`: {fault}"),
+            "use shell quoting rules",
+        )
+    })
 }
 
 fn read_process(
@@ -252,8 +263,8 @@ fn read_process(
 ) -> Result<Process, Refused> {
     let (name, command) = written.split_once('=').ok_or_else(|| {
         Refused::new(
-            format!("--process: `{written}` has no command"),
-            "write NAME=COMMAND: --process 'worker=python3 worker.py'",
+            format!("`--process {written}` has no command"),
+            "use NAME=COMMAND, as in `--process 'worker=python3 worker.py'`",
         )
     })?;
     let words = split(command)?;
@@ -272,7 +283,7 @@ fn read_process(
                 environment.push((variable, value));
             }
             None => draft.notes.push(format!(
-                "{name} reads ${variable}: where it needs one, give it with --env {variable}=VALUE"
+                "`{name}` reads ${variable}; if it is required, set it with `--env {variable}=VALUE`"
             )),
         }
     }
@@ -281,7 +292,7 @@ fn read_process(
     Ok(process)
 }
 
-/// What a variable is for, by its name.
+/// Guesses the value of a variable from its name. With `may_add`, an unknown address adds a stub.
 fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let upper = variable.to_uppercase();
     let words: Vec<&str> = upper.split('_').collect();
@@ -348,16 +359,14 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
             name: name.clone(),
             kind: DependencyKind::Outside,
             image: None,
-            why: Some(format!(
-                "played by the harness: ${variable} names a service"
-            )),
+            why: Some(format!("Stub for the external service in ${variable}.")),
         });
         return Some(format!("${{{name}.url}}"));
     }
     None
 }
 
-/// A variable that names the queue's server, or one of its queues.
+/// Guesses the value of a variable that refers to the SQS endpoint or to a queue.
 fn of_queue(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
     let found = draft
         .dependencies

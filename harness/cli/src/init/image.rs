@@ -1,5 +1,4 @@
-//! What an image starts when nobody says otherwise: by the engine's word, else by its
-//! Dockerfile.
+//! Finds the default command of an image, from Docker or from its Dockerfile.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +16,7 @@ pub(super) struct Start {
     pub(super) command: Vec<String>,
 }
 
-/// What the engine says of an image that is here.
+/// Inspects a local image with `docker image inspect`.
 pub(super) fn inspected(image: &str) -> Option<Start> {
     let output = Command::new("docker")
         .args(["image", "inspect", "--format", "{{json .Config}}", image])
@@ -38,7 +37,7 @@ pub(super) fn inspected(image: &str) -> Option<Start> {
     })
 }
 
-/// What the last stage of a Dockerfile says.
+/// Reads the entry point and command from the last stage of a Dockerfile.
 pub(super) fn of_dockerfile(build: &Build) -> Option<Start> {
     let file = build.dockerfile.as_deref().unwrap_or("Dockerfile");
     let text = fs::read_to_string(Path::new(&build.context).join(file)).ok()?;
@@ -56,12 +55,12 @@ pub(super) fn of_dockerfile(build: &Build) -> Option<Start> {
     Some(start)
 }
 
-/// A list of words in JSON, or a line for the shell.
+/// Parses the exec form (a JSON array) or the shell form of an instruction.
 fn words(rest: &str) -> Vec<String> {
     if let Ok(words) = serde_json::from_str(rest.trim()) {
         return words;
     }
-    // What needs no shell is started without one: signals reach it then.
+    // Avoid the shell if possible, so that signals reach the program directly.
     let simple = !rest.contains(['|', '&', ';', '<', '>', '$', '`', '*']);
     match split_command(rest.trim()) {
         Ok(words) if simple => words,

@@ -1,6 +1,5 @@
-//! A first manifest, made of what is there already: a compose file, or a few words on the
-//! command line and the sources of the programs that they name. What passes on the wires
-//! is learnt by a recording afterwards.
+//! Generates a first manifest from a Compose file, or from command-line options and the programs'
+//! source code. `rehearse record` then completes it by observing the system's traffic.
 
 mod compose;
 mod draft;
@@ -17,13 +16,12 @@ pub use draft::Draft;
 pub use flags::{Flags, of_flags};
 pub use services::of_compose;
 
-/// Why no manifest can be made, and what would help.
+/// The reason that a manifest cannot be generated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Refused {
-    /// What is wrong.
     pub what: String,
-    /// What would help.
+    /// A hint on how to fix the problem. May be empty.
     pub help: String,
 }
 

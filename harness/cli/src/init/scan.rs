@@ -1,4 +1,4 @@
-//! Variables that a program reads from its environment, by its source.
+//! Scans source code for the environment variables that a program reads.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,27 +7,27 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// How much of a source is read, and of how many files.
+/// Larger source files are skipped.
 const MOST_BYTES: u64 = 1 << 20;
 const MOST_FILES: usize = 200;
 
-/// A name in quotes that a function of some language reads, or a member of `process.env`.
+/// Matches an environment lookup in Python, JavaScript, Rust, Ruby, Go or Java.
 static READS: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(concat!(
         r#"(?:environ(?:\.get)?\s*[\[(]|[gG]etenv\s*\(|env::var(?:_os)?\s*\(|ENV(?:\.fetch)?\s*[\[(]|"#,
         r#"process\.env\s*\[|Deno\.env\.get\s*\(|System\.getenv\s*\()\s*["']([A-Za-z_][A-Za-z0-9_]*)["']"#,
         r"|process\.env\.([A-Za-z_][A-Za-z0-9_]*)"
     ))
-    .expect("a pattern without arguments")
+    .expect("the pattern is valid")
 });
 static SHELL: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\$\{?([A-Z][A-Z0-9_]{2,})").expect("a pattern"));
+    LazyLock::new(|| Regex::new(r"\$\{?([A-Z][A-Z0-9_]{2,})").expect("the pattern is valid"));
 static ASSIGNS: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?m)(?:^|[;\s])([A-Z][A-Z0-9_]*)=|\bread\b[^\n;|]*?\b([A-Z][A-Z0-9_]*)")
-        .expect("a pattern")
+        .expect("the pattern is valid")
 });
 
-/// Variables of the shell itself.
+/// Variables that the shell defines itself.
 const OF_THE_SHELL: &[&str] = &[
     "PATH",
     "HOME",
@@ -54,8 +54,8 @@ const OF_THE_SHELL: &[&str] = &[
     "OPTIND",
 ];
 
-/// The variables that the program of a command reads: of the files that it names, and of
-/// those beside them in the same language.
+/// Returns the variables that a command reads. Scans the files named in the command, and the files
+/// in the same directory that have the same extension.
 pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
     let mut named: Vec<PathBuf> = Vec::new();
     for (index, word) in words.iter().enumerate() {

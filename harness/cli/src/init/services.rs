@@ -1,4 +1,4 @@
-//! From a compose file to a manifest.
+//! Converts the services of a Compose file to a manifest.
 
 use std::collections::BTreeSet;
 
@@ -11,23 +11,23 @@ use super::image::{Start, inspected, of_dockerfile};
 use super::values::{Address, Became, Known};
 use super::{Refused, submit};
 
-/// Where an image of PostgreSQL looks for what it runs at its first start.
+/// The directory of scripts that the PostgreSQL image runs on its first start.
 const FIRST_START: &str = "/docker-entrypoint-initdb.d";
 
-/// What a service is to a rehearsal.
+/// The role of a service in a rehearsal.
 enum Part {
     Dependency(DependencyKind),
-    /// It runs once, before everything else.
+    /// A job that runs once before the processes start.
     Preparation,
     Process,
-    /// It speaks what the harness cannot stand on.
+    /// A server with an unsupported protocol.
     Unknown(&'static str),
 }
 
-/// A manifest of what a compose file describes.
+/// Generates a manifest from a Compose file.
 ///
 /// # Errors
-/// When something of it cannot be rehearsed, or nobody can tell how a message comes in.
+/// If a service is unsupported, or it is unclear how messages are submitted.
 pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused> {
     let mut making = Making::of(compose)?;
     for name in in_order(&compose.services) {
@@ -45,23 +45,24 @@ pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused
     for dependency in &draft.dependencies {
         if matches!(&dependency.kind, DependencyKind::Amqp(queues) if queues.is_empty()) {
             draft.notes.push(format!(
-                "no variable names a queue of `{}`: list them under its `queues`",
+                "found no queue names for `{}` in the environment variables; list them under \
+                 its `queues` key",
                 dependency.name
             ));
         }
         if matches!(&dependency.kind, DependencyKind::Sqs(queues) if queues.is_empty()) {
             return Err(Refused::new(
                 format!(
-                    "no variable of any service names a queue of `{}`",
+                    "found no queue names for `{}` in the services' environment variables",
                     dependency.name
                 ),
-                "give the services the URL of their queue: QUEUE_URL=http://…/000000000000/orders",
+                "add the queue URL to a service, such as QUEUE_URL=http://…/000000000000/orders",
             ));
         }
     }
     if draft.processes.is_empty() {
         return Err(Refused::new(
-            "no service of it is a program of the system",
+            "the Compose file has no application services to test",
             "",
         ));
     }
@@ -90,8 +91,9 @@ impl<'c> Making<'c> {
                 Part::Preparation => {}
                 Part::Unknown(what) => {
                     return Err(Refused::new(
-                        format!("`{name}` is {what}, on whose wire the harness cannot stand"),
-                        "what passes there would not be seen; docs/queues.md tells what can be rehearsed",
+                        format!("cannot test service `{name}`: {what} is not supported"),
+                        "the harness has no proxy for it; see docs/reference/queues.md for the \
+                         supported servers",
                     ));
                 }
                 Part::Dependency(kind) => {
@@ -133,8 +135,8 @@ impl<'c> Making<'c> {
         }
         if !service.ports.is_empty() && !process.listens {
             self.draft.notes.push(format!(
-                "{name} listens on {}, which no variable and no argument names: it cannot be told \
-                 where to listen in a rehearsal, and is not asked",
+                "`{name}` listens on port {}, but no variable or argument sets that port; the \
+                 harness cannot assign it a port and will not send it requests",
                 service.ports.join(", ")
             ));
         }
@@ -145,7 +147,7 @@ impl<'c> Making<'c> {
         Ok(())
     }
 
-    /// A service that ends: it prepares the database that every rehearsal gets a copy of.
+    /// Adds a one-shot service as a `prepare` command, which sets up the template database.
     fn preparation(&mut self, name: &str, service: &Service) -> Result<(), Refused> {
         let (words, image) = self.program(name, service)?;
         let words: Vec<String> = words.iter().map(|word| self.known.argument(word)).collect();
@@ -169,7 +171,7 @@ impl<'c> Making<'c> {
                 for (variable, _) in &environment {
                     run.extend(["--env".to_owned(), variable.clone()]);
                 }
-                let (first, rest) = words.split_first().expect("a program has a name");
+                let (first, rest) = words.split_first().expect("the command is not empty");
                 run.extend(["--entrypoint".to_owned(), first.clone(), image]);
                 run.extend(rest.iter().cloned());
                 run
@@ -179,7 +181,7 @@ impl<'c> Making<'c> {
         Ok(())
     }
 
-    /// A value of a variable, with what it names as a dependency.
+    /// Converts the value of a variable, and adds a stub if it points to an unknown service.
     fn value(&mut self, variable: &str, value: &str) -> String {
         match self.known.value(variable, value) {
             Became::Value(value) => value,
@@ -196,7 +198,7 @@ impl<'c> Making<'c> {
                         name,
                         kind: DependencyKind::Outside,
                         image: None,
-                        why: Some(format!("played by the harness in the place of {host}")),
+                        why: Some(format!("Stub for {host}.")),
                     },
                 );
                 text
@@ -204,8 +206,8 @@ impl<'c> Making<'c> {
         }
     }
 
-    /// The words that start a service, and the image that they are in; none: they are on
-    /// this machine.
+    /// Returns the command of a service and its image. The image is `None` if the program is
+    /// mounted from the host.
     fn program(
         &mut self,
         name: &str,
@@ -232,8 +234,11 @@ impl<'c> Making<'c> {
             (None, Some(_), _) => Start::default(),
             (None, None, Some(_) | None) => {
                 return Err(Refused::new(
-                    format!("what does `{name}` start? its image {image} is not on this machine"),
-                    format!("pull it, or give `{name}` an `entrypoint` and a `command`"),
+                    format!(
+                        "cannot determine the command of `{name}`: the image {image} is not \
+                     available locally"
+                    ),
+                    format!("pull the image, or set `entrypoint` and `command` for `{name}`"),
                 ));
             }
         };
@@ -246,8 +251,8 @@ impl<'c> Making<'c> {
         };
         let Some(program) = words.first().cloned() else {
             return Err(Refused::new(
-                format!("nothing says what `{name}` starts"),
-                "give it a `command`",
+                format!("service `{name}` has no command"),
+                "set its `command` in the Compose file",
             ));
         };
         let mounted = service.volumes.iter().find_map(|(inside, outside)| {
@@ -260,16 +265,14 @@ impl<'c> Making<'c> {
         }
         for (inside, _) in &service.volumes {
             self.draft.notes.push(format!(
-                "{name}: what is mounted at {inside} is not there in a rehearsal: build it into \
-                 the image"
+                "ignored the mount at {inside} in service `{name}`; copy its contents into the image"
             ));
         }
         Ok((words, Some(image)))
     }
 }
 
-/// What a service must be told for the place where it listens: the placeholder in the place
-/// of this value.
+/// Returns the placeholder to use if this value sets the service's own port or listen address.
 fn listening(variable: &str, value: &str, ports: &[String]) -> Option<&'static str> {
     let upper = variable.to_uppercase();
     let means = |words: &[&str]| {
@@ -312,7 +315,7 @@ fn build_command(build: &Build, image: &str) -> Vec<String> {
     words.iter().map(|word| word.replace('$', "$$")).collect()
 }
 
-/// What an image of PostgreSQL would run at its first start.
+/// Returns commands for the SQL scripts that the PostgreSQL image would run on its first start.
 fn first_start(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Program> {
     if !matches!(kind, DependencyKind::Postgres) {
         return Vec::new();
@@ -353,17 +356,13 @@ fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency
         DependencyKind::Sqs(_) => (
             None,
             Some(format!(
-                "embedded in the place of {}, which stands for SQS itself: it starts at once and \
-                 tells who called it",
+                "The embedded SQS server replaces {}. It starts instantly and identifies its callers.",
                 image.unwrap_or_default()
             )),
         ),
         DependencyKind::Outside => (
             None,
-            Some(format!(
-                "played by the harness in the place of {}",
-                image.unwrap_or_default()
-            )),
+            Some(format!("Stub for {}.", image.unwrap_or_default())),
         ),
     };
     Dependency {
@@ -391,7 +390,7 @@ fn part_of(service: &Service) -> Part {
     } else if is(&["mysql", "mariadb"]) {
         return Part::Unknown("MySQL");
     } else if is(&["mongo", "nats", "cassandra", "elasticsearch", "memcached"]) {
-        return Part::Unknown("a server of another protocol");
+        return Part::Unknown("its protocol");
     }
     if service.ends {
         Part::Preparation
@@ -400,7 +399,7 @@ fn part_of(service: &Service) -> Part {
     }
 }
 
-/// Services so that each comes behind those that it depends on.
+/// Sorts the services so that each comes after its dependencies.
 fn in_order(services: &IndexMap<String, Service>) -> Vec<String> {
     fn visit(
         name: &str,

@@ -1,16 +1,16 @@
-//! How a message comes in, out of one argument: `POST /orders {"item": "${message.name}"}`, or
-//! `orders {"id": "${message.key}"}` for a queue.
+//! Parses `--submit`: a request such as `POST /orders {"item": "${message.name}"}`, or a queue
+//! message such as `orders {"id": "${message.key}"}`.
 
 use serde_json::Value;
 
 use super::Refused;
 use super::draft::{DependencyKind, Draft, RedisQueue, quoted};
 
-const HOW: &str = "say how a message comes in: --submit 'POST /orders {\"item\": \"${message.name}\"}' \
-    for a process that listens, or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
+const HOW: &str = "use --submit 'POST /orders {\"item\": \"${message.name}\"}' for an HTTP request, \
+    or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
 
-/// `submit` of a manifest, and which process takes the request, if it is one; what nobody said
-/// is found out where there is one way only.
+/// Returns the YAML value of `messages.submit`, and the process that receives the request, if any.
+/// Without `--submit`, uses the only queue, provided that no process listens.
 pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<String>), Refused> {
     let queues: Vec<(String, String)> = queues(draft);
     let doors: Vec<&String> = draft
@@ -25,7 +25,10 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
                 format!("{{ queue: {dependency}/{queue}, body: {{ id: \"${{message.key}}\" }} }}"),
                 None,
             )),
-            _ => Err(Refused::new("how does a message come in?", HOW)),
+            _ => Err(Refused::new(
+                "cannot determine how messages are submitted",
+                HOW,
+            )),
         };
     };
     let (target, body) = match said.find('{') {
@@ -36,7 +39,7 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
         Some(Ok(body)) => Some(body),
         Some(Err(error)) => {
             return Err(Refused::new(
-                format!("--submit: its body is no JSON: {error}"),
+                format!("the body in `--submit` is not valid JSON: {error}"),
                 HOW,
             ));
         }
@@ -49,8 +52,9 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
                 [only] => *only,
                 [] => {
                     return Err(Refused::new(
-                        format!("--submit: no process listens, so none can take {method} {path}"),
-                        "a process listens whose environment has a variable for its port: PORT, LISTEN",
+                        format!("cannot submit {method} {path}: no process listens on a port"),
+                        "make the process read its port from an environment variable such as \
+                         PORT or LISTEN",
                     ));
                 }
                 many => sounding_like_a_door(many).ok_or_else(|| ambiguous(many))?,
@@ -67,12 +71,12 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
             let Some((dependency, _)) = found else {
                 let known: Vec<&str> = queues.iter().map(|(_, name)| name.as_str()).collect();
                 let known = if known.is_empty() {
-                    "no queue has a name: --queue sqs:NAME, or --queue redis:NAME".to_owned()
+                    "name a queue with `--queue sqs:NAME` or `--queue redis:NAME`".to_owned()
                 } else {
-                    format!("known: {}", known.join(", "))
+                    format!("available queues: {}", known.join(", "))
                 };
                 return Err(Refused::new(
-                    format!("--submit: there is no queue `{queue}`"),
+                    format!("unknown queue `{queue}` in `--submit`"),
                     format!("{known}; {HOW}"),
                 ));
             };
@@ -82,13 +86,13 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
             Ok((submit, None))
         }
         _ => Err(Refused::new(
-            format!("--submit: `{said}` is neither a request nor a queue"),
+            format!("invalid value `{said}` for `--submit`: expected a request or a queue name"),
             HOW,
         )),
     }
 }
 
-/// The only one whose name says that it takes requests.
+/// Returns the process whose name suggests an API, if there is exactly one.
 fn sounding_like_a_door<'d>(doors: &[&'d String]) -> Option<&'d String> {
     let words = ["api", "web", "http", "server", "front", "gateway", "door"];
     let mut found = doors
@@ -101,9 +105,12 @@ fn sounding_like_a_door<'d>(doors: &[&'d String]) -> Option<&'d String> {
 fn ambiguous(doors: &[&String]) -> Refused {
     let doors: Vec<&str> = doors.iter().map(|door| door.as_str()).collect();
     Refused::new(
-        format!("--submit: several processes listen: {}", doors.join(", ")),
         format!(
-            "name one before the method: --submit '{} POST /…'",
+            "`--submit` is ambiguous, because several processes listen: {}",
+            doors.join(", ")
+        ),
+        format!(
+            "put the process name before the method, as in --submit '{} POST /…'",
             doors[0]
         ),
     )
@@ -131,7 +138,7 @@ fn queues(draft: &Draft) -> Vec<(String, String)> {
     queues
 }
 
-/// JSON as YAML has it within brackets.
+/// Formats JSON in YAML flow style.
 fn flow(value: &Value) -> String {
     match value {
         Value::Object(members) => {

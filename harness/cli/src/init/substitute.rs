@@ -1,15 +1,14 @@
-//! Variables in a compose file: `$NAME`, `${NAME}`, `${NAME:-other}` and their kin, and files
-//! of variables.
+//! Compose variable interpolation (`$NAME`, `${NAME}`, `${NAME:-default}` and so on) and `.env`
+//! files.
 
 use std::collections::BTreeMap;
 
-/// Variables by name.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// Puts the values of variables into a text.
+/// Replaces the variables in `text` with their values.
 ///
 /// # Errors
-/// When one that must be there is not, or the text is no template.
+/// If a required variable is not set, or the syntax is invalid.
 pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, String> {
     let mut out = String::new();
     let mut rest = text;
@@ -20,7 +19,8 @@ pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, St
             out.push('$');
             rest = after;
         } else if let Some(after) = rest.strip_prefix('{') {
-            let end = closing(after).ok_or_else(|| format!("`${{{after}` never ends"))?;
+            let end =
+                closing(after).ok_or_else(|| format!("missing closing brace in `${{{after}`"))?;
             out += &expression(&after[..end], variables)?;
             rest = &after[end + 1..];
         } else {
@@ -36,7 +36,7 @@ pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, St
     Ok(out + rest)
 }
 
-/// Where a name ends.
+/// Returns the length of the variable name at the start of `text`.
 fn name_end(text: &str) -> usize {
     let begins = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     let inside = |c: char| !(c.is_ascii_alphanumeric() || c == '_');
@@ -47,7 +47,7 @@ fn name_end(text: &str) -> usize {
     }
 }
 
-/// Where the brace closes that was opened before a text.
+/// Finds the brace that closes an opening brace just before `text`.
 fn closing(text: &str) -> Option<usize> {
     let mut depth = 1;
     for (at, c) in text.char_indices() {
@@ -67,7 +67,7 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
     let end = name_end(text);
     let (name, rule) = text.split_at(end);
     if name.is_empty() {
-        return Err(format!("`${{{text}}}` names no variable"));
+        return Err(format!("missing variable name in `${{{text}}}`"));
     }
     let value = variables.get(name);
     let (empty_counts, rule) = match rule.strip_prefix(':') {
@@ -81,13 +81,11 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
         (Some('-'), None) | (Some('+'), Some(_)) => substitute(&rule[1..], variables),
         (Some('+'), None) => Ok(String::new()),
         (Some('?'), None) => Err(format!("${name} must be set: {}", &rule[1..])),
-        _ => Err(format!(
-            "`${{{text}}}` is written in a way that is not known here"
-        )),
+        _ => Err(format!("unsupported variable syntax `${{{text}}}`")),
     }
 }
 
-/// The variables of a file with lines like `NAME=value`.
+/// Parses the `NAME=value` lines of a `.env` file.
 pub(super) fn variables_of(text: &str) -> Variables {
     let mut variables = Variables::new();
     for line in text.lines() {

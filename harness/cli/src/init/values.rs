@@ -1,28 +1,27 @@
-//! Values of variables: addresses of what processes talk to become placeholders.
+//! Replaces the addresses in environment variables with manifest placeholders.
 
 use indexmap::IndexMap;
 
 use super::draft::{Dependency, DependencyKind};
 
-/// What is known of the system by the names that its addresses have.
+/// The system's services, indexed by host name.
 #[derive(Default)]
 pub(super) struct Known {
-    /// Dependencies by the hosts that they have.
     pub(super) hosts: IndexMap<String, Dependency>,
-    /// Processes by the same.
+    /// The names of the processes, which are also their host names.
     pub(super) processes: Vec<String>,
 }
 
-/// What a value became.
+/// A converted value.
 pub(super) enum Became {
     /// A value for the manifest.
     Value(String),
-    /// It names a service that nobody knew: it has to be a dependency of this name.
+    /// The address of an unknown service, which needs a stub with this name.
     Outside(String),
 }
 
 impl Known {
-    /// What stands in the place of a value of a variable.
+    /// Converts the value of a variable.
     pub(super) fn value(&mut self, variable: &str, value: &str) -> Became {
         let kept = || Became::Value(value.replace('$', "$$"));
         if let Some(url) = Address::read(value) {
@@ -41,7 +40,7 @@ impl Known {
         self.part(&upper, value).unwrap_or_else(kept)
     }
 
-    /// An argument of a command, with the URL of a known service in it replaced.
+    /// Replaces the URL of a known service in a command-line argument.
     pub(super) fn argument(&mut self, word: &str) -> String {
         let option = word.find('=').filter(|_| word.starts_with("--"));
         let (option, value) = word.split_at(option.map_or(0, |at| at + 1));
@@ -61,7 +60,7 @@ impl Known {
             let Some(scheme) = scheme else {
                 return Some(Became::Value(at));
             };
-            // The scheme chooses the driver, and SQLAlchemy knows no `postgres://`.
+            // Keep the scheme: it selects the driver, and SQLAlchemy rejects `postgres://`.
             if dependency.kind == DependencyKind::Postgres && scheme != "postgres" {
                 let login = format!("${{{name}.user}}:${{{name}.password}}@");
                 let login = if value.contains('@') {
@@ -111,7 +110,7 @@ impl Known {
         (http && !own && !amazon).then(|| Became::Outside(outside_name(variable, url.host)))
     }
 
-    /// The parts of an address that stand in variables of their own: `PGUSER`, `DB_PORT`,
+    /// Converts a variable that holds one part of an address, such as `PGUSER`, `DB_PORT` or
     /// `QUEUE_NAME`.
     fn part(&mut self, variable: &str, value: &str) -> Option<Became> {
         let is_database = ["PG", "POSTGRES", "DB_", "DATABASE_"]
@@ -170,7 +169,7 @@ impl Known {
     }
 }
 
-/// Which placeholder of an AMQP broker a variable stands for, by its name.
+/// Guesses from a variable's name which placeholder of an AMQP broker it needs.
 pub(super) fn part_of_broker(variable: &str) -> Option<&'static str> {
     if !["AMQP", "RABBIT", "BROKER"]
         .iter()
@@ -195,14 +194,14 @@ pub(super) fn part_of_broker(variable: &str) -> Option<&'static str> {
     )
 }
 
-/// Notes a queue that is named.
+/// Adds a queue name unless it is already listed.
 pub(super) fn note(queues: &mut Vec<String>, queue: &str) {
     if !queues.iter().any(|known| known == queue) {
         queues.push(queue.to_owned());
     }
 }
 
-/// What a service outside is called: by its variable, else by its host.
+/// Derives the name of an external service from its variable, or else from its host.
 pub(super) fn outside_name(variable: &str, host: &str) -> String {
     let lower = variable.to_lowercase();
     let ends = [
@@ -229,7 +228,7 @@ pub(super) fn outside_name(variable: &str, host: &str) -> String {
     }
 }
 
-/// An address in parts.
+/// The parts of a network address.
 pub(super) struct Address<'t> {
     pub(super) host: &'t str,
     pub(super) port: Option<&'t str>,
@@ -237,7 +236,7 @@ pub(super) struct Address<'t> {
 }
 
 impl<'t> Address<'t> {
-    /// Reads `scheme://user:password@host:port/path`, or `host:port`.
+    /// Parses `scheme://user:password@host:port/path` or `host:port`.
     pub(super) fn read(value: &'t str) -> Option<Self> {
         let Some((_, rest)) = value.split_once("://") else {
             let (host, port) = value.split_once(':')?;

@@ -1,4 +1,4 @@
-//! The course of a recording: what is missing is put in until nothing is.
+//! Drives a recording: runs the system and extends the manifest until nothing is missing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,37 +14,36 @@ use super::seen::Seen;
 use super::writing;
 use crate::explore::{Mark, Order, Trial, rehearse_both};
 
-/// How often it is watched at most.
 const MOST_ROUNDS: u32 = 8;
-/// How long a system that is not understood yet is given to come to rest.
+/// The idle timeout while the manifest is too incomplete to track all messages.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// Where ids of databases begin, in one run and the other.
+/// The starting values of database sequences in the two runs.
 const OFFSETS: [i64; 2] = [700_000, 810_000];
 
-/// A recording that is under way.
+/// A recording in progress.
 pub struct Recording {
     path: PathBuf,
     editor: Editor,
-    /// What was put in, in words.
+    /// Descriptions of the entries added so far.
     added: Vec<String>,
     rounds: u32,
-    /// Whether all ids can be followed: what they pass may be named.
+    /// Whether all IDs can be correlated, so that stages can be named.
     understood: bool,
-    /// The text without names of ends, while they are rehearsed.
+    /// The manifest to restore if the proposed terminal state fails its trial run.
     without_ends: Option<Editor>,
 }
 
-/// What comes next.
+/// The next step after a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It has to be watched again.
+    /// Another round is needed.
     Again,
-    /// Nothing more is missing.
+    /// The recording is complete.
     Done,
 }
 
 impl Recording {
-    /// Of a manifest with this text.
+    /// Starts a recording for the manifest with this text.
     pub fn new(path: &Path, text: &str) -> Self {
         Self {
             path: path.to_owned(),
@@ -56,7 +55,7 @@ impl Recording {
         }
     }
 
-    /// One message more for each further kind of content. A kind that kills is a fault.
+    /// Returns one extra message for each other message kind, except kinds that crash a process.
     fn of_other_kinds(manifest: &Manifest) -> BTreeMap<MessageName, String> {
         let others = manifest.messages.kinds.iter().skip(1);
         let others = others.filter(|(_, kind)| kind.kills.is_none());
@@ -65,22 +64,22 @@ impl Recording {
         names.zip(others.map(|(name, _)| name.clone())).collect()
     }
 
-    /// All messages that are submitted.
+    /// Returns all messages that a round submits.
     pub fn submitted(manifest: &Manifest) -> Vec<MessageName> {
         let others = Self::of_other_kinds(manifest).into_keys();
         Self::messages().into_iter().chain(others).collect()
     }
 
-    /// The messages of the first kind: what both pass is a stage.
+    /// Returns the messages of the default kind. A call that is made for both of them becomes a
+    /// stage.
     fn messages() -> Vec<MessageName> {
         vec!["M1".into(), "M2".into()]
     }
 
-    /// The manifest as it is by now, made to run where something is missing that a manifest
-    /// must have.
+    /// Parses the current manifest, with placeholders for required entries that are still missing.
     ///
     /// # Errors
-    /// What else is wrong with it.
+    /// If the manifest is invalid for another reason.
     pub fn manifest(&self) -> Result<Manifest, ManifestError> {
         let text = writing::runnable(&self.editor);
         let mut manifest = Manifest::parse(&self.path, text.text())?;
@@ -90,17 +89,17 @@ impl Recording {
         Ok(manifest)
     }
 
-    /// The text with all that was put in.
+    /// Returns the manifest text, including the additions.
     pub fn text(&self) -> &str {
         self.editor.text()
     }
 
-    /// What was put in, in words.
+    /// Returns descriptions of the additions.
     pub fn added(&self) -> &[String] {
         &self.added
     }
 
-    /// Learns from what was seen.
+    /// Extends the manifest with the observations of one round.
     pub fn learn(&mut self, manifest: &Manifest, runs: &[Seen]) -> Step {
         self.rounds += 1;
         if let Some(without) = self.without_ends.take() {
@@ -108,7 +107,8 @@ impl Recording {
         }
         let last_round = self.rounds >= MOST_ROUNDS;
         if !last_round {
-            // A slow machine may show so late what passes that the first watch saw nothing.
+            // Repeat this in each round, because a slow machine may have shown nothing in the
+            // first.
             let added = writing::put_places(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);
@@ -133,14 +133,14 @@ impl Recording {
         Step::Again
     }
 
-    /// Whether it had less time than its manifest gives it.
+    /// Returns whether the round ran with a shorter idle timeout than the manifest allows.
     fn is_cut_short(&self, manifest: &Manifest) -> bool {
         let text = writing::runnable(&self.editor);
         Manifest::parse(&self.path, text.text())
             .is_ok_and(|whole| whole.limits.quiet > manifest.limits.quiet)
     }
 
-    /// Ends were rehearsed: they stay if all is right with them, and are candidates else.
+    /// Keeps the proposed terminal state if its trial run passed, or else turns it into a comment.
     fn tried(&mut self, manifest: &Manifest, runs: &[Seen], without: Editor) -> Step {
         if runs.iter().all(|run| run.mark == Mark::Survived) {
             return Step::Done;
@@ -153,14 +153,14 @@ impl Recording {
         Step::Done
     }
 
-    /// What is still in the way of a manifest that can be explored, in words.
+    /// Describes the remaining problems that would prevent an exploration.
     pub fn doubts(&self, manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
         let mut doubts = writing::doubts(&self.editor, manifest, runs, &Self::messages());
         for run in runs {
             if run.mark != Mark::Survived && doubts.is_empty() {
                 let reasons = run.reasons.join("; ");
                 doubts.push(format!(
-                    "without any fault the system {}: {reasons}",
+                    "even without faults, the system {}: {reasons}",
                     run.mark.without_faults()
                 ));
             }
@@ -172,7 +172,7 @@ impl Recording {
 /// Runs two rehearsals without faults. Returns `None` if they are interrupted.
 ///
 /// # Errors
-/// When the system cannot be run at all.
+/// If the system cannot be started.
 pub fn watch(
     environment: &Arc<Environment>,
     run: &RunInfo,
@@ -181,7 +181,7 @@ pub fn watch(
     let order = |number: usize| Order {
         title: Title {
             run: run.id.to_string(),
-            scenario: "no fault".to_owned(),
+            scenario: "baseline".to_owned(),
             place: format!("recording {}", number + 1),
             seed: run.seed,
             real_time: false,

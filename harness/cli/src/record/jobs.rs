@@ -1,4 +1,4 @@
-//! Where the answer to a submission says which job it became.
+//! Finds the job ID in the response to a submission.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use serde_json::Value;
 
 use super::seen::Seen;
 
-/// A value in an answer.
+/// A scalar value in a response, with its path.
 struct Leaf {
     path: Vec<PathStep>,
     value: String,
 }
 
-/// The place in the answers of all submissions whose value differs from message to message
-/// and comes again in what the system does; how a manifest writes it.
+/// Returns the selector of the job ID: a response field that differs between messages, preferably
+/// one that appears in later calls.
 pub(super) fn place(manifest: &Manifest, runs: &[Seen]) -> Option<String> {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;

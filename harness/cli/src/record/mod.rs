@@ -1,15 +1,14 @@
-//! Learning a system by watching it: it runs without faults, and what passes on its wires
-//! tells which calls it makes for a message, where ids stand in them, and so what its
-//! manifest does not say yet.
+//! Completes a manifest by running the system without faults. The traffic shows which calls the
+//! system makes for each message and where the IDs appear in them.
 //!
 //! ```text
-//! manifest, made to run ─▶ two rehearsals, two messages each ─▶ what was seen
-//!        ▲                                                          │
-//!        └──── what is missing is put in, until nothing is ◀────────┘
+//! manifest with placeholders ─▶ two rehearsals with two messages each ─▶ observations
+//!            ▲                                                               │
+//!            └────────── add missing entries, until there are none ◀─────────┘
 //! ```
 //!
-//! Places come first: without them nobody can say whose a call is. Names of stages and
-//! ends follow, and are rehearsed once before they are kept.
+//! ID selectors are added first, because calls cannot be correlated with messages without them.
+//! Stages and the terminal state follow, and are checked in one more round before they are kept.
 
 mod course;
 mod jobs;

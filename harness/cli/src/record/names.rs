@@ -1,13 +1,13 @@
-//! Texts of a manifest: how a statement, a queue, a stage is named there.
+//! Generates the statement patterns and stage names that `record` writes into a manifest.
 
 use rehearsal_core::sql::{Lexer, Sql, Token};
 use rehearsal_postgres::proxy::Statement;
 
-/// How many words a statement is named by at most.
+/// The maximum number of words in a statement pattern.
 const MOST_WORDS: usize = 12;
 
-/// The shortest beginning of a statement that means no other of these; none, where no
-/// beginning does.
+/// Returns the shortest pattern that matches this statement and none of the others, if there is
+/// one.
 pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String> {
     let words = words(own.sql.written());
     let least = match words.first().map(String::as_str) {
@@ -15,7 +15,7 @@ pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String
         Some("select") => from(&words)?,
         _ => 2,
     };
-    // A read is known by where it reads.
+    // Prefer to identify a query by its `from` clause.
     let source = words.iter().position(|word| word == "from");
     let source = source
         .and_then(|at| words.get(at..at + 2))
@@ -30,7 +30,7 @@ pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String
     })
 }
 
-/// The statements among these that another line of a program makes.
+/// Returns the statements that differ from `own` after normalization.
 pub(super) fn others<'s>(
     own: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,
@@ -41,7 +41,7 @@ pub(super) fn others<'s>(
         .collect()
 }
 
-/// What a person would call it: `insert into parcels`.
+/// Returns the verb and table of a statement, such as `insert into parcels`.
 pub(super) fn head(statement: &Statement) -> Option<String> {
     let words = words(statement.sql.written());
     let length = match words.first()?.as_str() {
@@ -53,7 +53,7 @@ pub(super) fn head(statement: &Statement) -> Option<String> {
     Some(written(named))
 }
 
-/// The table that an `insert into` fills, in its whole.
+/// Returns the table of an `insert into` statement, including its schema.
 pub(super) fn inserted(statement: &Statement) -> Option<String> {
     let words = words(statement.sql.written());
     match words.as_slice() {
@@ -62,12 +62,12 @@ pub(super) fn inserted(statement: &Statement) -> Option<String> {
     }
 }
 
-/// Words as a person would write them.
+/// Joins SQL tokens with conventional spacing.
 fn written(words: &[String]) -> String {
     words.join(" ").replace(" , ", ", ")
 }
 
-/// How many words lead to the table that is read.
+/// Returns the number of words up to and including the table after `from`.
 fn from(words: &[String]) -> Option<usize> {
     let at = words
         .iter()
@@ -75,7 +75,7 @@ fn from(words: &[String]) -> Option<usize> {
     Some(at.map_or(words.len().min(4), |at| at + 2).min(words.len())).filter(|length| *length > 1)
 }
 
-/// The words of a statement up to the first value; a name with its schema is one.
+/// Returns the words of a statement before its first value. A qualified name is one word.
 fn words(sql: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     let mut glue = false;
@@ -111,7 +111,7 @@ fn words(sql: &str) -> Vec<String> {
     words
 }
 
-/// A name of the manifest: letters, digits, `-`, `_`, `/` and single blanks.
+/// Converts text to a valid stage name: letters, digits, `-`, `_`, `/` and single spaces.
 pub(super) fn stage(text: &str) -> String {
     let mut name = String::new();
     for c in text.chars() {
@@ -131,7 +131,7 @@ pub(super) fn stage(text: &str) -> String {
     name.trim_matches(|c: char| !c.is_alphanumeric()).to_owned()
 }
 
-/// A text as YAML has it within brackets.
+/// Quotes a string if YAML flow style requires it.
 pub(super) fn yaml(text: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "_-./$ ".contains(c);
     let begins = text

@@ -1,4 +1,4 @@
-//! Where ids stand on each wire: what `messages.recognise` does not say yet.
+//! Proposes the ID selectors for `messages.correlate`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +14,18 @@ use rehearsal_sqs::proxy as sqs;
 use super::names;
 use super::seen::{Seen, Spot, delivered, sent};
 
-/// What is proposed for one wire.
+/// The proposed selectors for one dependency.
 pub(super) struct Proposal {
-    /// Its value, as a manifest writes it.
+    /// The YAML value.
     pub(super) value: String,
-    /// What is said about it.
+    /// A comment to write next to it.
     pub(super) comment: String,
 }
 
-/// Shorter numbers stand elsewhere by chance.
+/// Numeric IDs with fewer digits may match unrelated values by chance.
 const SHORTEST_NUMBER: usize = 12;
 
-/// What is proposed for a wire; none: no known id was seen there.
+/// Proposes selectors for a dependency. Returns `None` if its calls contained no known ID.
 pub(super) fn propose(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -43,7 +43,10 @@ pub(super) fn propose(
             });
             sightings.next().map(|sighting| Proposal {
                 value: "any-value".to_owned(),
-                comment: format!("seen: {:?} of {}", sighting.id, sighting.message),
+                comment: format!(
+                    "For example, {:?} identifies {}.",
+                    sighting.id, sighting.message
+                ),
             })
         }
     }
@@ -93,7 +96,7 @@ fn in_requests(
     covering(contents)
 }
 
-/// As few places as name a message in each content in which any can be named.
+/// Returns a small set of selectors that identifies a message in every payload that contains an ID.
 fn covering(mut contents: Vec<Vec<Find>>) -> Option<Proposal> {
     contents.retain(|finds| finds.iter().any(|find| find.exact));
     let mut places: Vec<Find> = Vec::new();
@@ -106,12 +109,12 @@ fn covering(mut contents: Vec<Vec<Find>>) -> Option<Proposal> {
     let written: Vec<&str> = places.iter().map(|find| find.place.as_str()).collect();
     Some(Proposal {
         value: format!("[{}]", written.join(", ")),
-        comment: format!("seen: {:?} of {}", first.id, first.message),
+        comment: format!("For example, {:?} identifies {}.", first.id, first.message),
     })
 }
 
-/// The place that names most messages, by an id rather than by their names, and not in a
-/// header if it need not be.
+/// Returns the selector that identifies the most messages. Prefers IDs to message names, and other
+/// locations to headers.
 fn best<'f>(finds: impl Iterator<Item = &'f Find>) -> Option<Find> {
     let mut places: BTreeMap<&str, (BTreeSet<&MessageName>, &Find)> = BTreeMap::new();
     for find in finds.filter(|find| find.exact) {
@@ -152,7 +155,8 @@ fn in_binds(dependency: &DependencyName, runs: &[Seen]) -> Option<Proposal> {
             }
         }
     }
-    let told = |id: &str, message: &MessageName| format!("seen: {id:?} of {message}");
+    let told =
+        |id: &str, message: &MessageName| format!("For example, {id:?} identifies {message}.");
     let Some((_, _, id, message)) = statements.first() else {
         let (id, message) = literal?;
         return Some(Proposal {
@@ -171,12 +175,14 @@ fn in_binds(dependency: &DependencyName, runs: &[Seen]) -> Option<Proposal> {
     }
     Some(Proposal {
         value: listed(&statements, runs, dependency)?,
-        comment: format!("{comment}; a number, which other values may be too"),
+        comment: format!(
+            "{comment} Other numbers could match by chance, so the statements are listed."
+        ),
     })
 }
 
-/// The binds in which ids stood, each by its statement. A value that is the id of one
-/// message in a statement of all is no accident.
+/// Lists the bind parameters that held IDs, by statement. A parameter is included only if it held
+/// the ID of every message, which rules out coincidences.
 fn listed(
     statements: &[(&Statement, usize, String, MessageName)],
     runs: &[Seen],
@@ -184,7 +190,7 @@ fn listed(
 ) -> Option<String> {
     let all = all_statements(runs, dependency);
     let mut binds: BTreeMap<(String, usize), BTreeSet<&MessageName>> = BTreeMap::new();
-    // What is called like the message is its content.
+    // A value that equals the message's name is its content, not its ID.
     let is_id = |id: &str, message: &MessageName| id != message.as_str();
     let any_id = statements
         .iter()
@@ -219,7 +225,7 @@ pub(super) fn all_statements<'s>(
     requests.flat_map(|request| &request.statements).collect()
 }
 
-/// What a queue handed over although nobody knows whose it is: how it looks.
+/// Describes the first delivered queue message that contains no known ID.
 pub(super) fn unrecognised(dependency: &DependencyName, runs: &[Seen]) -> Option<String> {
     for run in runs {
         for passed in run.at(dependency) {
@@ -229,8 +235,8 @@ pub(super) fn unrecognised(dependency: &DependencyName, runs: &[Seen]) -> Option
                 let body = rehearsal_manifest::lookup::message_body(message).unwrap_or_default();
                 let shape = search::shape(&KnownIds::new(), body.as_bytes());
                 return Some(format!(
-                    "{dependency} handed over what holds no known id: {shape}; have it carry the \
-                     id that the client was told, or the request key"
+                    "{dependency} delivered a message with no known ID: {shape}; include the \
+                     job ID or the request key in the message"
                 ));
             }
         }

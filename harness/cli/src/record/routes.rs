@@ -1,4 +1,4 @@
-//! Requests that a service of the harness has no answer for: its routes.
+//! Proposes routes for the requests that a stub cannot answer yet.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use rehearsal_proxy::http::HttpRequest;
 use super::names::yaml;
 use super::seen::Seen;
 
-/// Routes for requests that fit none, by service, each as an element of its list.
+/// Returns the missing routes of each stub, as YAML list items.
 pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<DependencyName, Vec<String>> {
     let mut missing: BTreeMap<DependencyName, Vec<String>> = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
@@ -54,16 +54,16 @@ pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<Dependency
     missing
 }
 
-/// What was asked in one way.
+/// The observed requests for one method and path pattern.
 #[derive(Default)]
 struct Asked {
     finds: Vec<Find>,
-    /// The header of each request that is called a key for repetitions.
+    /// The name of each request's idempotency header, if it has one.
     keys: Vec<Option<String>>,
 }
 
-/// A path with a name in the place of each id: what a client gave is a message's, what the
-/// system gave is a job's.
+/// Replaces the IDs in a path with placeholders: `{message}` for a message name, or `{job}` for an
+/// ID that the system assigned.
 fn pattern(run: &Seen, path: &str) -> String {
     let segments = path.split('/').map(|segment| {
         let text = decode(segment);
@@ -104,8 +104,8 @@ fn element(method: &str, path: &str, asked: Asked) -> String {
     format!("{{ {} }}", parts.join(", "))
 }
 
-/// The header of a request that is called a key for repetitions, whatever stands in it: it
-/// may well be an id of the system's own.
+/// Returns the name of the request's idempotency header. The value is ignored, because the system
+/// may generate its own keys.
 fn key_header(request: &HttpRequest) -> Option<String> {
     let mut names = request.headers.iter().map(|(name, _)| name);
     names

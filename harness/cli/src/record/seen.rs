@@ -1,4 +1,4 @@
-//! What one rehearsal without faults showed.
+//! The calls and IDs observed in one rehearsal without faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use rehearsal_core::url::decode;
 use rehearsal_engine::rehearsal::Passed;
 use rehearsal_engine::rehearsal::search;
 use rehearsal_engine::rehearsal::search::{Find, KnownIds, Root};
-use rehearsal_manifest::lookup as place;
+use rehearsal_manifest::lookup;
 use rehearsal_postgres::proxy::{Bind, PgRequest, Statement};
 use rehearsal_proxy::call::Announcement;
 use rehearsal_proxy::checkpoint;
@@ -19,36 +19,36 @@ use serde_json::Value;
 
 use crate::explore::Mark;
 
-/// What one rehearsal without faults showed.
+/// The observations from one rehearsal without faults.
 pub struct Seen {
-    /// Every id, and whose it is.
+    /// The message that each ID belongs to.
     pub(super) known: KnownIds,
     pub(super) calls: Vec<Passed>,
-    /// Whose each receipt is.
+    /// The messages that each receipt handle belongs to.
     receipts: BTreeMap<String, BTreeSet<MessageName>>,
-    /// What the judge says of it.
+    /// The result of checking the rehearsal.
     pub(super) mark: Mark,
     pub(super) reasons: Vec<String>,
 }
 
-/// Where an id stands in a call.
+/// The location of an ID in a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Spot {
-    /// As a manifest writes it: `{ body: $.id }`.
+    /// A manifest selector, such as `{ body: $.id }`.
     Place(String),
-    /// A segment of a path, from 0.
+    /// A path segment, counted from 0.
     Segment(usize),
-    /// A bind value, from 1.
+    /// A bind parameter, counted from 1.
     Bind(usize),
-    /// A value written out in a statement.
+    /// A literal in an SQL statement.
     Literal,
-    /// The message that a receipt stands for.
+    /// A receipt handle.
     Receipt,
-    /// A key, an element or a field of Redis.
+    /// A Redis key, element or field.
     Value,
 }
 
-/// An id in a call.
+/// An occurrence of an ID in a call.
 #[derive(Clone, Debug)]
 pub(super) struct Sighting {
     pub(super) spot: Spot,
@@ -74,12 +74,12 @@ impl Seen {
         seen
     }
 
-    /// Whether a process announces a stage with a call, and asks nobody for anything.
+    /// Returns whether a call is a checkpoint request instead of a call to a dependency.
     pub(super) fn is_announcement(passed: &Passed) -> bool {
         passed.call.dependency.as_str() == checkpoint::DEPENDENCY
     }
 
-    /// The stages that a process announces, in their order.
+    /// Returns the checkpoints that a process reported, in order.
     pub(super) fn announced(&self, role: &RoleName) -> Vec<String> {
         let mut stages = Vec::new();
         for passed in self
@@ -97,7 +97,7 @@ impl Seen {
         stages
     }
 
-    /// The process that made a call; none: the client.
+    /// Returns the process that made a call, or `None` for the client.
     pub(super) fn role(passed: &Passed) -> Option<&RoleName> {
         passed.author().incarnation().map(|one| &one.role)
     }
@@ -117,18 +117,18 @@ impl Seen {
         receipts
     }
 
-    /// Where known ids stand in a message of a queue.
+    /// Finds the known IDs in a queue message.
     pub(super) fn finds_in_message(&self, message: &Value) -> Vec<Find> {
-        let body = place::message_body(message).unwrap_or_default();
+        let body = lookup::message_body(message).unwrap_or_default();
         let mut finds = search::find(&self.known, &Root::Body, body.as_bytes());
-        for (name, value) in place::attributes(message) {
+        for (name, value) in lookup::attributes(message) {
             let root = Root::Named("attribute", name.to_owned());
             finds.extend(search::find(&self.known, &root, &value));
         }
         finds
     }
 
-    /// Where known ids stand in a request.
+    /// Finds the known IDs in an HTTP request.
     pub(super) fn finds_in_request(&self, request: &HttpRequest) -> Vec<Find> {
         let mut finds = search::find(&self.known, &Root::Body, &request.body);
         for (name, value) in request.headers.iter() {
@@ -138,7 +138,7 @@ impl Seen {
         finds
     }
 
-    /// All known ids in a call and what it was answered.
+    /// Finds all known IDs in a call and its reply.
     pub(super) fn sightings(&self, passed: &Passed) -> Vec<Sighting> {
         let mut sightings = Vec::new();
         let request = &passed.call.request;
@@ -167,7 +167,7 @@ impl Seen {
             for statement in &request.statements {
                 sightings.extend(self.in_statement(statement));
             }
-            // A commit makes durable what its transaction did.
+            // A commit belongs to all messages that its transaction touched.
             if passed.durable {
                 for statement in request.transaction.in_order() {
                     sightings.extend(self.in_statement(statement));
@@ -214,13 +214,13 @@ impl Seen {
         })
     }
 
-    /// Whose a call is, as far as ids in it tell.
+    /// Returns the messages whose IDs appear in a call.
     pub(super) fn messages(&self, passed: &Passed) -> BTreeSet<MessageName> {
         let sightings = self.sightings(passed).into_iter();
         sightings.map(|sighting| sighting.message).collect()
     }
 
-    /// What passed on one wire.
+    /// Returns the calls to one dependency.
     pub(super) fn at<'s>(
         &'s self,
         dependency: &'s DependencyName,
@@ -240,14 +240,14 @@ impl From<Find> for Sighting {
     }
 }
 
-/// The messages that a queue handed over with a call.
+/// Returns the queue messages that a call received.
 pub(super) fn delivered(passed: &Passed) -> impl Iterator<Item = &Value> {
     let reply = passed.reply.as_deref().and_then(Reply::get::<SqsReply>);
     let body = reply.and_then(|reply| reply.body.get("Messages"));
     body.and_then(Value::as_array).into_iter().flatten()
 }
 
-/// The messages that a call sends.
+/// Returns the queue messages that a call sent.
 pub(super) fn sent(passed: &Passed) -> impl Iterator<Item = &Value> {
     let (one, many) = match passed.call.request.get::<SqsRequest>() {
         Some(request) if request.action == "SendMessage" => (Some(&request.body), None),

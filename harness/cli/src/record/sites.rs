@@ -1,4 +1,4 @@
-//! What was seen, for people: the calls of each process in their order.
+//! Renders the observed calls of each process as a table.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -11,22 +11,22 @@ use rehearsal_manifest::Manifest;
 
 use super::seen::{Seen, Spot};
 
-/// A call as wide as a table bears it.
+/// The maximum width of a call in a table, in characters.
 const WIDEST: usize = 72;
 
-/// A table for each process: which calls it makes for a message, how often, and where in
-/// them its id stands.
+/// Renders one table per process, with its calls, their number per message and the location of the
+/// ID.
 pub fn table(manifest: &Manifest, runs: &[Seen], messages: &[MessageName]) -> String {
     let mut text = String::new();
     for role in manifest.processes.keys() {
         let rows = rows(role, runs, messages);
         if rows.is_empty() {
-            let _ = writeln!(text, "{role} made no call");
+            let _ = writeln!(text, "{role} made no calls");
             continue;
         }
         let mut table = Table::new();
         table.load_style(UTF8_FULL_CONDENSED);
-        table.set_header([role.as_str(), "for a message", "its id stands in"]);
+        table.set_header([role.as_str(), "calls per message", "ID location"]);
         for row in rows {
             table.add_row(row);
         }
@@ -76,10 +76,10 @@ fn rows(role: &RoleName, runs: &[Seen], messages: &[MessageName]) -> Vec<[String
 fn told(spot: &Spot) -> String {
     match spot {
         Spot::Place(place) => place.clone(),
-        Spot::Segment(index) => format!("segment {index} of the path"),
+        Spot::Segment(index) => format!("path segment {index}"),
         Spot::Bind(position) => format!("${position}"),
         Spot::Literal => "a literal".to_owned(),
-        Spot::Receipt => "the receipt".to_owned(),
+        Spot::Receipt => "the receipt handle".to_owned(),
         Spot::Value => "an argument".to_owned(),
     }
 }

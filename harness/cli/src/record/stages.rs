@@ -1,4 +1,4 @@
-//! Stages named after what a process does there, and which of them looks like the end.
+//! Proposes stages for the calls that a system makes, and picks a likely terminal state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,35 +15,35 @@ use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 use super::names;
 use super::seen::{Seen, delivered};
 
-/// A call that a process makes for each message, with an effect that stays.
+/// A call with a durable effect that a process makes for every message.
 struct Found {
     role: RoleName,
     shape: Shape,
-    /// The call as a manifest writes it.
+    /// The call in manifest syntax.
     call: String,
-    /// What it would be called if there were no other.
+    /// The preferred stage name.
     name: String,
-    /// What sets it apart from others of that name.
+    /// Extra detail to use if the name is not unique.
     further: Option<String>,
-    /// The table that it fills and from where.
+    /// The database and table that the call inserts into.
     filled: Option<(DependencyName, String)>,
-    /// Whether it moves a message of a queue, and nothing else.
+    /// Whether the call only sends, receives or deletes a queue message.
     of_queue: bool,
 }
 
-/// What is proposed.
+/// The proposed manifest entries.
 #[derive(Default)]
 pub(super) struct Stages {
     pub(super) names: Vec<Entry>,
-    /// The end, with the stage that witnesses it.
+    /// The terminal state and its stage.
     pub(super) end: Option<Entry>,
-    /// Whether the end is passed once only, also by a system that repeats what it did.
+    /// Whether the terminal stage is reached only once, even if the system retries.
     pub(super) once: bool,
-    /// A total that holds the end against what the system has stored.
+    /// A total that compares the terminal stage with the rows in the database.
     pub(super) total: Option<Entry>,
 }
 
-/// Proposes stages for all calls that each message passes in each run.
+/// Proposes a stage for each call that is made for every message in every run.
 pub(super) fn propose(manifest: &Manifest, runs: &[Seen], messages: &[MessageName]) -> Stages {
     let mut found: Vec<Found> = Vec::new();
     for role in manifest.processes.keys() {
@@ -72,7 +72,8 @@ pub(super) fn propose(manifest: &Manifest, runs: &[Seen], messages: &[MessageNam
             Entry {
                 key: "done".to_owned(),
                 value: format!(
-                    "{{ witness: {{ add: [{stage}], distinct: true }}, claim: {{ dependency: {dependency}, query: {query} }} }}"
+                    "{{ observed: {{ add: [{stage}], distinct: true }}, reported: {{ \
+                     dependency: {dependency}, query: {query} }} }}"
                 ),
                 comment: None,
             }
@@ -80,7 +81,7 @@ pub(super) fn propose(manifest: &Manifest, runs: &[Seen], messages: &[MessageNam
     }
 }
 
-/// Stages that processes announce by themselves.
+/// Returns a stage for each checkpoint that a process reported.
 fn announced(manifest: &Manifest, runs: &[Seen]) -> Vec<Entry> {
     let mut entries: Vec<Entry> = Vec::new();
     for role in manifest.processes.keys() {
@@ -126,7 +127,7 @@ fn of_role(
     found
 }
 
-/// Whether something is different for good once a call was made.
+/// Returns whether a call had a durable effect.
 fn leaves_a_trace(passed: &Passed) -> bool {
     let (request, Some(reply)) = (&passed.call.request, passed.reply.as_deref()) else {
         return false;
@@ -149,7 +150,7 @@ fn leaves_a_trace(passed: &Passed) -> bool {
 
 fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed) -> Option<Found> {
     let dependency = &passed.call.dependency;
-    // What processes ask of each other is a dependency of nobody.
+    // Skip calls between processes, because they do not go to a dependency.
     manifest.dependencies.get(dependency)?;
     let found = |call: String, name: String, further: Option<String>| Found {
         role: role.clone(),
@@ -197,7 +198,7 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
                 "{{ dependency: {dependency}, transaction: {} }}",
                 names::yaml(&text)
             );
-            // What is written over leaves the same again.
+            // An upsert can be repeated without adding a row.
             let over = statement.sql.find(&"do update".into()).is_some();
             let table = names::inserted(statement).filter(|_| !over);
             Some(Found {
@@ -225,15 +226,15 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
     }
 }
 
-/// The path of a shape as a manifest writes it: that of its route, if it has one.
+/// Returns the manifest pattern for a normalized path, using the matching route if there is one.
 fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> String {
     let mut routes = manifest.dependencies[dependency].routes().iter();
     let route = routes.find(|route| manifest.path_shape(dependency, &route.path) == path);
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 
-/// The statement that says best what a round trip made durable: an insert that names a
-/// message, else another one that does.
+/// Returns the statement that best describes a commit. Prefers statements that contain a message
+/// ID, and then inserts.
 fn telling<'s>(runs: &[Seen], passed: &'s Passed) -> Option<&'s Statement> {
     let reply = passed.reply.as_deref()?.get::<PgReply>()?;
     let names_one = |statement: &&Statement| {
@@ -254,7 +255,7 @@ fn telling<'s>(runs: &[Seen], passed: &'s Passed) -> Option<&'s Statement> {
         .or_else(|| wrote().next_back())
 }
 
-/// The other statements of a process.
+/// Returns the other statements that a process made.
 fn others<'s>(runs: &'s [Seen], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|passed| Seen::role(passed) == Some(role));
@@ -262,7 +263,7 @@ fn others<'s>(runs: &'s [Seen], role: &RoleName, own: &Statement) -> Vec<&'s Sta
     names::others(own, requests.flat_map(|request| &request.statements))
 }
 
-/// A name for each, with as much added as sets them apart.
+/// Returns a unique name for each stage, adding detail only when necessary.
 fn distinct(found: &[Found]) -> Vec<String> {
     let plain: Vec<String> = found.iter().map(|one| one.name.clone()).collect();
     let is_alone = |names: &[String], index: usize| {
@@ -304,8 +305,8 @@ fn distinct(found: &[Found]) -> Vec<String> {
         .collect()
 }
 
-/// The last effect of each message in each run, if it is the same one: of the process that
-/// took it from its last queue, of any where there is no queue.
+/// Returns the last durable call for a message, if it is the same for all messages and runs. If a
+/// queue is involved, only the process that deleted the last queue message counts.
 fn last(found: &[Found], runs: &[Seen], messages: &[MessageName]) -> Option<usize> {
     let mut end = None;
     for run in runs {

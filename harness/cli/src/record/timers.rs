@@ -1,4 +1,4 @@
-//! Who consumes which queue, and what processes do again and again by themselves.
+//! Detects which processes consume which queues, and which ones poll in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,10 @@ use super::names;
 use super::places::all_statements;
 use super::seen::Seen;
 
-/// How often a call is made at least that a timer makes.
+/// The minimum number of repetitions for a call to count as a poll.
 const LEAST: usize = 3;
 
-/// Queues by the process that receives from them, where the manifest says nothing.
+/// Returns the queues that each process receives from, for processes without `consumes`.
 pub(super) fn consumers(
     manifest: &Manifest,
     runs: &[Seen],
@@ -53,7 +53,7 @@ fn receives(action: &str) -> bool {
     protocol::movement(action) == Some(Movement::Receive)
 }
 
-/// The same of queues in Redis: whoever takes from their key.
+/// Like [`consumers`], for Redis queues.
 fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<String>> {
     let mut consumers: BTreeMap<RoleName, BTreeSet<String>> = BTreeMap::new();
     for passed in runs.iter().flat_map(|run| &run.calls) {
@@ -76,7 +76,7 @@ fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<S
             continue;
         };
         for command in request.commands.iter().filter(|one| takes(&one.name)) {
-            // Of a move the first key is what is taken from.
+            // The first key of a move command is its source.
             let keys = command.keys();
             let moves = command.name.contains("MOVE") || command.name.contains("PUSH");
             let sources = if moves {
@@ -98,7 +98,7 @@ fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<S
     consumers
 }
 
-/// Whether a command of Redis takes elements from a queue.
+/// Returns whether a Redis command takes elements from a queue.
 fn takes(command: &str) -> bool {
     matches!(
         command,
@@ -118,7 +118,7 @@ fn takes(command: &str) -> bool {
     )
 }
 
-/// Timers that look for work in a database, each as an element of `background`.
+/// Returns a `background` entry for each process that polls a database.
 pub(super) fn polls(manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
     let mut polls = Vec::new();
     let of_redis = of_redis(manifest, runs);
@@ -134,7 +134,7 @@ pub(super) fn polls(manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
                 && matches!(&passed.shape.asked, Asked::Action { action, .. } if receives(action))
         })
     };
-    // Of a consumer its receives tell.
+    // Skip consumers, because their receive calls already show when they are idle.
     for role in manifest.processes.keys().filter(|role| !receiving(role)) {
         let Some((dependency, statement)) = polled(role, runs) else {
             continue;
@@ -153,7 +153,7 @@ pub(super) fn polls(manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
     polls
 }
 
-/// The read that a process makes again and again in each run, whoever's message there is.
+/// Returns the query that a process repeats in every run, independently of any message.
 fn polled<'s>(role: &RoleName, runs: &'s [Seen]) -> Option<(DependencyName, &'s Statement)> {
     let mut counts: BTreeMap<(&DependencyName, &str), (usize, &Statement)> = BTreeMap::new();
     let mut least = usize::MAX;

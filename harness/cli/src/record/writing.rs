@@ -1,4 +1,4 @@
-//! Putting what was learnt into the text of a manifest.
+//! Adds the proposed entries to the text of a manifest.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use rehearsal_proxy::tap::Reply;
 use super::seen::Seen;
 use super::{jobs, names, places, routes, stages, timers};
 
-/// A route that nobody asks for: a service of the harness has at least one.
-const NO_ROUTE: &str = "{ on: OPTIONS /nothing-is-known-yet }";
+/// A placeholder route, because a stub must have at least one.
+const NO_ROUTE: &str = "{ on: OPTIONS /placeholder }";
 const CANDIDATES: &str = "# terminal:";
 
-/// The text with what a manifest must have and this one has not.
+/// Returns a copy of the manifest with placeholders for required entries that are missing.
 pub(super) fn runnable(editor: &Editor) -> Editor {
     let mut text = editor.clone();
     let takes = editor.has(&["messages", "submit", "process"]);
@@ -45,12 +45,13 @@ fn stubs(editor: &Editor) -> Vec<String> {
     services
 }
 
-/// Where ids stand, what services answer, who consumes what. Gives what was put in, in words.
+/// Adds ID selectors, stub routes, consumers and background polls. Returns descriptions of the
+/// additions.
 pub(super) fn put_places(editor: &mut Editor, manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
     let mut added = Vec::new();
     put_job(editor, manifest, runs, &mut added);
     if !added.is_empty() {
-        // Ids that the system gives itself are known only now.
+        // The other entries need the job IDs, which are only known after another round.
         return added;
     }
     put_routes(editor, manifest, runs, &mut added);
@@ -70,7 +71,7 @@ fn put_job(editor: &mut Editor, manifest: &Manifest, runs: &[Seen], added: &mut 
         return;
     };
     let value = format!("{{ body: {} }}", names::yaml(&place));
-    let why = "which job it became: differs from answer to answer".to_owned();
+    let why = "The job ID in the response. This field differed for each submission.".to_owned();
     if editor
         .put(&submit, "job", &Put::Line(value.clone()), &[why])
         .is_ok()
@@ -98,15 +99,15 @@ fn put_routes(editor: &mut Editor, manifest: &Manifest, runs: &[Seen], added: &m
 
 fn put_recognise(editor: &mut Editor, manifest: &Manifest, runs: &[Seen], added: &mut Vec<String>) {
     for dependency in manifest.dependencies.keys() {
-        if editor.has(&["messages", "recognise", dependency.as_str()]) {
+        if editor.has(&["messages", "correlate", dependency.as_str()]) {
             continue;
         }
         let Some(proposal) = places::propose(manifest, dependency, runs) else {
             continue;
         };
-        let put = if editor.has(&["messages", "recognise"]) {
+        let put = if editor.has(&["messages", "correlate"]) {
             let line = Put::Line(proposal.value.clone());
-            let path = ["messages", "recognise"];
+            let path = ["messages", "correlate"];
             editor.put(&path, dependency.as_str(), &line, &[proposal.comment])
         } else {
             let entry = Entry {
@@ -114,11 +115,11 @@ fn put_recognise(editor: &mut Editor, manifest: &Manifest, runs: &[Seen], added:
                 value: proposal.value.clone(),
                 comment: Some(proposal.comment),
             };
-            editor.put(&["messages"], "recognise", &Put::Table(vec![entry]), &[])
+            editor.put(&["messages"], "correlate", &Put::Table(vec![entry]), &[])
         };
         if put.is_ok() {
             added.push(format!(
-                "messages.recognise.{dependency}: {}",
+                "messages.correlate.{dependency}: {}",
                 proposal.value
             ));
         }
@@ -147,7 +148,7 @@ fn put_timers(editor: &mut Editor, manifest: &Manifest, runs: &[Seen], added: &m
     if polls.is_empty() {
         return;
     }
-    let why = "what looks for work by itself: it must look once more before all is quiet";
+    let why = "Background polls. Each must run once more before the system counts as idle.";
     let value = Put::Line(format!("[{}]", polls.join(", ")));
     if editor
         .put(&[], "background", &value, &[why.to_owned()])
@@ -157,7 +158,8 @@ fn put_timers(editor: &mut Editor, manifest: &Manifest, runs: &[Seen], added: &m
     }
 }
 
-/// Names for what messages pass, and for their end. Also gives whether there is an end.
+/// Adds stages and a terminal state. Returns descriptions of the additions, and whether a terminal
+/// state was added.
 pub(super) fn put_stages(
     editor: &mut Editor,
     manifest: &Manifest,
@@ -177,11 +179,12 @@ pub(super) fn put_stages(
         return (added, false);
     };
     if !proposed.once {
-        let why = "a repetition may pass there again: an end is what happens once";
+        let why = "a retry could reach this stage again, and a message must finish only once";
         added.push(put_candidate(editor, &end, why));
         return (added, false);
     }
-    let why = "the last thing that every message left for good: is it the end?".to_owned();
+    let why = "The last durable write for each message. Check that it means the message is done."
+        .to_owned();
     let value = format!("{}: {}", end.key, end.value);
     if editor
         .put(&[], "terminal", &Put::Table(vec![end]), &[why])
@@ -191,7 +194,8 @@ pub(super) fn put_stages(
     }
     added.push(format!("terminal: {value}"));
     if let Some(total) = proposed.total.filter(|_| !editor.has(&["totals"])) {
-        let why = "what is stored must agree with what was seen".to_owned();
+        let why =
+            "Checks that the database agrees with the calls that the proxy observed.".to_owned();
         let value = format!("{}: {}", total.key, total.value);
         if editor
             .put(&[], "totals", &Put::Table(vec![total]), &[why])
@@ -207,7 +211,7 @@ fn put_names(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<Str
     if proposed.names.is_empty() {
         return false;
     }
-    let why = "what each message passed, in two runs of two messages".to_owned();
+    let why = "Calls that were made for every message during the recording.".to_owned();
     let put = Put::Table(proposed.names.clone());
     if editor.put(&[], "stages", &put, &[why]).is_err() {
         return false;
@@ -217,7 +221,7 @@ fn put_names(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<Str
     true
 }
 
-/// The same with the end as a candidate that a person decides on.
+/// Like [`put_stages`], but adds the terminal state as a comment for the user to review.
 pub(super) fn put_candidates(
     editor: &mut Editor,
     manifest: &Manifest,
@@ -229,10 +233,10 @@ pub(super) fn put_candidates(
     if !editor.has(&["stages"]) && !put_names(editor, &proposed, &mut added) {
         return Vec::new();
     }
-    // Those that were put in before are told already.
+    // These stages were already reported in an earlier round.
     added.clear();
     if let Some(end) = proposed.end {
-        let why = "without any fault it did not hold each time";
+        let why = "it failed a trial run without faults";
         added.push(put_candidate(editor, &end, why));
     }
     added
@@ -241,12 +245,12 @@ pub(super) fn put_candidates(
 fn put_candidate(editor: &mut Editor, end: &Entry, why: &str) -> String {
     let line = format!("{}: {}", end.key, end.value);
     editor.add_lines(&format!(
-        "\n# A candidate for the end of a message; {why}.\n{CANDIDATES}\n#   {line}\n"
+        "\n# Suggested terminal state. It is disabled because {why}.\n{CANDIDATES}\n#   {line}\n"
     ));
-    format!("a candidate for terminal, as a comment: {line}")
+    format!("terminal (commented out, please review): {line}")
 }
 
-/// What is missing and could not be learnt, in words.
+/// Describes the missing entries that could not be inferred.
 pub(super) fn doubts(
     editor: &Editor,
     manifest: &Manifest,
@@ -257,8 +261,8 @@ pub(super) fn doubts(
     let takes = matches!(manifest.messages.submit, Submit::Request(_));
     if takes && !editor.has(&["messages", "submit", "job"]) {
         doubts.insert(format!(
-            "no answer to a submission held a value of its own: say under `messages.submit.job` \
-             where it stands{}",
+            "cannot find a job ID in the submission responses; set `messages.submit.job` to its \
+             location{}",
             answers(runs)
         ));
     }
@@ -268,15 +272,15 @@ pub(super) fn doubts(
     let seen = || stages::propose(manifest, runs, messages).names;
     if !editor.has(&["stages"]) && doubts.is_empty() && !seen().is_empty() {
         doubts.insert(
-            "the stages that were seen cannot be put in without touching what stands there: \
-             begin a table `stages:` with one of them"
+            "cannot add the observed stages without changing existing text; add a `stages:` \
+             mapping with one of them"
                 .to_owned(),
         );
     }
     doubts.into_iter().collect()
 }
 
-/// What clients were answered, if it was no success.
+/// Describes the first response that the client received, or why it received none.
 fn answers(runs: &[Seen]) -> String {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let mut refusals = calls.filter(|passed| Seen::role(passed).is_none());
@@ -291,12 +295,12 @@ fn answers(runs: &[Seen]) -> String {
                     .take(200)
                     .collect();
                 Some(format!(
-                    "; {} {} was answered {} {body}",
+                    "; {} {} returned {} {body}",
                     request.method, request.path, reply.status
                 ))
             }
             (Some(request), Some(Reply::Broken { reason })) => Some(format!(
-                "; {} {} got no answer: {reason}",
+                "; {} {} got no response: {reason}",
                 request.method, request.path
             )),
             _ => None,

@@ -1,5 +1,5 @@
-//! The options that decide which points there are. A run keeps them: resumed with others, it
-//! would drop what it has found.
+//! The options that select the tests of an exploration. They are saved with the run, because
+//! resuming with different options would discard its results.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -20,47 +20,46 @@ const FILE: &str = "options.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 pub(super) struct Scope {
-    /// What is done at each point: kill, terminate, lost-request, lost-reply, refused, twice,
-    /// delivered-twice, delayed, paused; several, or `all`
+    /// Faults to inject, separated by commas: kill, terminate, lost-request, lost-reply, rejected,
+    /// duplicated, redelivered, delayed, paused, or all
     #[arg(
         long,
-        value_name = "EFFECT",
+        value_name = "FAULT",
         default_value = "kill",
         value_delimiter = ','
     )]
-    effect: Vec<String>,
-    /// Only points of this process; several
+    fault: Vec<String>,
+    /// Test only this process (can be repeated)
     #[arg(long, value_name = "PROCESS")]
     process: Vec<String>,
-    /// How many messages each rehearsal submits
+    /// Number of messages to submit in each test
     #[arg(long, value_name = "N", default_value = "1")]
     messages: NonZeroUsize,
-    /// The message whose calls are struck
+    /// Inject faults into the calls for this message
     #[arg(long, value_name = "MESSAGE", default_value = "M1")]
-    of: String,
-    /// How many faults strike one rehearsal: 1, or 2 for pairs of them too
+    target: String,
+    /// Number of faults per test: 1, or 2 to also test pairs of faults
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     depth: u8,
-    /// How many pairs of faults are tried at most, chosen by the seed; all, where `--for` says
-    /// how long
+    /// Maximum number of randomly chosen fault pairs to test (ignored if --for is given)
     #[arg(long, value_name = "N", default_value_t = 400)]
     pairs: usize,
-    /// Begin no further point after this time: 10m
+    /// Stop starting new tests after this time, such as 10m
     #[arg(long = "for", value_name = "TIME")]
     until: Option<String>,
-    /// How often a fault strikes its message: once, or `every` time it passes there (poison)
+    /// Inject each fault once, or every time the message reaches the crash point (a poison message)
     #[arg(long, value_name = "TIMES", default_value = "once")]
     times: Often,
-    /// Try also boundaries that are one to a process that dies there
+    /// Test every crash point, including equivalent ones that are normally merged
     #[arg(long)]
     unmerged: bool,
-    /// Every random choice comes from it
+    /// Seed for the random number generator
     #[arg(long, value_name = "N",
-        value_parser = crate::cli::figure::whole, default_value_t = 1)]
+        value_parser = crate::cli::number::parse_unsigned, default_value_t = 1)]
     pub(super) seed: u64,
 }
 
-/// How often a fault strikes.
+/// How often a fault is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Often {
@@ -77,7 +76,7 @@ impl Scope {
         read_json(&run.join(FILE)).map_err(Halt::invalid)
     }
 
-    /// The accepted results of the effects and processes that these options select.
+    /// Returns the accepted results for the faults and processes that these options select.
     pub(super) fn select(&self, all: &Accepted<PointKind>) -> Result<Accepted<PointKind>, Halt> {
         let effects = strikes(self)?;
         let processes: Vec<RoleName> = self.process.iter().map(|it| it.as_str().into()).collect();
@@ -88,7 +87,8 @@ impl Scope {
         Ok(selected)
     }
 
-    /// Those of an earlier run, unless these contradict them. Only its time may be another.
+    /// Returns the options of an earlier run. Fails if `self` conflicts with them; only `--for` may
+    /// differ.
     pub(super) fn resumed(&self, run: &Path) -> Result<Self, Halt> {
         let earlier = Self::read(run)?;
         let none = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
@@ -102,8 +102,8 @@ impl Scope {
         };
         if !is(&usual) && !is(&earlier) {
             return Err(Halt::invalid(miette::miette!(
-                help = "leave them out: the run's own are taken",
-                "--resume: the run had other options, see {}",
+                help = "remove the other options; `--resume` reuses the original ones",
+                "cannot resume: the options differ from those in {}",
                 run.join(FILE).display()
             )));
         }
@@ -112,7 +112,7 @@ impl Scope {
     }
 }
 
-/// What is asked for, checked.
+/// Validates the options and builds the request.
 pub(super) fn request(
     arguments: &ExploreArguments,
     scope: &Scope,
@@ -123,33 +123,33 @@ pub(super) fn request(
     let until = scope.until.as_deref().map(|written| {
         rehearsal_core::duration::parse_nonzero(written).map_err(|fault| {
             Halt::invalid(miette::miette!(
-                help = "write 30s, 10m, 1h",
-                "--for: `{written}`: {fault}"
+                help = "use a duration such as 30s, 10m or 1h",
+                "invalid value `{written}` for `--for`: {fault}"
             ))
         })
     });
     let until = until.transpose()?;
     let messages = u32::try_from(scope.messages.get()).unwrap_or(u32::MAX);
     let number = scope
-        .of
+        .target
         .strip_prefix('M')
         .and_then(|of| of.parse::<u32>().ok());
     if number.is_none_or(|number| number == 0 || number > messages) {
         return Err(Halt::invalid(miette::miette!(
-            help = format!("the messages are M1 to M{messages}; `--messages` says how many"),
-            "--of: `{}` is none of the messages",
-            scope.of
+            help = format!("choose from M1 to M{messages}, or increase `--messages`"),
+            "unknown message `{}` for `--target`",
+            scope.target
         )));
     }
     let done = match &arguments.resume {
         None => BTreeMap::new(),
         Some(run) => read_outcomes(&arguments.system.run_directory(run))
-            .map_err(|error| Halt::invalid(miette::miette!("--resume: {error}")))?,
+            .map_err(|error| Halt::invalid(miette::miette!("cannot resume: {error}")))?,
     };
     Ok(Request {
         run: run.id.to_string(),
         messages,
-        of: MessageName::new(scope.of.as_str()),
+        of: MessageName::new(scope.target.as_str()),
         processes,
         strikes,
         unmerged: scope.unmerged,
@@ -169,14 +169,14 @@ pub(super) fn request(
 
 fn strikes(scope: &Scope) -> Result<Vec<Strike>, Halt> {
     let mut strikes = Vec::new();
-    for effect in &scope.effect {
+    for effect in &scope.fault {
         if effect == "all" {
             strikes.extend(Strike::ALL);
             continue;
         }
-        let strike: Strike = effect
-            .parse()
-            .map_err(|error| Halt::invalid(miette::miette!("--effect: {error}")))?;
+        let strike: Strike = effect.parse().map_err(|error| {
+            Halt::invalid(miette::miette!("invalid value for `--fault`: {error}"))
+        })?;
         strikes.push(strike);
     }
     strikes.sort_unstable();
@@ -192,11 +192,14 @@ fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, Halt> 
             let known = manifest.processes.keys().map(RoleName::as_str);
             let help = match nearest(process, known.clone()) {
                 Some(nearest) => format!("did you mean `{nearest}`?"),
-                None => format!("known: {}", known.collect::<Vec<_>>().join(", ")),
+                None => format!(
+                    "available processes: {}",
+                    known.collect::<Vec<_>>().join(", ")
+                ),
             };
             return Err(Halt::invalid(miette::miette!(
                 help = help,
-                "--process: the manifest has no process `{process}`"
+                "unknown process `{process}` for `--process`"
             )));
         }
         processes.push(role);

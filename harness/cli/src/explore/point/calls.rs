@@ -1,4 +1,4 @@
-//! From the calls of a rehearsal without faults to the boundaries at which faults strike.
+//! Derives crash points from the calls of a baseline run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +11,21 @@ use rehearsal_manifest::protocol::Wanted;
 use super::{Boundary, Class};
 use crate::explore::survey::QueueCalls;
 
-/// A call of a process, with its two boundaries.
+/// A call and its two crash points.
 pub(super) struct Call {
     id: CallId,
     by: Incarnation,
     before: Option<Boundary>,
     after: Option<Boundary>,
     durable: bool,
-    /// Whether it is part of the handling of the message.
+    /// Whether the call is part of processing the target message.
     handles: bool,
-    /// Whether it was made again: a poll, and no part of a start.
+    /// Whether the call was repeated, which distinguishes a poll from a startup call.
     again: bool,
 }
 
-/// The calls of a process in their order: those of the message's handling, and of the
-/// others each shape once.
+/// Returns a process's calls in order: all calls for the target message, and one of each kind of
+/// call that belongs to no message.
 pub(super) fn calls_of(role: &RoleName, survey: &[Site], of: &MessageName) -> Vec<Call> {
     let own = survey.iter().filter(|site| site.incarnation.role == *role);
     let sites: Vec<&Site> = own.collect();
@@ -66,9 +66,9 @@ pub(super) fn calls_of(role: &RoleName, survey: &[Site], of: &MessageName) -> Ve
     calls
 }
 
-/// Which calls handle the message: those that name it, and those of nobody that the same
-/// incarnation makes between two of them. A timer that happens to write meanwhile is none of
-/// them: the points would differ from run to run.
+/// Returns the indexes of the calls that process the target message. These are the calls that
+/// contain its ID, and anonymous calls that the same incarnation makes between them. Timers are
+/// excluded, because they would make the plan differ between runs.
 fn handling(sites: &[&Site], of: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
     for (index, site) in sites.iter().enumerate() {
@@ -96,7 +96,7 @@ fn handling(sites: &[&Site], of: &MessageName) -> BTreeSet<usize> {
         .collect()
 }
 
-/// The shortest name of a shape that means no other shape of the process.
+/// Returns the shortest pattern that matches this call and no other call of the process.
 fn name_of(shape: &Shape, sites: &[&Site]) -> String {
     let names = shape.names();
     let whole = names.last().cloned().unwrap_or_default();
@@ -111,7 +111,7 @@ fn name_of(shape: &Shape, sites: &[&Site]) -> String {
     names.into_iter().find(tells_apart).unwrap_or(whole)
 }
 
-/// A boundary of the call at this place, numbered as the fault will count it.
+/// Returns a crash point of the call at `index`, numbered the way the fault injector counts calls.
 fn boundary(
     role: &RoleName,
     side: Side,
@@ -135,13 +135,13 @@ fn boundary(
             Side::After => Some((at, other.after.as_ref()?)),
         })
     };
-    // Where some of them name nobody, a fault could not tell whose they are.
+    // If some matching calls contain no message ID, the fault cannot be limited to one message.
     let anonymous = same().any(|(_, messages)| messages.is_empty());
     let counted =
         same().filter(|(at, messages)| *at <= index && (anonymous || messages.contains(of)));
     let mut nth = u32::try_from(counted.count()).ok()?;
     let message = (!anonymous).then(|| of.clone());
-    // How often it polls before the message comes is chance; the first poll is always there.
+    // The number of polls before a message arrives varies, but there is always a first one.
     if anonymous && is_poll(name, sites, handled) {
         nth = nth.min(1);
     }
@@ -154,7 +154,7 @@ fn boundary(
     })
 }
 
-/// Whether calls of this name are also made while no message is handled.
+/// Returns whether matching calls are also made while no message is being processed.
 fn is_poll(name: &str, sites: &[&Site], handled: &BTreeSet<usize>) -> bool {
     let Ok(wanted) = Wanted::parse(name) else {
         return false;
@@ -170,8 +170,8 @@ pub(super) fn each(calls: &[Call]) -> Vec<Class> {
     boundaries.map(|boundary| class(boundary.clone())).collect()
 }
 
-/// For what leaves the process alive: of polls the second is struck. A process that cannot
-/// start may give up, and whoever started it starts it again.
+/// Returns the crash points for faults that do not stop the process. Polls get the fault on their
+/// second call, because a process may reasonably exit if a call fails during startup.
 pub(super) fn each_alive(calls: &[Call]) -> Vec<Class> {
     let mut classes = Vec::new();
     for call in calls.iter().filter(|call| call.handles || call.again) {
@@ -186,13 +186,13 @@ pub(super) fn each_alive(calls: &[Call]) -> Vec<Class> {
     classes
 }
 
-/// Calls of somebody who has the message of a queue in hand: behind its receive, up to its
-/// deletion.
+/// Returns the crash points at which the message is in flight: after its receive, up to its delete.
 pub(super) fn in_hand(calls: &[Call], queue: &QueueCalls) -> Vec<Class> {
     let mut classes = Vec::new();
     let mut has = false;
     for call in calls.iter().filter(|call| call.handles) {
-        // What leaves no trace may name nobody, and two instances make it at once.
+        // Skip reads: they may contain no message ID, and both instances make them at the same
+        // time.
         if has && call.durable {
             let known = call.before.iter().filter(|one| one.message.is_some());
             classes.extend(known.cloned().map(class));
@@ -210,7 +210,7 @@ fn class(boundary: Boundary) -> Class {
     }
 }
 
-/// Boundaries between which nothing became durable, together.
+/// Groups the crash points that have no commit between them.
 pub(super) fn merged(calls: &[Call]) -> Vec<Class> {
     let mut classes = Vec::new();
     let mut open: BTreeMap<&Incarnation, Vec<Boundary>> = BTreeMap::new();
@@ -223,7 +223,7 @@ pub(super) fn merged(calls: &[Call]) -> Vec<Class> {
         group.extend(call.after.clone());
     }
     classes.extend(open.into_values().filter_map(represented));
-    // Polls and timers of an idle process are one point each.
+    // Each poll or timer of an idle process is one group.
     for call in calls.iter().filter(|call| !call.handles) {
         let both = call.before.iter().chain(&call.after).cloned().collect();
         classes.extend(represented(both).map(|class| Class {
@@ -234,7 +234,7 @@ pub(super) fn merged(calls: &[Call]) -> Vec<Class> {
     classes
 }
 
-/// The boundary that stands for its group: the first that tells whose it is.
+/// Builds a group, represented by its first crash point that has a message.
 fn represented(mut group: Vec<Boundary>) -> Option<Class> {
     if group.is_empty() {
         return None;

@@ -1,3 +1,5 @@
+//! Tests for finding and merging crash points.
+
 use super::calls::Call;
 use super::*;
 use rehearsal_core::ids::{CallId, Incarnation};
@@ -32,7 +34,7 @@ fn places(sites: &[Site], classes: impl Fn(&[Call]) -> Vec<Class>) -> Vec<(Strin
         .collect()
 }
 
-/// A worker that polls, reads, inserts, updates, and polls again.
+/// Returns the calls of a worker that polls, reads, inserts, updates and polls again.
 fn handling_of_m1() -> Vec<Site> {
     vec![
         site("select next", &[], false),
@@ -63,7 +65,7 @@ fn what_leaves_the_process_alive_strikes_every_call_and_the_second_poll() {
     assert_eq!(places.len(), 10);
     assert_eq!(
         places[0].0,
-        "before \"select next\" of any message (time 2)"
+        "before \"select next\" of any message (call 2)"
     );
     assert!(places.iter().all(|(_, merged)| *merged == 0));
 }
@@ -80,7 +82,7 @@ fn calls_of_one_shape_are_numbered_as_the_fault_counts_them() {
         [
             ("before \"update t\" of M1".to_owned(), 0),
             ("after \"update t\" of M1".to_owned(), 1),
-            ("after \"update t\" of M1 (time 2)".to_owned(), 0),
+            ("after \"update t\" of M1 (call 2)".to_owned(), 0),
         ]
     );
 }

@@ -1,3 +1,5 @@
+//! Tests for generating a manifest from command-line options.
+
 use super::*;
 
 #[test]

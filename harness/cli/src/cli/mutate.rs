@@ -1,4 +1,4 @@
-//! `rehearse prove`: what a suite is worth.
+//! `rehearse mutate`: measures how many deliberate bugs the scenarios catch.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -19,112 +19,116 @@ use super::options::{
 };
 use super::{Application, FEATURES, Halt, ManifestArgument, Surroundings};
 use crate::accepted::write_file;
-use crate::prove::gate::{self, List};
-use crate::prove::{
+use crate::mutate::gate::{self, List};
+use crate::mutate::{
     Answer, Progress, ProveError, Request, Results, VariantKind, figures_in, fingerprint, known,
     of_manifest, prove as run, unused,
 };
 use crate::shards::{Command, ShardFile};
 
-/// What can be tried.
+/// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum What {
-    /// Scenarios without their faults, and without each of them
+    /// Remove the faults from each scenario, to check that they affect its result
     Controls,
-    /// Defects of one's own, from the manifest
-    Defects,
-    /// Calls that misbehave as a broken system's would
-    Wire,
-    /// Settings that are off by one
+    /// Enable the bugs listed under `mutants` in the manifest
+    Code,
+    /// Make the proxy skip, repeat or corrupt the system's calls
+    Protocol,
+    /// Change each numeric setting by 1
     Settings,
-    /// Claims of the manifest that are off by one
-    Claims,
+    /// Add 1 to each total that the system reports
+    Totals,
 }
 
 impl What {
     fn kinds(self) -> &'static [VariantKind] {
         match self {
             Self::Controls => &[VariantKind::Control, VariantKind::Line],
-            Self::Defects => &[VariantKind::Defect],
-            Self::Wire => &[VariantKind::Wire],
+            Self::Code => &[VariantKind::Defect],
+            Self::Protocol => &[VariantKind::Wire],
             Self::Settings => &[VariantKind::Setting],
-            Self::Claims => &[VariantKind::Claim],
+            Self::Totals => &[VariantKind::Claim],
         }
     }
 }
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ProveArguments {
-    /// The suite: feature files, directories, `FILE:LINE`, or @LIST [default: features/ beside
+    /// Scenarios to use: feature files, directories, FILE:LINE or @LIST [default: features/ next to
     /// the manifest]
     #[arg(value_name = "SELECTION")]
-    places: Vec<String>,
+    paths: Vec<String>,
     #[command(flatten)]
     system: SystemArguments,
-    /// What is tried; several [default: all]
-    #[arg(long, value_name = "WHAT", value_delimiter = ',')]
+    /// Test only these kinds of mutant, separated by commas [default: all]
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
     only: Vec<What>,
-    /// Only scenarios with these tags; several must all hold
+    /// Use only scenarios that match this tag expression (if repeated, all must match)
     #[arg(long, value_name = "EXPRESSION")]
     tags: Vec<String>,
-    /// Only variants whose name has this in it; of several, any
+    /// Test only mutants whose name contains this text (if repeated, any may match)
     #[arg(long, value_name = "TEXT")]
-    variant: Vec<String>,
-    /// Do not try scenarios that are not meant for a defect
+    mutant: Vec<String>,
+    /// Test each mutant only with the scenarios that target it, if there are any
     #[arg(long)]
-    meant_only: bool,
-    /// How long a changed scenario waits for quiet, which a broken system may never become; at
-    /// least twice what it takes as it is, and three times as long where that was not enough
-    #[arg(long, value_name = "DURATION", default_value = "7s", value_parser = patience)]
-    patience: Duration,
-    /// How many scenarios run side by side [default: two for each core]
-    #[arg(long, short, value_name = "N", value_parser = super::figure::from_one)]
+    targeted_only: bool,
+    /// Time to wait for a mutated system to become idle
+    ///
+    /// A slow scenario gets at least twice its normal run time. After a timeout, the scenario is
+    /// retried once with three times the limit.
+    #[arg(long, value_name = "DURATION", default_value = "7s", value_parser = parse_idle_timeout)]
+    idle_timeout: Duration,
+    /// Number of scenarios to run in parallel [default: two per CPU core]
+    #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Only the K-th of N shares of the variants; `rehearse merge` puts them together
+    /// Run only shard K of N (combine the results with `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     #[command(flatten)]
     gate: GateArguments,
-    /// With --accept: try only what the list lacks, has as not seen, or has from a scenario or a
-    /// manifest that changed since
+    /// Test only mutants that are new, were not caught, or whose scenario or manifest has changed
+    /// (requires --accept)
     #[arg(long, requires = "accept")]
     stale: bool,
-    /// Try nothing: fail where the list of accepted variants lacks one, has one that is gone, or
-    /// rests on a scenario or a manifest that changed since [default: as for --check]
+    /// Check that this accepted-results file is up to date, without running anything [default: same
+    /// as --check]
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE,
-        group = "accepted-results", conflicts_with_all = ["check", "shard", "places", "only", "variant", "tags"])]
+        group = "accepted-results", conflicts_with_all = ["check", "shard", "paths", "only", "mutant", "tags"])]
     current: Option<PathBuf>,
-    /// The page of Markdown with the figures of the list, between `<!-- figures of SYSTEM -->`
-    /// and `<!-- end of figures -->`: --accept writes them, --current compares them
+    /// Markdown file with a results table, which --accept updates and --current checks
+    ///
+    /// The table goes between `<!-- mutation results: SYSTEM -->` and `<!-- end of mutation results
+    /// -->`.
     #[arg(long, value_name = "FILE", requires = "accepted-results")]
-    figures: Option<PathBuf>,
-    /// Every random choice comes from it
+    results_page: Option<PathBuf>,
+    /// Seed for the random number generator
     #[arg(long, value_name = "N",
-        value_parser = super::figure::whole, default_value_t = 1)]
+        value_parser = super::number::parse_unsigned, default_value_t = 1)]
     seed: u64,
 }
 
 impl ProveArguments {
-    /// Whether no scenario was left out.
+    /// Returns whether all scenarios are selected.
     fn is_whole_suite(&self) -> bool {
         let usual = self.system.manifest.beside(FEATURES);
         let whole = |places: &[String]| matches!(places, [only] if Path::new(only) == usual);
-        self.tags.is_empty() && (self.places.is_empty() || whole(&self.places))
+        self.tags.is_empty() && (self.paths.is_empty() || whole(&self.paths))
     }
 }
 
-/// What happens with the results of a proof: `--check`, `--accept` and `--figures`.
+/// Applies `--check`, `--accept` and `--results-page` to the results.
 struct Conclusion<'a> {
     gate: Gate<VariantKind>,
     manifest: &'a ManifestArgument,
     figures: Option<&'a Path>,
 }
 
-/// How much of the suite a proof covers.
+/// The part of the mutants that a run covers.
 struct Coverage {
-    /// The kinds of which all variants were tried.
+    /// The kinds for which every mutant was tested.
     whole: Vec<VariantKind>,
-    /// The kinds of which all variants are known, and the names of those variants.
+    /// The kinds for which every mutant is known, and the names of those mutants.
     known: Option<(Vec<VariantKind>, BTreeSet<String>)>,
 }
 
@@ -147,7 +151,8 @@ impl<'a> Conclusion<'a> {
         Ok(conclusion)
     }
 
-    /// The list that `--accept` adds to. It is empty if its file does not exist yet.
+    /// Loads the results that `--accept` will update. They are empty if the file does not exist
+    /// yet.
     fn list_so_far(&self) -> Result<Option<List>, Halt> {
         let Some(file) = &self.gate.output else {
             return Ok(None);
@@ -158,7 +163,7 @@ impl<'a> Conclusion<'a> {
         Ok(Some(list))
     }
 
-    /// Compares the results with the accepted ones and writes them, as the gate asks.
+    /// Checks and saves the results as requested, and returns the exit status.
     fn conclude(
         &self,
         results: &Results,
@@ -184,7 +189,7 @@ impl<'a> Conclusion<'a> {
                 let (_, text) = with_figures(&list, &results.system, page)?;
                 write_file(page, &text).map_err(Halt::broken)?;
             }
-            surroundings.say(&format!("accepted: {}\n", file.display()));
+            surroundings.say(&format!("wrote accepted results to {}\n", file.display()));
         }
         Ok(exit)
     }
@@ -206,16 +211,16 @@ fn report(results: &Results, run: &Path, surroundings: &mut Surroundings) -> Res
     text += &answer.table();
     text += &answer.score();
     let _ = writeln!(text, "results: {}", file.display());
-    let _ = writeln!(text, "page:    {}", run.join("report.html").display());
+    let _ = writeln!(text, "report:  {}", run.join("report.html").display());
     surroundings.say(&text);
     Ok(())
 }
 
-fn patience(text: &str) -> Result<Duration, String> {
+fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
     let read = rehearsal_core::duration::parse(text)
         .ok()
         .filter(|duration| !duration.is_zero());
-    read.ok_or_else(|| "write a duration above zero, with its unit: `15s`".to_owned())
+    read.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
 pub(super) fn prove<A: Application>(
@@ -228,7 +233,7 @@ pub(super) fn prove<A: Application>(
     let info = arguments
         .system
         .new_run(&suite.manifest().name, arguments.seed);
-    let figures = arguments.figures.as_deref();
+    let figures = arguments.results_page.as_deref();
     let conclusion = Conclusion::new(&arguments.gate, manifest, figures, &info.system)?;
     let mut scenarios = selection(arguments)?.pick().map_err(Halt::invalid)?;
     scenarios.retain(|scenario| suite.leaves_out(&info, &scenario.tags).is_none());
@@ -241,7 +246,7 @@ pub(super) fn prove<A: Application>(
     }
     let request = request(arguments, conclusion.list_so_far()?);
     surroundings.say(&format!(
-        "proving {}: {} scenarios, {} at a time, seed {}\n",
+        "mutation testing {}: {} scenarios, {} in parallel, seed {}\n",
         suite.manifest().name,
         scenarios.len(),
         request.jobs,
@@ -273,7 +278,7 @@ pub(super) fn prove<A: Application>(
         return Ok(Exit::Interrupted);
     }
     let is_whole_suite = arguments.is_whole_suite();
-    let is_part = arguments.shard.is_some() || !arguments.variant.is_empty() || arguments.stale;
+    let is_part = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
     let coverage = Coverage {
         whole: if is_whole_suite && !is_part {
             request.kinds.clone()
@@ -285,7 +290,7 @@ pub(super) fn prove<A: Application>(
     conclusion.conclude(&results, &coverage, surroundings)
 }
 
-/// Reports the combined results of the shards of a proof.
+/// Reports the combined results of the shards of a mutation run.
 pub(super) fn merge(
     runs: &[&Path],
     system: &SystemArguments,
@@ -317,10 +322,10 @@ fn selection(arguments: &ProveArguments) -> Result<Selection, Halt> {
             .display()
             .to_string()
     };
-    let places = if arguments.places.is_empty() {
+    let places = if arguments.paths.is_empty() {
         &[usual()][..]
     } else {
-        &arguments.places
+        &arguments.paths
     };
     Ok(Selection {
         places: all::<Selector>(places)?,
@@ -338,29 +343,31 @@ fn request(arguments: &ProveArguments, accepted: Option<List>) -> Request {
     let kinds = only.iter().flat_map(|what| what.kinds());
     Request {
         kinds: kinds.copied().collect(),
-        names: arguments.variant.clone(),
+        names: arguments.mutant.clone(),
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
-        patience: arguments.patience,
+        patience: arguments.idle_timeout,
         shard: arguments.shard,
-        others: !arguments.meant_only,
+        others: !arguments.targeted_only,
         beyond: accepted.filter(|_| arguments.stale),
     }
 }
 
 fn told(progress: &Progress<'_>) -> String {
     match progress {
-        Progress::Suite { scenarios } => format!("{scenarios} scenarios as they are\n"),
+        Progress::Suite { scenarios } => {
+            format!("running {scenarios} scenarios without mutations\n")
+        }
         Progress::NotGreen { scenario, outcome } => {
             let cause = outcome.cause().and_then(|it| it.message.lines().next());
             format!(
-                "{}  {} is not green as it is, and tells nothing: {}\n",
+                "{}  skipping {} because it does not pass without mutations: {}\n",
                 outcome.verdict,
                 scenario.selector(),
                 cause.unwrap_or("it did not run"),
             )
         }
         Progress::Trying { tries, variants } => {
-            format!("{tries} tries of {variants} variants\n")
+            format!("testing {variants} mutants in {tries} runs\n")
         }
         Progress::Tried {
             variant,
@@ -378,18 +385,20 @@ fn told(progress: &Progress<'_>) -> String {
 
 fn halt(error: &ProveError) -> Halt {
     match error {
-        ProveError::Interrupted => Halt::interrupted("interrupted before anything was tried"),
+        ProveError::Interrupted => Halt::interrupted("interrupted before any mutant was tested"),
         ProveError::Broken { .. } => Halt::broken(miette::miette!("{error}")),
         ProveError::MeansNothing { .. } => Halt::invalid(miette::miette!(
-            help = "write a feature (`features/brake.feature`), a line of one, or `brake: a part of a name`",
+            help = "use a feature file (`features/retry.feature`), FILE:LINE, or `FEATURE: part of a \
+             scenario name`",
             "{error}"
         )),
         ProveError::ChangesNothing { .. } => Halt::invalid(miette::miette!(
-            help = "say under `defects`, in the manifest, what switches a defect on: `environment: { DEFECT: \"${{defect}}\" }`",
+            help = "set the variable that enables it under `mutants` in the manifest, such as \
+             `environment: { MUTANT: \"${{mutant}}\" }`",
             "{error}"
         )),
         ProveError::Nothing => Halt::invalid(miette::miette!(
-            help = "`--only` and `--variant` say what is tried; a suite without fault lines has no controls",
+            help = "check `--only` and `--mutant`; controls also need at least one scenario with a fault",
             "{error}"
         )),
         ProveError::Defects(error) => Halt::invalid(miette::miette!("{}", error.plain())),
@@ -397,7 +406,7 @@ fn halt(error: &ProveError) -> Halt {
     }
 }
 
-/// `prove --current`: checks that the accepted results still fit the suite. Runs nothing.
+/// Checks that the accepted results are up to date, without running anything (`--current`).
 fn check_current(
     arguments: &ProveArguments,
     suite: &Suite,
@@ -406,45 +415,45 @@ fn check_current(
     surroundings: &mut Surroundings,
 ) -> Result<Exit, Halt> {
     let mut list = List::read(file).map_err(Halt::invalid)?;
-    let (name, page) = (file.display(), arguments.figures.as_deref());
+    let (name, page) = (file.display(), arguments.results_page.as_deref());
     if list.results.is_empty() {
         return Err(Halt::invalid(miette::miette!(
-            help = "`rehearse prove --accept` makes the list",
-            "{name} lists no variant"
+            help = "create the results with `rehearse mutate --accept`",
+            "{name} contains no mutants"
         )));
     }
     let known = known(suite, scenarios).map_err(|error| halt(&error))?;
     let mut stale = gate::stale(&list, &known, scenarios);
     if gate::set_manifest(&mut list, &digest(&arguments.system.manifest)?) {
-        stale.push("all of it: the manifest has changed".to_owned());
+        stale.push("all results: the manifest has changed".to_owned());
     }
     if let Some(page) = page {
         let (text, filled) = with_figures(&list, &suite.manifest().name, page)?;
         if text != filled {
             stale.push(format!(
-                "{}: its figures are not the list's",
+                "{}: the table does not match the accepted results",
                 page.display()
             ));
         }
     }
     if stale.is_empty() {
         let count = list.results.len();
-        surroundings.say(&format!("{name} is current: {count} variants\n"));
+        surroundings.say(&format!("{name} is up to date: {count} mutants\n"));
         return Ok(Exit::Passed);
     }
     for line in &stale {
         surroundings.say(&format!("stale: {line}\n"));
     }
-    let figures = page.map(|page| format!(" --figures {}", page.display()));
+    let figures = page.map(|page| format!(" --results-page {}", page.display()));
     surroundings.say(&format!(
-        "bring it up to date: rehearse prove --only {} --stale --accept {name}{}\n",
+        "to update, run: rehearse mutate --only {} --stale --accept {name}{}\n",
         only(&list),
         figures.unwrap_or_default(),
     ));
     Ok(Exit::Failed)
 }
 
-/// The kinds that a list has, as `--only` takes them.
+/// Returns the `--only` value that selects the kinds in `list`.
 fn only(list: &List) -> String {
     let listed = What::value_variants().iter();
     let listed = listed.filter(|what| what.kinds().iter().any(|kind| gate::has(list, *kind)));
@@ -452,14 +461,14 @@ fn only(list: &List) -> String {
     names.collect::<Vec<_>>().join(",")
 }
 
-/// A page as it is, and as it would be with the figures of the list.
+/// Returns the current text of the page, and the text with an updated results table.
 fn with_figures(list: &List, system: &str, page: &Path) -> Result<(String, String), Halt> {
     let name = page.display();
     let text = fs::read_to_string(page)
         .map_err(|error| Halt::invalid(miette::miette!("cannot read {name}: {error}")))?;
     let filled = figures_in(list, &text, system).map_err(|lacking| {
         Halt::invalid(miette::miette!(
-            "{name} has no place for figures: it needs {lacking}"
+            "cannot find the results table in {name}: add the markers {lacking}"
         ))
     })?;
     Ok((text, filled))

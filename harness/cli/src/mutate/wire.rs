@@ -1,5 +1,5 @@
-//! Calls that misbehave as if the system were broken: chosen from what it was seen to do in
-//! a rehearsal without faults, one for each call site and kind. No program is built anew.
+//! Protocol mutants, in which the proxy alters a call to imitate a bug. They are derived from the
+//! calls of a run without faults, one per call site and mutation, and need no rebuild.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -14,25 +14,25 @@ use rehearsal_manifest::{Manifest, OPERATOR};
 
 use super::variant::{Variant, VariantKind};
 
-/// The feature that shows what a system does when nothing goes wrong.
+/// A feature without faults, used to discover the system's calls.
 pub(super) const PLAIN: &str = "\
-Feature: wire
+Feature: Protocol mutants
 
-  Scenario: nothing goes wrong
+  Scenario: Messages are processed without faults
     Given the messages M1 to M3
     When all messages are submitted
     Then everything is quiet
 ";
 
-/// The scenario of [`PLAIN`].
+/// Returns the scenario in [`PLAIN`].
 pub(super) fn plain() -> Arc<Scenario> {
-    let feature = read(&FeatureText::new("wire.feature", PLAIN));
+    let feature = read(&FeatureText::new("protocol.feature", PLAIN));
     let scenario = feature.ok().and_then(|it| it.scenarios.into_iter().next());
-    scenario.expect("the plain feature has a scenario")
+    scenario.expect("the built-in feature has a scenario")
 }
 
-/// All scenarios by their places, those first that are likeliest to see a misdeed: whose steps
-/// have one of these words, and among them the shortest.
+/// Returns all scenario indexes, with those most likely to catch a mutant first: scenarios that
+/// mention one of `words`, and then shorter ones.
 fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
     let has_one = |step: &StepText| step.text.split(' ').any(|word| words.contains(&word));
     let mut places: Vec<usize> = (0..scenarios.len()).collect();
@@ -43,58 +43,59 @@ fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
     places
 }
 
-/// How a call misbehaves.
+/// The wording of a protocol mutation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Phrase {
-    /// What a step says of it, up to the call.
+    /// The step text between the process and the call.
     phrase: &'static str,
-    /// What it means, before the call.
+    /// The text between the process and the call in the mutant's name.
     what: &'static str,
 }
 
 const AT_ONCE: Phrase = Phrase {
     phrase: "is heard twice at",
-    what: "repeats at once",
+    what: "immediately repeats",
 };
 const LATER: Phrase = Phrase {
     phrase: "is heard again 2s after",
-    what: "repeats two seconds later",
+    what: "waits 2s and repeats",
 };
 const PRETENCE: Phrase = Phrase {
     phrase: "is told falsely that all is done at",
-    what: "goes on as if done, and never makes,",
+    what: "skips",
 };
 const ALTERED: Phrase = Phrase {
     phrase: "gets one letter wrong at",
-    what: "alters a byte of",
+    what: "corrupts",
 };
 const HIDDEN: Phrase = Phrase {
     phrase: "hides too long at",
-    what: "hides for twelve hours with",
+    what: "sets a 12h visibility timeout in",
 };
 const EARLY: Phrase = Phrase {
     phrase: "is answered 1s before",
-    what: "goes on a second before it is durable, at",
+    what: "does not wait for",
 };
 const ASKS_ON: Phrase = Phrase {
     phrase: "goes on to ask at",
-    what: "asks in a pause and after SIGTERM with",
+    what: "ignores pauses and SIGTERM and keeps calling",
 };
 
-/// Where calls are made, and what is known of them.
+/// Call sites by process and normalized call.
 type Sites = BTreeMap<(RoleName, Shape), Site>;
 
 #[derive(Clone, Debug, Default)]
 struct Site {
-    /// Some call of it was about a message.
+    /// Whether any call from this site belonged to a message.
     carries: bool,
-    /// The stages that are passed at it.
+    /// The stages that this call reaches.
     stages: BTreeSet<StageName>,
-    /// Its transaction makes an end, or an accepted job, durable.
+    /// Whether the call commits a terminal state or the acceptance of a job.
     promises: bool,
 }
 
-/// One variant for each call site and misdeed. The plain scenario stands behind all others.
+/// Returns one mutant per call site and mutation. The scenario in [`PLAIN`] has the index
+/// `scenarios.len()`.
 pub(super) fn wire(
     manifest: &Manifest,
     entries: &[Entry],
@@ -107,11 +108,11 @@ pub(super) fn wire(
             let given = format!(
                 "the {role} {phrase} \"{shape}\" of any message every time, if it gets there"
             );
-            // Without faults nobody is told to end, and nothing pauses.
+            // The scenario without faults never stops or pauses a process.
             let is_plain = misdeed != ASKS_ON;
             let words = match misdeed {
                 ASKS_ON => vec!["stop", "pause"],
-                // What is hidden shows once its owner is gone.
+                // A long visibility timeout only matters after the consumer crashes.
                 HIDDEN => vec!["killed", "died"],
                 _ => site.stages.iter().map(StageName::as_str).collect(),
             };
@@ -166,7 +167,7 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
     sites
 }
 
-/// What can be done to such a call that breaks a right system.
+/// Returns the mutations of this call that would break a correct system.
 fn misdeeds(manifest: &Manifest, shape: &Shape, site: &Site) -> Vec<Phrase> {
     let dependency = manifest.dependencies.get(&shape.dependency);
     let possible = dependency.map_or(&[][..], |one| one.protocol.misdeeds(&shape.asked));
@@ -185,8 +186,8 @@ fn misdeeds(manifest: &Manifest, shape: &Shape, site: &Site) -> Vec<Phrase> {
     told.collect()
 }
 
-/// Whether each fault of a try took place, in the order in which they were set up: the
-/// misdeeds come before all faults of the scenario.
+/// Returns whether each fault in a run was confirmed, in the order of arming. Mutations come before
+/// the scenario's own faults.
 pub(super) fn landed(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
     let events = || entries.iter().map(|entry| &entry.event);
@@ -199,7 +200,6 @@ pub(super) fn landed(history: Option<&Path>) -> Vec<bool> {
     armed.map(landed).collect()
 }
 
-/// The entries of a history.
 pub(super) fn entries(history: &Path) -> Option<Vec<Entry>> {
     rehearsal_checker::history::read(history).ok()
 }
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(
             phrases(&commit, true),
             [PRETENCE.phrase, EARLY.phrase],
-            "an end is told before it is durable"
+            "the reply arrives before the terminal state is committed"
         );
         assert_eq!(phrases(&commit, false), [PRETENCE.phrase]);
         assert!(phrases(&asked(Asked::Commit(String::new())), true).is_empty());

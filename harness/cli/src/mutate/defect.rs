@@ -1,4 +1,4 @@
-//! Defects of the team's own, as variants.
+//! Code mutants: deliberate bugs in the system under test, listed under `mutants` in the manifest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::course::ProveError;
 use super::meant::meant;
 use super::variant::{Made, Variant, VariantKind};
 
-/// A defect of the team's own.
+/// Creates a mutant from its definition in the manifest.
 pub(super) fn own(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
@@ -19,8 +19,9 @@ pub(super) fn own(
 ) -> Result<Variant, ProveError> {
     let variables = manifest.defects.variables(name, defect);
     if variables.is_empty() && defect.build.is_none() {
-        let defect = name.to_owned();
-        return Err(ProveError::ChangesNothing { defect });
+        return Err(ProveError::ChangesNothing {
+            defect: name.to_owned(),
+        });
     }
     let mut places = Vec::new();
     for written in &defect.scenarios {

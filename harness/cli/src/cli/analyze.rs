@@ -1,4 +1,4 @@
-//! `rehearse judge`: what a history proves, by itself. Executes nothing.
+//! `rehearse analyze`: checks a saved history against the rules, without running the system.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use super::{Halt, ManifestArgument, Surroundings};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct JudgeArguments {
-    /// The `history.jsonl` of a scenario
+    /// Path to a scenario's `history.jsonl`
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
     #[command(flatten)]
@@ -35,8 +35,8 @@ pub(super) fn judge(
         && *system != manifest.name
     {
         return Err(Halt::invalid(miette::miette!(
-            help = "name the system's own manifest with `--manifest FILE`",
-            "the history is of `{system}`, and {} describes `{}`",
+            help = "pass the matching manifest with `--manifest FILE`",
+            "the history was recorded for `{system}`, but {} describes `{}`",
             arguments.manifest.path().display(),
             manifest.name
         )));
@@ -53,7 +53,7 @@ pub(super) fn judge(
         unfinished = Model::replay(&manifest, &entries).unfinished();
         judgement.unproven.push(Finding::new(
             FindingKind::HistoryTruncated,
-            "the history breaks off before the rehearsal ended",
+            "the history is truncated: it stops before the end of the rehearsal",
             Vec::new(),
         ));
         if judgement.verdict == Verdict::Passed {
@@ -88,7 +88,7 @@ fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> Stri
         let places: Vec<String> = violation.evidence.iter().map(ToString::to_string).collect();
         let _ = writeln!(
             text,
-            "  broken: {}: {} (entries {})",
+            "  violation: {}: {} (entries {})",
             violation.rule,
             violation.text,
             places.join(", ")
@@ -98,10 +98,10 @@ fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> Stri
         let _ = writeln!(text, "  error: {error}");
     }
     for reason in &judgement.unproven {
-        let _ = writeln!(text, "  unproven: {reason}");
+        let _ = writeln!(text, "  inconclusive: {reason}");
     }
     for line in unfinished {
-        let _ = writeln!(text, "    where it breaks off, {line}");
+        let _ = writeln!(text, "    at the last entry, {line}");
     }
     for warning in &judgement.warnings {
         let places: Vec<String> = warning.evidence.iter().map(ToString::to_string).collect();
@@ -114,19 +114,23 @@ fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> Stri
         );
     }
     let verdict = match judgement.verdict {
-        Verdict::Passed => "passed: the history breaks no rule",
-        Verdict::Failed => "failed: the system broke a promise",
-        Verdict::Error => "error: the harness or its environment failed, or could not tell",
-        Verdict::Unproven => "unproven: a fault never landed, or no call was witnessed",
+        Verdict::Passed => "passed: no rule was violated",
+        Verdict::Failed => "failed: the system violated an invariant",
+        Verdict::Error => {
+            "error: the harness or its environment failed, or an observation was ambiguous"
+        }
+        Verdict::Unproven => {
+            "inconclusive: a fault was not confirmed, no call was observed, or the history is truncated"
+        }
     };
     let _ = writeln!(text, "{verdict}");
     let concluded = entries
         .iter()
         .any(|entry| matches!(entry.event, Event::Concluded { .. }));
     let steps = if concluded {
-        "(what the scenario's own steps found is as the run told it)"
+        "(the results of the scenario's steps are taken from the original run)"
     } else {
-        "(the figures that the scenario's own steps expect are not part of this)"
+        "(the expectations in the scenario's steps were not checked)"
     };
     let _ = writeln!(text, "{steps}");
     text

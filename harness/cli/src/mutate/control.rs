@@ -1,5 +1,5 @@
-//! Controls: a scenario without its faults. What is green both ways decides nothing: the
-//! scenario rests on nothing but the fault's having landed.
+//! Controls, which run a scenario without its faults. If the scenario still passes, it is vacuous:
+//! its expectations do not depend on the faults.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use rehearsal_gherkin::{Compiled, Deed, Scenario, StepText};
 
 use super::variant::{Variant, VariantKind};
 
-/// A scenario with this tag is meant to hold with and without its faults.
+/// The tag for scenarios that are expected to pass both with and without their faults.
 const ALWAYS: &str = "always";
 
-/// The controls of a suite: of each scenario that has faults one without any, and one
-/// without each, if there are several.
+/// Returns the controls for each scenario that has faults: one without any of them, and, if there
+/// are several, one without each.
 pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>) -> Vec<Variant> {
     let mut variants = Vec::new();
     for (place, scenario) in scenarios.iter().enumerate() {
@@ -38,7 +38,7 @@ pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>)
         }
         for fault in &lines.faults {
             let step = &scenario.steps[*fault];
-            let what = format!("{at} without its line {}", step.line);
+            let what = format!("{at} without the step on line {}", step.line);
             let name = format!("{of}: {} {}", step.keyword.trim(), step.text);
             let left_out = lines.without(&[*fault]).unwrap_or_default();
             variants.push(variant(VariantKind::Line, name, what, left_out));
@@ -47,10 +47,10 @@ pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>)
     variants
 }
 
-/// The steps of a scenario that are faults, and those that belong to one.
+/// The fault steps of a scenario, and the steps that depend on them.
 struct Lines {
     faults: Vec<usize>,
-    /// What each step does, and to whom.
+    /// The category of each step, and the process that it applies to.
     deeds: Vec<(Deed, Option<String>)>,
 }
 
@@ -67,8 +67,8 @@ impl Lines {
         Self { faults, deeds }
     }
 
-    /// What goes when these faults go: also what means nothing without them. None, if
-    /// there are none.
+    /// Returns the steps to remove with these faults, including steps that make no sense without
+    /// them. Returns `None` if `faults` is empty.
     fn without(&self, faults: &[usize]) -> Option<Vec<usize>> {
         if faults.is_empty() {
             return None;
@@ -90,7 +90,7 @@ impl Lines {
     }
 }
 
-/// The name of a scenario's file, without what every feature's has.
+/// Returns the scenario's file name without the `.feature` extension.
 pub(super) fn stem(scenario: &Scenario) -> &str {
     let file = scenario.text.path.rsplit('/').next().unwrap_or_default();
     file.trim_end_matches(".feature")
@@ -109,9 +109,9 @@ mod tests {
                 .a_fault()
                 .example("Given the worker is held")
                 .run(of_process),
-            Phrase::when("the {process} goes on")
+            Phrase::when("the {process} resumes")
                 .of_a_fault()
-                .example("When the worker goes on")
+                .example("When the worker resumes")
                 .run(of_process),
             Phrase::when("it runs")
                 .example("When it runs")
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn what_belongs_to_a_fault_goes_with_the_last_of_its_process() {
         let found = left_out(
-            "  Scenario: s\n    Given the worker is held\n    And the shop is held\n    When it runs\n    And the worker goes on\n    And the shop goes on\n",
+            "  Scenario: s\n    Given the worker is held\n    And the shop is held\n    When it runs\n    And the worker resumes\n    And the shop resumes\n",
         );
         assert_eq!(
             found,
@@ -142,12 +142,12 @@ mod tests {
             ]
         );
         let twice = left_out(
-            "  Scenario: s\n    Given the worker is held\n    And the worker is held\n    When the worker goes on\n",
+            "  Scenario: s\n    Given the worker is held\n    And the worker is held\n    When the worker resumes\n",
         );
         assert_eq!(
             twice[1],
             (VariantKind::Line, vec![0]),
-            "the other is still held"
+            "the second fault still needs the resume step"
         );
     }
 
@@ -156,7 +156,7 @@ mod tests {
         let one = left_out("  Scenario: s\n    Given the worker is held\n    When it runs\n");
         assert_eq!(one, [(VariantKind::Control, vec![0])]);
         assert!(
-            left_out("  Scenario: s\n    When it runs\n    And the worker goes on\n").is_empty()
+            left_out("  Scenario: s\n    When it runs\n    And the worker resumes\n").is_empty()
         );
     }
 

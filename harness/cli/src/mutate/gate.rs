@@ -1,4 +1,4 @@
-//! Keeps the accepted results of a proof up to date.
+//! Keeps the accepted mutation results up to date.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use super::variant::{Mark, Variant, VariantKind};
 use super::wire;
 use crate::accepted::{Accepted, Entry, Subject, Timing};
 
-/// The accepted results of a proof.
+/// The accepted mutation results.
 pub type List = Accepted<VariantKind>;
 
 impl Subject for VariantKind {
     type Mark = Mark;
 
-    const DEFAULT_FILE: &'static str = "features/rehearsal-proved.json";
+    const DEFAULT_FILE: &'static str = "features/rehearsal-mutants.json";
 
     fn regression(mark: Mark, accepted: Option<Mark>) -> Option<Exit> {
         (mark.exit() != Exit::Passed && accepted != Some(mark)).then_some(Exit::Failed)
     }
 }
 
-/// Converts the results of a proof to accepted results.
+/// Converts the results of a run to accepted results.
 pub fn found(results: &Results) -> List {
     let entry = |variant: &VariantResult| Entry {
         kind: variant.kind,
@@ -41,8 +41,8 @@ pub fn found(results: &Results) -> List {
     variants.map(|it| (it.key(), entry(it))).collect()
 }
 
-/// Adds new results. Untried variants stay, unless their kind is one of the `whole` kinds, of
-/// which all variants were tried.
+/// Adds new results. Old results are kept, except for the kinds in `complete_kinds`, which were
+/// tested in full.
 pub fn update(list: &mut List, found: List, whole: &[VariantKind], took: Duration) {
     list.results.retain(|_, entry| !whole.contains(&entry.kind));
     list.results.extend(found.results);
@@ -68,8 +68,8 @@ pub fn set_manifest(list: &mut List, digest: &str) -> bool {
     changed
 }
 
-/// Whether a variant need not be tried again. A missed mutant is always tried again, because a
-/// newer scenario may catch it.
+/// Returns whether a mutant's accepted result is up to date. A missed mutant is always tested
+/// again, because a newer scenario may catch it.
 pub(super) fn is_settled(list: &List, variant: &Variant, scenarios: &BTreeSet<String>) -> bool {
     list.results.get(&variant.key()).is_some_and(|entry| {
         (entry.mark.is_seen() || variant.kind.is_control() && entry.mark != Mark::Untold)
@@ -77,24 +77,24 @@ pub(super) fn is_settled(list: &List, variant: &Variant, scenarios: &BTreeSet<St
     })
 }
 
-/// Whether the list has any variant of this kind.
+/// Returns whether the list has a mutant of this kind.
 pub fn has(list: &List, kind: VariantKind) -> bool {
     list.results.values().any(|entry| entry.kind == kind)
 }
 
-/// Lists the variants that are new, gone, or were tried with a scenario that has changed. Only
-/// kinds in the list are checked. Wire mutants are never gone, because only a run finds them.
+/// Lists the mutants that are new, were removed, or were tested with a scenario that has changed.
+/// Only kinds in the list are checked. Removed protocol mutants cannot be detected without a run.
 pub fn stale(list: &List, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
     let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
     current.insert(fingerprint(&wire::plain()));
     let known = known.iter().filter(|variant| has(list, variant.kind));
     let known: BTreeSet<String> = known.map(Variant::key).collect();
     let new = known.iter().filter(|it| !list.results.contains_key(*it));
-    let mut stale: Vec<String> = new.map(|name| format!("{name}: is new")).collect();
+    let mut stale: Vec<String> = new.map(|name| format!("{name}: new")).collect();
     for (name, entry) in &list.results {
         let reason = match &entry.fingerprint {
-            _ if !known.contains(name) && entry.kind != VariantKind::Wire => "is gone",
-            None => "was not tried since the manifest changed",
+            _ if !known.contains(name) && entry.kind != VariantKind::Wire => "no longer exists",
+            None => "not tested since the manifest changed",
             Some(it) if !current.contains(it) => "its scenario has changed",
             Some(_) => continue,
         };
@@ -107,7 +107,7 @@ pub fn stale(list: &List, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec
 mod tests {
     use super::VariantKind::{Defect, Setting, Wire};
     use super::*;
-    use crate::prove::figures::figures;
+    use crate::mutate::figures::figures;
 
     fn variant(kind: VariantKind, name: &str) -> Variant {
         Variant {
@@ -137,13 +137,13 @@ mod tests {
         update(&mut known, found.clone(), &[], minute);
         assert_eq!((known.results.len(), known.timings.len()), (3, 0));
         let table = figures(&known);
-        assert!(table.contains("| defects | 2 | 1 | 1 | 0 | 0 | 0 | 0 |"));
-        assert!(table.contains("| wire mutants | 1 | 0 | 0 | 0 | 1 | 0 | 0 |"));
+        assert!(table.contains("| code mutants | 2 | 1 | 1 | 0 | 0 | 0 | 0 |"));
+        assert!(table.contains("| protocol mutants | 1 | 0 | 0 | 0 | 1 | 0 | 0 |"));
         update(&mut known, found.clone(), &[Defect], minute);
-        assert!(known.results.keys().eq(["defect: a", "wire: b"]));
-        assert!(figures(&known).ends_with("\nIt took: defects 60 s.\n"));
+        assert!(known.results.keys().eq(["code: a", "protocol: b"]));
+        assert!(figures(&known).ends_with("\nRun time: code mutants 60 s.\n"));
         update(&mut known, found, &[Defect, Wire], 2 * minute);
-        assert!(figures(&known).ends_with("\nIt took: defects, wire mutants 120 s.\n"));
+        assert!(figures(&known).ends_with("\nRun time: code mutants, protocol mutants 120 s.\n"));
     }
 
     #[test]
@@ -159,8 +159,8 @@ mod tests {
             (Wire, "b", Mark::SeenByRule),
             (Wire, "c", Mark::Untold),
         ]);
-        assert_eq!(names(&found, Wire), ["wire: a", "wire: c"]);
-        assert_eq!(names(&list(&[]), Wire), ["wire: a", "wire: b"]);
+        assert_eq!(names(&found, Wire), ["protocol: a", "protocol: c"]);
+        assert_eq!(names(&list(&[]), Wire), ["protocol: a", "protocol: b"]);
         assert!(names(&list(&[]), Defect).is_empty());
     }
 
@@ -172,7 +172,7 @@ mod tests {
             (Defect, "gone", Mark::Seen),
             (Wire, "w", Mark::SeenByRule),
         ]);
-        let changed = accepted.results.get_mut("defect: changed").unwrap();
+        let changed = accepted.results.get_mut("code: changed").unwrap();
         changed.fingerprint = Some("old".to_owned());
         let known = [
             variant(Defect, "same"),
@@ -183,19 +183,22 @@ mod tests {
         assert_eq!(
             stale(&accepted, &known, &[]),
             [
-                "defect: new: is new",
-                "defect: changed: its scenario has changed",
-                "defect: gone: is gone"
+                "code: new: new",
+                "code: changed: its scenario has changed",
+                "code: gone: no longer exists"
             ]
         );
     }
 
     #[test]
     fn gaps_and_results_of_another_manifest_are_tried_again() {
-        let mut accepted = list(&[(Defect, "seen", Mark::Seen), (Defect, "gap", Mark::Unseen)]);
+        let mut accepted = list(&[
+            (Defect, "caught", Mark::Seen),
+            (Defect, "missed", Mark::Unseen),
+        ]);
         let scenarios = BTreeSet::from([fingerprint(&wire::plain())]);
         let settled = |list: &List| {
-            ["seen", "gap"].map(|name| is_settled(list, &variant(Defect, name), &scenarios))
+            ["caught", "missed"].map(|name| is_settled(list, &variant(Defect, name), &scenarios))
         };
         assert!(!set_manifest(&mut accepted, "one") && !set_manifest(&mut accepted, "one"));
         assert_eq!(settled(&accepted), [true, false]);

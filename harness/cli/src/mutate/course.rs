@@ -1,4 +1,4 @@
-//! From a suite to what became of each variant.
+//! Runs mutation testing: generates the mutants, tests them and collects the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -23,103 +23,91 @@ use super::setting::settings;
 use super::tries::try_all;
 use super::variant::{Mark, Variant, VariantKind};
 
-/// What is asked for.
+/// The options of a mutation run.
 pub struct Request {
     pub kinds: Vec<VariantKind>,
-    /// Only variants whose name has this in it; all if there is none.
+    /// Selects the mutants whose name contains one of these strings. Empty selects all.
     pub names: Vec<String>,
-    /// How many scenarios run side by side.
+    /// The number of scenarios to run in parallel.
     pub jobs: NonZeroUsize,
-    /// How long a changed scenario waits for what may never come; above zero. One that is slow as it
-    /// is gets more, and a time that it promises is not cut.
+    /// How long a mutated scenario waits for the system. Must be positive. Slow scenarios get
+    /// longer, and explicit timeouts in steps still apply.
     pub patience: Duration,
-    /// The share of variants that is tried here.
     pub shard: Option<Shard>,
-    /// Whether scenarios that no variant names are tried where nothing was seen.
+    /// Whether to run other scenarios if the targeted ones miss a mutant.
     pub others: bool,
-    /// Only variants of which this list says nothing, or something that may be stale.
+    /// If set, skips the mutants that have an up-to-date result in this list.
     pub beyond: Option<List>,
 }
 
-/// Nothing can be proven.
+/// The reason that a mutation run produced no results.
 #[derive(Debug, thiserror::Error)]
 pub enum ProveError {
-    /// The defects cannot be read.
+    /// The code mutants cannot be loaded.
     #[error(transparent)]
     Defects(Box<ManifestError>),
-    /// A defect means no scenario.
-    #[error("defect `{defect}` means `{written}`, and no scenario is that")]
-    MeansNothing {
-        defect: String,
-        /// As written.
-        written: String,
-    },
-    /// A defect changes nothing.
-    #[error("defect `{defect}` changes nothing: it has neither an environment nor a build")]
+    /// A code mutant targets a scenario that does not exist.
+    #[error("mutant `{defect}` targets `{written}`, which matches no scenario")]
+    MeansNothing { defect: String, written: String },
+    /// A code mutant has no way to be enabled.
+    #[error("mutant `{defect}` has no effect: it sets neither `environment` nor `build`")]
     ChangesNothing { defect: String },
-    /// There is nothing to try.
-    #[error("nothing is to be proven: no variant was found")]
+    #[error("found no mutants to test")]
     Nothing,
-    /// The vocabulary, or the scenarios as they are, make no sense.
+    /// The step library or the original scenarios are invalid.
     #[error("{0}")]
     Invalid(String),
     /// The system could not be built or started.
     #[error("{reason}")]
     Broken { reason: String },
-    /// Ctrl-C before anything was found.
+    /// The run was interrupted before it had any results.
     #[error("interrupted")]
     Interrupted,
 }
 
-/// What happens meanwhile.
+/// A progress event.
 pub enum Progress<'a> {
-    /// The suite as it is runs.
-    Suite {
-        /// How many scenarios.
-        scenarios: usize,
-    },
-    /// A scenario is not green as it is, and so tells nothing.
+    /// Scenarios are about to run without mutations.
+    Suite { scenarios: usize },
+    /// A scenario does not pass without mutations, so it cannot be used.
     NotGreen {
         scenario: &'a Scenario,
         outcome: &'a ScenarioOutcome,
     },
-    /// Variants are about to be tried.
+    /// A round of mutants is about to run.
     Trying {
-        /// How many tries.
+        /// The number of scenario runs in the round.
         tries: usize,
-        /// Of how many variants.
+        /// The number of mutants in the round.
         variants: usize,
     },
-    /// One was tried.
+    /// A scenario has finished running with a mutant.
     Tried {
         variant: &'a Variant,
         scenario: &'a Scenario,
-        /// What it came to.
         mark: Mark,
-        /// How many are done, of how many.
+        /// The number of finished runs in this round, and the total.
         done: (usize, usize),
     },
 }
 
-/// What was found.
+/// The results of a mutation run.
 pub struct Course {
-    /// The scenarios that are green as they are, and all there are.
+    /// The number of scenarios that pass without mutations, and the number that ran.
     pub green: (usize, usize),
-    /// What became of each variant.
     pub results: Vec<VariantResult>,
-    /// The wire mutants that turned out to be none: their calls have no text to alter.
+    /// The protocol mutants that do not apply, because their call has no text to corrupt.
     pub textless: Vec<String>,
-    /// The keys of all variants of the kinds that were asked for, tried or not.
+    /// The keys of all mutants of the requested kinds, including untested ones.
     pub known: BTreeSet<String>,
     pub took: Duration,
-    /// Whether it was interrupted.
     pub interrupted: bool,
 }
 
-/// Tries variants of a suite.
+/// Tests the scenarios against the requested mutants.
 ///
 /// # Errors
-/// When they make no sense, or the system cannot be built.
+/// If a mutant is invalid, or the system cannot be built.
 pub fn prove(
     suite: &Suite,
     scenarios: &[Arc<Scenario>],
@@ -177,8 +165,9 @@ pub fn prove(
     })
 }
 
-/// The variants of one shard. Those that begin with the same scenario stay together, so that
-/// not every shard has to run the whole suite as it is; wire mutants all begin with one.
+/// Returns the mutants of one shard. Mutants that target the same scenario stay together, so that a
+/// shard does not have to run the whole suite unmutated. Protocol mutants all target one scenario,
+/// so they are spread evenly.
 fn share(variants: Vec<Variant>, shard: Shard) -> Vec<Variant> {
     let is_mine = |(place, variant): &(usize, Variant)| {
         let first = variant
@@ -191,18 +180,18 @@ fn share(variants: Vec<Variant>, shard: Shard) -> Vec<Variant> {
     numbered.filter(is_mine).map(|(_, it)| it).collect()
 }
 
-/// All variants that a suite has without being run: all but the calls that misbehave, which
-/// are those that a system is seen to make.
+/// Returns the mutants that are known without running the system. This excludes protocol mutants,
+/// which are derived from observed calls.
 ///
 /// # Errors
-/// When they make no sense.
+/// If a mutant is invalid.
 pub fn known(suite: &Suite, scenarios: &[Arc<Scenario>]) -> Result<Vec<Variant>, ProveError> {
     let vocabulary = suite.vocabulary().compile();
     let vocabulary = vocabulary.map_err(|errors| ProveError::Invalid(errors.to_string()))?;
     found(suite.manifest(), scenarios, &vocabulary, &VariantKind::ALL)
 }
 
-/// All variants of these kinds.
+/// Generates the mutants of these kinds, except protocol mutants.
 fn found(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
@@ -233,7 +222,7 @@ fn found(
 }
 
 impl Request {
-    /// Whether a variant is asked for by its name.
+    /// Returns whether the name filter selects this mutant.
     fn names(&self, variant: &Variant) -> bool {
         let mut names = self.names.iter();
         self.names.is_empty() || names.any(|name| variant.name.contains(name.as_str()))

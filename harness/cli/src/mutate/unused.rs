@@ -1,4 +1,4 @@
-//! What a manifest names, and neither a scenario uses nor the manifest itself.
+//! Finds manifest entries that neither a scenario nor the manifest itself uses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,18 +7,18 @@ use rehearsal_core::ids::StageName;
 use rehearsal_gherkin::{Compiled, Scenario};
 use rehearsal_manifest::{Manifest, Observation};
 
-/// Kinds of names that scenarios use.
+/// The step parameter types to check, each with its heading.
 const KINDS: [(&str, &str); 7] = [
-    ("stage", "these stages"),
-    ("observation", "these observations"),
-    ("setting", "these settings"),
-    ("kind", "these kinds of content"),
-    ("total", "these totals"),
-    ("end", "these ends"),
-    ("command", "these commands"),
+    ("stage", "stages"),
+    ("observation", "observations"),
+    ("setting", "settings"),
+    ("kind", "message kinds"),
+    ("total", "totals"),
+    ("end", "terminal states"),
+    ("command", "commands"),
 ];
 
-/// What a manifest names and no scenario uses, by kind.
+/// Returns the unused manifest entries, by kind.
 pub fn unused<W>(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
@@ -39,7 +39,7 @@ pub fn unused<W>(
         let names: Vec<String> = names
             .filter(|name| {
                 let by_manifest = in_manifest.contains(&(kind, name.as_str()));
-                // What messages carry where nothing else is said.
+                // The first message kind is the default, so it is used implicitly.
                 let usual = manifest.messages.kinds.keys().next() == Some(*name);
                 let somewhere = used.contains(&(kind, name.as_str()))
                     || cells.iter().any(|cell| cell.contains(name.as_str()));
@@ -61,13 +61,13 @@ pub fn unused<W>(
         .filter(|label| !cells.iter().any(|cell| cell.contains(label.as_str())))
         .collect();
     if !labels.is_empty() {
-        unused.push(("these labels".to_owned(), labels));
+        unused.push(("labels".to_owned(), labels));
     }
     unused
 }
 
-/// What the manifest itself needs: stages, observations and totals that are judged without
-/// being asked, and commands that observations in use run.
+/// Returns the entries that the manifest itself uses: the stages, observations and totals that
+/// rules check, and the commands behind used observations.
 fn of_manifest<'m>(
     manifest: &'m Manifest,
     used: &BTreeSet<(&'m str, &'m str)>,
@@ -96,7 +96,7 @@ fn of_manifest<'m>(
         .collect()
 }
 
-/// Stages that the manifest itself needs.
+/// Returns the stages that the manifest itself refers to.
 fn stages_of(manifest: &Manifest) -> impl Iterator<Item = &str> {
     let ends = manifest.terminal.values().map(|end| &end.stage);
     let totals = manifest

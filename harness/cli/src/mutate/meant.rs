@@ -1,4 +1,4 @@
-//! Which scenarios a defect means.
+//! Finds the scenarios that a code mutant targets.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use rehearsal_gherkin::Scenario;
 
 use super::control::stem;
 
-/// The scenarios that a line means: `features/a.feature`, `features/a.feature:12`, or
-/// `a: a part of a name` (a regular expression, as `--name` takes it).
+/// Returns the indexes of the scenarios that match a selector: `features/a.feature`,
+/// `features/a.feature:12`, or `a: PATTERN`. The pattern is a regular expression, as for `--name`.
 pub(super) fn meant(written: &str, scenarios: &[Arc<Scenario>]) -> Vec<usize> {
     let is_meant = |scenario: &Scenario| {
         if let Some((feature, name)) = written.split_once(": ") {

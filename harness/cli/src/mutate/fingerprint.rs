@@ -1,4 +1,4 @@
-//! Tells whether a scenario and a manifest are still those that a result was found with.
+//! Digests that detect whether a scenario or manifest has changed since a result was saved.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use rehearsal_core::text::hex;
 use rehearsal_gherkin::Scenario;
 use sha2::{Digest as _, Sha256};
 
-/// A short digest of a scenario's name and steps; its place, comments and layout do not count.
+/// Returns a short digest of a scenario's name and steps, ignoring its location, comments and
+/// layout.
 pub fn fingerprint(scenario: &Scenario) -> String {
     let mut digest = Sha256::new();
     let mut add = |text: &str| {
@@ -23,8 +24,8 @@ pub fn fingerprint(scenario: &Scenario) -> String {
     hex(&digest.finalize()[..4])
 }
 
-/// A short digest of what the text of a manifest says; comments, layout and the sections that no
-/// proof goes by do not count.
+/// Returns a short digest of a manifest, ignoring comments, layout and the sections that do not
+/// affect mutation results.
 pub fn of_manifest(text: &str) -> String {
     let said = serde_yaml::from_str::<BTreeMap<String, serde_json::Value>>(text).map(|mut all| {
         all.retain(|key, _| !["limits", "profiles", "explore"].contains(&key.as_str()));

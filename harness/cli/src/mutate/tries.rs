@@ -1,4 +1,4 @@
-//! Variants meet scenarios, round by round, until each is seen or has met them all.
+//! Runs mutants with scenarios in rounds, until each mutant is caught or has no scenarios left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::schedule::{Batch, Schedule};
 use super::variant::{Made, Mark, Variant, VariantKind};
 use super::wire;
 
-/// A try that ran out of time is made once more, with so many times the patience.
+/// The factor by which the timeout grows when a timed-out run is retried.
 const PROLONGED: u32 = 3;
 
-/// Tries all variants with the scenarios meant for them, and those that nobody saw with the
-/// `others` too.
+/// Tests each mutant with its targeted scenarios. If `others` is set, mutants that survive are then
+/// tested with the remaining scenarios.
 pub(super) fn try_all(
     runner: &mut Runner<'_>,
     variants: &[Variant],
@@ -55,12 +55,12 @@ struct Tries<'t, 'r> {
     variants: &'t [Variant],
     schedule: Schedule<'t>,
     results: Vec<VariantResult>,
-    /// The tries, by variant and scenario, that ran out of time once.
+    /// The (mutant, scenario) pairs that have already timed out once.
     prolonged: BTreeSet<(usize, usize)>,
 }
 
 impl Tries<'_, '_> {
-    /// Runs rounds until nothing is left. A scenario is run as it is when it is first needed.
+    /// Runs rounds until no work is left. Each scenario first runs once without mutations.
     fn rounds(&mut self) -> Result<(), ProveError> {
         while !self.runner.interrupt.is_raised() {
             let results = &self.results;
@@ -79,8 +79,7 @@ impl Tries<'_, '_> {
         Ok(())
     }
 
-    /// Runs a round: batches whose system is made in the same way, and that need the same
-    /// patience, together.
+    /// Runs one round. Batches with the same build and timeout share an environment.
     fn round(&mut self, round: Vec<Batch>) -> Result<(), ProveError> {
         let mut groups: BTreeMap<(Option<Made>, Duration), Vec<_>> = BTreeMap::new();
         let mut concerned = BTreeSet::<usize>::new();
@@ -101,7 +100,7 @@ impl Tries<'_, '_> {
             } else if batch.variants.len() > 1 {
                 self.schedule.split(&batch);
             } else {
-                self.results[first].untold("with this change the scenario makes no sense");
+                self.results[first].untold("the scenario is invalid with this mutation");
             }
         }
         let of = groups.values().map(Vec::len).sum();
@@ -116,7 +115,7 @@ impl Tries<'_, '_> {
         Ok(())
     }
 
-    /// Runs batches on one environment; `done` counts tries, of how many.
+    /// Runs batches in one environment. `done` holds the number of finished runs and the total.
     fn try_group(
         &mut self,
         group: Vec<(Batch, Arc<Scenario>)>,
@@ -126,12 +125,12 @@ impl Tries<'_, '_> {
     ) -> Result<(), ProveError> {
         let (batches, altered): (Vec<Batch>, Vec<Arc<Scenario>>) = group.into_iter().unzip();
         let (variants, scenarios) = (self.variants, self.runner.scenarios.clone());
-        let name = self.runner.next_name("tries");
+        let name = self.runner.next_name("batch");
         let ended: &mut Ended<'_> = &mut |tell, place, outcome| {
             let batch = &batches[place];
             let scenario = &scenarios[batch.scenario];
             done.0 += 1;
-            // Nothing is counted as seen that another change may have caused.
+            // Any mutant in the batch could have caused the failure, so split it to find out which.
             if batch.variants.len() > 1 && outcome.verdict != Exit::Passed {
                 self.schedule.split(batch);
                 return;
@@ -143,17 +142,19 @@ impl Tries<'_, '_> {
                     mark: tried.mark,
                     done: *done,
                 });
-                // At its limit a system that still works is an error, one that stands is late.
+                // At the timeout, a system that is still working gives a harness error, and a stuck
+                // one fails.
                 let ran_out = tried.mark == Mark::Late || outcome.verdict == Exit::Broken;
                 if ran_out && self.prolonged.insert((variant, batch.scenario)) {
                     self.schedule.split(batch);
                     continue;
                 }
-                // Its call is made there: what did not misbehave then never can.
+                // This scenario makes the call, so if the mutation did not apply here, it never
+                // will.
                 let Variant { kind, meant, .. } = &variants[variant];
                 let is_plain = *kind == VariantKind::Wire && meant.contains(&batch.scenario);
                 if is_plain && tried.mark == Mark::Untold {
-                    self.results[variant].untold("this call cannot be made to misbehave so");
+                    self.results[variant].untold("this mutation cannot be applied to this call");
                 }
                 self.results[variant].tried.push(tried);
             }
@@ -176,8 +177,8 @@ impl Tries<'_, '_> {
     }
 }
 
-/// What a run came to for each of its variants. Of a call that never misbehaved nothing is
-/// told, whatever was red.
+/// Classifies a run for each of its mutants. A protocol mutant that was never applied is untested,
+/// even if the scenario failed.
 fn judged(
     batch: &Batch,
     variants: &[Variant],
@@ -191,7 +192,7 @@ fn judged(
         let never_landed = |landed: &Vec<bool>| landed.get(position) != Some(&true);
         let mark = if landed.as_ref().is_some_and(never_landed) {
             found.seen = None;
-            found.told = Some("no such call misbehaved here".to_owned());
+            found.told = Some("the mutation was not applied in this scenario".to_owned());
             Mark::Untold
         } else if kind.is_control() {
             found.mark_of_control()

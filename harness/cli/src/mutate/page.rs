@@ -1,5 +1,5 @@
-//! `report.html` of a proof: broken systems × scenarios, who sees what, the score, the time
-//! of each try. One file that needs nothing else.
+//! The self-contained HTML report of a mutation run, with the score and a matrix of mutants and
+//! scenarios.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,19 +16,18 @@ border-bottom:1px solid #8884}\
 .matrix td,.matrix th{padding:1px;border:0}.matrix td.n,.matrix th.n{padding-right:.5rem;white-space:nowrap;\
 max-width:28rem;overflow:hidden;text-overflow:ellipsis}\
 .c{display:inline-block;width:.8rem;height:.8rem;border-radius:2px;background:#8882}\
-.seen-by-rule{background:#176b3a}.seen,.decides{background:#35a55f}.late{background:#d79a12}\
-.unseen,.decides-nothing{background:#c0392b}.untold{background:#888}\
+.caught-by-rule{background:#176b3a}.caught,.effective{background:#35a55f}.timed-out{background:#d79a12}\
+.missed,.vacuous{background:#c0392b}.untested{background:#888}\
 .wide{overflow-x:auto}small{opacity:.75}";
 
-/// The whole page.
 pub(super) fn page(results: &Results) -> String {
     let system = escaped(&results.system);
     let answer = Answer { results };
     let mut page = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width\">\
-         <title>What the suite of {system} is worth</title><style>{STYLE}</style>\
-         <h1>What the suite of {system} is worth</h1><p>{}</p>",
+         <title>Mutation test results for {system}</title><style>{STYLE}</style>\
+         <h1>Mutation test results for {system}</h1><p>{}</p>",
         escaped(answer.score().trim())
     );
     page += "<p>";
@@ -47,7 +46,7 @@ pub(super) fn page(results: &Results) -> String {
         matrix(&mut page, results, kind, &columns);
     }
     if !results.unused.is_empty() {
-        page += "<h2>What no scenario uses</h2><ul>";
+        page += "<h2>Manifest entries that no scenario uses</h2><ul>";
         for (what, names) in &results.unused {
             let _ = write!(
                 page,
@@ -67,7 +66,7 @@ fn escaped(text: &str) -> String {
     rehearsal_core::escape::html(text).replace('"', "&quot;")
 }
 
-/// The scenarios that anything was tried with, numbered in the order of their places.
+/// Returns the names of all scenarios that ran, by location.
 fn columns(results: &Results) -> BTreeMap<&str, &str> {
     let tried = results.variants.iter().flat_map(|one| &one.tried);
     tried
@@ -76,8 +75,8 @@ fn columns(results: &Results) -> BTreeMap<&str, &str> {
 }
 
 fn score(page: &mut String, results: &Results) {
-    *page += "<h2>Score</h2><table><tr><th><th>tried<th>by a rule<th>by the suite<th>late<th>gaps\
-              <th>not told<th>seconds</tr>";
+    *page += "<h2>Score</h2><table><tr><th><th>tested<th>caught by rule<th>caught by scenario\
+        <th>timed out<th>missed or vacuous<th>untested<th>seconds</tr>";
     for kind in VariantKind::ALL {
         let of: Vec<&VariantResult> = of(results, kind).collect();
         if of.is_empty() {
@@ -100,7 +99,7 @@ fn score(page: &mut String, results: &Results) {
     *page += "</table>";
 }
 
-/// What each scenario sees of the broken systems, and what nobody else sees.
+/// Renders how many mutants each scenario caught, and how many no other scenario caught.
 fn worth(page: &mut String, results: &Results, columns: &BTreeMap<&str, &str>) {
     let mut sees: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     let broken = results.variants.iter().filter(|one| !one.kind.is_control());
@@ -121,8 +120,7 @@ fn worth(page: &mut String, results: &Results, columns: &BTreeMap<&str, &str>) {
     if sees.is_empty() {
         return;
     }
-    *page +=
-        "<h2>Who sees what</h2><table><tr><th>#<th>scenario<th>tried with<th>sees<th>alone</tr>";
+    *page += "<h2>Mutants caught by each scenario</h2><table><tr><th>#<th>scenario<th>tested<th>caught<th>caught only here</tr>";
     for (number, (scenario, name)) in columns.iter().enumerate() {
         let Some((tried, found, alone)) = sees.get(scenario) else {
             continue;
@@ -143,7 +141,7 @@ fn matrix(page: &mut String, results: &Results, kind: VariantKind, columns: &BTr
     if of.is_empty() {
         return;
     }
-    // Only the scenarios that anything of this kind was tried with.
+    // Show only the scenarios that ran with a mutant of this kind.
     let used: Vec<(usize, &&str)> = columns
         .keys()
         .enumerate()
@@ -185,7 +183,7 @@ fn matrix(page: &mut String, results: &Results, kind: VariantKind, columns: &BTr
         }
         *page += "</table></div>";
     }
-    *page += "<table><tr><th><th>what<th>by whom, and what was found<th>seconds</tr>";
+    *page += "<table><tr><th><th>mutant<th>scenario and result<th>seconds</tr>";
     for variant in of {
         let found = match (&variant.why, variant.best()) {
             (Some(why), _) => escaped(why),
@@ -221,13 +219,13 @@ fn seconds(variant: &VariantResult) -> f64 {
 
 fn class(mark: Mark) -> &'static str {
     match mark {
-        Mark::SeenByRule => "seen-by-rule",
-        Mark::Seen => "seen",
-        Mark::Late => "late",
-        Mark::Unseen => "unseen",
-        Mark::Decides => "decides",
-        Mark::DecidesNothing => "decides-nothing",
-        Mark::Untold => "untold",
+        Mark::SeenByRule => "caught-by-rule",
+        Mark::Seen => "caught",
+        Mark::Late => "timed-out",
+        Mark::Unseen => "missed",
+        Mark::Decides => "effective",
+        Mark::DecidesNothing => "vacuous",
+        Mark::Untold => "untested",
     }
 }
 
@@ -274,7 +272,7 @@ mod tests {
             took: Duration::from_secs(3),
         };
         let page = page(&results);
-        assert!(page.contains("What the suite of a&lt;b is worth"));
+        assert!(page.contains("Mutation test results for a&lt;b"));
         assert!(page.contains("2 &gt; 1 &amp; &lt;b&gt;") && !page.contains("<b>"));
         assert!(
             page.contains("a.feature:3</small><td>1<td>1<td>1"),
@@ -284,7 +282,7 @@ mod tests {
             page.contains("a.feature:9</small><td>1<td>0<td>0"),
             "{page}"
         );
-        assert!(page.contains("class=\"c unseen\"") && page.contains("<td>3.0</tr>"));
+        assert!(page.contains("class=\"c missed\"") && page.contains("<td>3.0</tr>"));
         assert!(page.contains("stages: x"));
     }
 }

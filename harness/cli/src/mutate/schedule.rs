@@ -1,17 +1,16 @@
-//! Which variants are tried with which scenarios next.
+//! Decides which mutants run with which scenarios in each round.
 //!
-//! Most variants are seen by the first scenario that they meet, so rounds begin small and
-//! grow. Those that survive are cheap to confirm together: several share one run of a
-//! scenario, and only a run that is not green is split.
+//! Most mutants are caught by their first scenario, so rounds start small and grow. Surviving
+//! mutants share one run of a scenario, and the batch is split only if that run does not pass.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::variant::{Variant, VariantKind};
 
-/// Each round gives a variant so many times the scenarios of the round before.
+/// The factor by which a mutant's number of scenarios grows in each round.
 const GROWTH: usize = 4;
 
-/// One run of a scenario with one variant, or with several at once.
+/// One run of a scenario with one or more mutants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) variants: Vec<usize>,
@@ -21,14 +20,14 @@ pub(super) struct Batch {
 pub(super) struct Schedule<'a> {
     variants: &'a [Variant],
     waiting: Vec<Waiting>,
-    /// The halves of batches that were not green.
+    /// The halves of batches that did not pass.
     halves: Vec<Batch>,
 }
 
 #[derive(Clone, Default)]
 struct Waiting {
     scenarios: VecDeque<usize>,
-    /// How many it was given in its last round; none before its first.
+    /// The number of scenarios in the mutant's last round. Zero before its first round.
     last: usize,
 }
 
@@ -41,12 +40,12 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// Lets a variant be tried with these scenarios, in this order.
+    /// Queues these scenarios for a mutant, in order.
     pub(super) fn add(&mut self, variant: usize, scenarios: impl IntoIterator<Item = usize>) {
         self.waiting[variant].scenarios.extend(scenarios);
     }
 
-    /// A batch was not green: its halves are tried in the next round, or its only variant again.
+    /// Schedules both halves of a batch for the next round. A batch of one mutant is retried.
     pub(super) fn split(&mut self, batch: &Batch) {
         let halves = batch.variants.chunks(batch.variants.len().div_ceil(2));
         self.halves.extend(halves.map(|variants| Batch {
@@ -55,7 +54,7 @@ impl<'a> Schedule<'a> {
         }));
     }
 
-    /// The next round of the variants that are still open; empty when nothing is left.
+    /// Returns the next round for the unsettled mutants. It is empty when no work is left.
     pub(super) fn round(&mut self, is_open: impl Fn(usize) -> bool) -> Vec<Batch> {
         let mut round = std::mem::take(&mut self.halves);
         for half in &mut round {
@@ -71,7 +70,7 @@ impl<'a> Schedule<'a> {
             let variant = &self.variants[place];
             let is_first = waiting.last == 0;
             waiting.last = match (is_first, variant.kind) {
-                // Whoever names scenarios for a defect wants to know of each.
+                // Run all scenarios that a code mutant lists, because its author wants each result.
                 (true, VariantKind::Defect) => variant.meant.len().max(1),
                 (true, _) => 1,
                 (false, _) => waiting.last.saturating_mul(GROWTH),
@@ -94,7 +93,7 @@ impl<'a> Schedule<'a> {
     }
 }
 
-/// Puts a variant into the first group that it fits into, or into a new one.
+/// Adds a mutant to the first compatible group, or to a new group.
 fn join(groups: &mut Vec<Vec<usize>>, place: usize, variants: &[Variant]) {
     let fits = |other: &usize| variants[place].goes_with(&variants[*other]);
     match groups.iter_mut().find(|group| group.iter().all(fits)) {

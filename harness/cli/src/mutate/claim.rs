@@ -1,4 +1,4 @@
-//! Claims that are off by one: the system says of itself one more than is true.
+//! Total mutants, which add 1 to a total that the system reports.
 
 use std::sync::Arc;
 
@@ -7,9 +7,9 @@ use rehearsal_manifest::{Claim, Manifest};
 
 use super::variant::{Made, Variant, VariantKind};
 
-const OWNERLESS: &str = "consumption.ownerless";
+const OWNERLESS: &str = "consumption.orphaned_attempts";
 
-/// A variant for each claim that is a figure read by SQL.
+/// Returns a mutant for each reported total that is read with an SQL query.
 pub(super) fn claims(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Variant> {
     let totals = manifest.totals.iter().filter_map(|(name, total)| {
         let is_judged_unasked = total.witness.is_some() || total.always.is_some();
@@ -24,21 +24,21 @@ pub(super) fn claims(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Va
         .collect()
 }
 
-/// The shortest scenario that names the total is meant for it. One that does not name it can
-/// see it only by a rule.
+/// Creates a mutant that targets the shortest scenario that mentions the total. Other scenarios can
+/// only catch it through a rule.
 fn variant(name: &str, is_judged_unasked: bool, scenarios: &[Arc<Scenario>]) -> Variant {
     let names_it = |place: &usize| scenarios[*place].steps.iter().any(|it| names(it, name));
     let mut others: Vec<usize> = (0..scenarios.len())
         .filter(|place| is_judged_unasked || names_it(place))
         .collect();
     if others.is_empty() {
-        // Nobody can see it, and one green try shows that.
+        // No scenario can catch it, and one passing run is enough to show that.
         others.extend((0..scenarios.len()).next());
     }
     others.sort_by_key(|place| (!names_it(place), scenarios[*place].steps.len()));
     Variant {
-        name: format!("{name} is one more"),
-        what: format!("the system claims one more of `{name}` than there are"),
+        name: format!("{name} is 1 too high"),
+        what: format!("the system reports a value for `{name}` that is 1 too high"),
         meant: others.drain(..others.len().min(1)).collect(),
         others,
         made: Some(Made::Claim(name.to_owned())),
@@ -56,7 +56,7 @@ fn is_select(query: &str) -> bool {
     first.eq_ignore_ascii_case("select") || first.eq_ignore_ascii_case("with")
 }
 
-/// Makes the claim of this name one more, under each of its labels.
+/// Adds 1 to the reported total `name`, for each of its labels.
 pub(super) fn raise(manifest: &mut Manifest, name: &str) {
     let (claim, is_labelled) = if let Some(total) = manifest.totals.get_mut(name) {
         (total.claim.as_mut(), !total.labels.is_empty())
@@ -72,8 +72,8 @@ pub(super) fn raise(manifest: &mut Manifest, name: &str) {
 fn one_more(query: &str, is_labelled: bool) -> String {
     let query = query.trim_end().trim_end_matches(';');
     let label = if is_labelled { "label, " } else { "" };
-    // The line break ends a comment that the query may end in.
-    format!("select {label}figure + 1 from ({query}\n) as claim ({label}figure)")
+    // The line break ends any trailing comment in the query.
+    format!("select {label}amount + 1 from ({query}\n) as reported ({label}amount)")
 }
 
 #[cfg(test)]
@@ -84,11 +84,11 @@ mod tests {
     fn a_query_is_wrapped_whatever_it_ends_in() {
         assert_eq!(
             one_more("select count(*) from parcels; ", false),
-            "select figure + 1 from (select count(*) from parcels\n) as claim (figure)"
+            "select amount + 1 from (select count(*) from parcels\n) as reported (amount)"
         );
         assert_eq!(
             one_more("select why, 2 -- by label", true),
-            "select label, figure + 1 from (select why, 2 -- by label\n) as claim (label, figure)"
+            "select label, amount + 1 from (select why, 2 -- by label\n) as reported (label, amount)"
         );
     }
 

@@ -1,4 +1,4 @@
-//! What was found, as a file that programs read.
+//! The results of a mutation run, as saved in `mutants.json`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,77 +11,70 @@ use super::page;
 use super::variant::{Mark, Variant, VariantKind};
 use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
 
-const FILE: &str = "prove.json";
+const FILE: &str = "mutants.json";
 const PAGE: &str = "report.html";
-/// A system that never comes to rest does so in every scenario: after so many no other is
-/// tried.
+/// The number of timeouts after which a mutant is abandoned. A system that never becomes idle would
+/// time out in every scenario.
 const LATE: usize = 4;
 
-/// One scenario with one variant.
+/// The result of running one scenario with one mutant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Tried {
-    /// The scenario: `features/a.feature:12`.
+    /// The scenario's location, such as `features/a.feature:12`.
     pub scenario: String,
     pub name: String,
-    /// A digest of the scenario as it was then.
+    /// The digest of the scenario at the time of the run.
     pub fingerprint: String,
-    /// What it makes of the variant.
     pub mark: Mark,
     pub verdict: String,
-    /// What speaks against the system.
+    /// The cause, if the scenario failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<Seen>,
-    /// What speaks against anything else.
+    /// The cause, if the scenario neither passed nor failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<String>,
-    /// How long it took.
     #[serde(rename = "seconds", with = "seconds")]
     pub took: Duration,
 }
 
-/// What became of a variant.
+/// The overall result for one mutant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct VariantResult {
     pub kind: VariantKind,
-    /// What it is called.
     pub name: String,
-    /// What it means.
     pub what: String,
-    /// The best that any scenario came to.
+    /// The best mark of any run.
     pub mark: Mark,
-    /// Why it is not told.
+    /// The reason that the mutant could not be tested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// What it was tried with.
     pub tried: Vec<Tried>,
 }
 
-/// All that was found.
+/// All results of a mutation run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Results {
     pub system: String,
-    /// How many scenarios are green as they are.
+    /// The number of scenarios that pass without mutations.
     pub green: usize,
-    /// Of how many.
+    /// The number of scenarios that ran without mutations.
     pub scenarios: usize,
-    /// What became of each variant.
     pub variants: Vec<VariantResult>,
-    /// The wire mutants that turned out to be none: their calls have no text to alter.
+    /// The protocol mutants that do not apply, because their call has no text to corrupt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub textless: Vec<String>,
-    /// What the manifest names and no scenario uses, by kind.
+    /// The manifest entries that no scenario uses, by kind.
     pub unused: Vec<(String, Vec<String>)>,
-    /// How long it took.
     #[serde(rename = "seconds", with = "seconds")]
     pub took: Duration,
 }
 
 impl Results {
-    /// Writes them into a run's directory, for programs and, as a page, for people; gives back
-    /// where the former are.
+    /// Writes the JSON and HTML reports into a run's directory, and returns the path of the JSON
+    /// file.
     ///
     /// # Errors
-    /// When they cannot be written.
+    /// If a file cannot be written.
     pub fn write(&self, directory: &Path) -> Result<PathBuf, FileError> {
         let path = directory.join(FILE);
         write_redacted_json(&path, self)?;
@@ -124,7 +117,7 @@ impl VariantResult {
         }
     }
 
-    /// Whether nothing more has to be tried.
+    /// Returns whether the mutant needs no more runs.
     pub(super) fn is_settled(&self) -> bool {
         let late = |one: &Tried| one.mark == Mark::Late;
         self.kind.is_control() && !self.tried.is_empty()
@@ -137,34 +130,34 @@ impl VariantResult {
         self.why = Some(why.to_owned());
     }
 
-    /// The best that any try came to.
+    /// Sets the overall mark to the best mark of any run.
     pub(super) fn conclude(&mut self) {
         let marks = self.tried.iter().map(|one| one.mark);
         self.mark = marks.min().unwrap_or(Mark::Untold);
         if self.mark == Mark::Untold && self.why.is_none() {
             let told = self.tried.iter().find_map(|one| one.told.clone());
             self.why = told.or_else(|| {
-                let none = "no scenario that is green as it is was tried with it";
+                let none = "no passing scenario was available to test it";
                 self.tried.is_empty().then(|| none.to_owned())
             });
         }
     }
 
-    /// How the list of accepted variants calls it.
+    /// Returns the mutant's key in the accepted-results file.
     pub fn key(&self) -> String {
         format!("{}: {}", self.kind, self.name)
     }
 
-    /// The try that saw it, or decided.
+    /// Returns the run that determined the overall mark.
     pub fn best(&self) -> Option<&Tried> {
         let alike = self.tried.iter().filter(|one| one.mark == self.mark);
-        // Tries end in any order, and the list of accepted variants is to stay the same.
+        // Runs finish in any order, so pick by name to keep the accepted results stable.
         alike.min_by_key(|one| &one.name)
     }
 }
 
 impl Tried {
-    /// What was found, in a line.
+    /// Returns the failure or error message, or an empty string.
     pub fn words(&self) -> String {
         match (&self.seen, &self.told) {
             (Some(Seen::Rule { told, .. } | Seen::Suite { told } | Seen::Late { told }), _)
@@ -174,7 +167,7 @@ impl Tried {
     }
 }
 
-/// Durations as seconds.
+/// Serializes a duration as seconds, rounded to milliseconds.
 mod seconds {
     use std::time::Duration;
 

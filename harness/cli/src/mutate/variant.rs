@@ -1,4 +1,4 @@
-//! What is changed, and what became of it.
+//! Mutants, their kinds and their results.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,26 +6,26 @@ use std::fmt;
 use rehearsal_gherkin::Exit;
 use serde::{Deserialize, Serialize};
 
-/// Which kind of change.
+/// The kind of change that a mutant makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum VariantKind {
-    /// A scenario without all its faults.
+    /// A scenario with all of its faults removed.
     Control,
-    /// A scenario without one line of them.
+    /// A scenario with one fault step removed.
     Line,
-    /// A defect of the team's own.
+    /// A deliberate bug in the system's code.
     Defect,
-    /// A call that misbehaves.
+    /// A call that the proxy skips, repeats or alters.
     Wire,
     /// A setting that is off by one.
     Setting,
-    /// A claim that is off by one.
+    /// A reported total that is off by one.
     Claim,
 }
 
 impl VariantKind {
-    /// All, in the order in which they are told.
+    /// All kinds, in report order.
     pub const ALL: [Self; 6] = [
         Self::Control,
         Self::Line,
@@ -35,64 +35,63 @@ impl VariantKind {
         Self::Claim,
     ];
 
-    /// Whether it leaves something out of a scenario, and the system is as it is.
+    /// Returns whether this kind changes the scenario instead of the system.
     pub fn is_control(self) -> bool {
         matches!(self, Self::Control | Self::Line)
     }
 
-    /// Several of them, as a heading.
+    /// Returns the heading for this kind in reports.
     pub fn plural(self) -> &'static str {
         match self {
             Self::Control => "controls",
-            Self::Line => "lines",
-            Self::Defect => "defects",
-            Self::Wire => "wire mutants",
-            Self::Setting => "settings",
-            Self::Claim => "claims",
+            Self::Line => "single-step controls",
+            Self::Defect => "code mutants",
+            Self::Wire => "protocol mutants",
+            Self::Setting => "setting mutants",
+            Self::Claim => "total mutants",
         }
     }
 }
 
-/// One change, to be tried with scenarios.
+/// One change to the system or to a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Variant {
     pub kind: VariantKind,
-    /// What it is called: the same from run to run.
+    /// A name that is stable across runs.
     pub name: String,
-    /// What it means, in a sentence.
     pub what: String,
-    /// Steps that are set up before those of a scenario.
+    /// The steps to insert before a scenario's own steps.
     pub given: Vec<String>,
-    /// What those steps change: a variable, a setting, a call site.
+    /// The variables, settings or call sites that those steps change.
     pub changes: Vec<String>,
-    /// Places of the steps that are left out.
+    /// The indexes of the steps to remove.
     pub left_out: Vec<usize>,
-    /// The scenarios that are meant to see it, by their place in the suite.
+    /// The indexes of the scenarios that are expected to catch the mutant.
     pub meant: Vec<usize>,
-    /// Those that are tried where these see nothing.
+    /// The scenarios to try if the targeted ones miss it.
     pub others: Vec<usize>,
-    /// How a system with it is made, where that is otherwise than usual.
+    /// The change to the build or manifest, if the mutant needs one.
     pub made: Option<Made>,
-    /// It alters a text of a call: where the call has none, it is no variant.
+    /// Whether the mutant corrupts text in a call, and so does not apply to a call without text.
     pub needs_text: bool,
 }
 
-/// How a broken system is made.
+/// A change that requires its own environment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Made {
-    /// With defects built in.
+    /// Builds the system with a code mutant.
     Defect {
-        /// Command lines that build it; none: as all defects are built.
+        /// The build commands. If empty, the shared build commands for mutants are used.
         build: Vec<String>,
-        /// What `prepare` gets too.
+        /// Extra environment variables for the `prepare` commands.
         prepare: BTreeMap<String, String>,
     },
-    /// As usual, with the claim of this name one more.
+    /// Adds 1 to the reported total with this name.
     Claim(String),
 }
 
 impl Variant {
-    /// One of this kind that has no name and changes nothing.
+    /// Creates an unnamed mutant that changes nothing.
     pub(super) fn of(kind: VariantKind) -> Self {
         Self {
             kind,
@@ -108,40 +107,40 @@ impl Variant {
         }
     }
 
-    /// Whether both can be at work in one run without one replacing the other.
+    /// Returns whether both mutants can be active in one run without overriding each other.
     pub(super) fn goes_with(&self, other: &Self) -> bool {
         let overlap = self.changes.iter().any(|it| other.changes.contains(it));
         self.kind == other.kind && self.made == other.made && !overlap
     }
 
-    /// How the list of accepted variants calls it.
+    /// Returns the mutant's key in the accepted-results file.
     pub fn key(&self) -> String {
         format!("{}: {}", self.kind, self.name)
     }
 }
 
-/// What became of a variant.
+/// The result of testing a mutant or control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mark {
-    /// A rule broke, which holds for every system.
+    /// A built-in checker rule was violated.
     SeenByRule,
-    /// An expectation of a scenario failed.
+    /// An expectation in a scenario failed.
     Seen,
-    /// Nothing was seen but that something did not come in time.
+    /// The only failure was a timeout.
     Late,
-    /// Every scenario stayed green, or proved nothing.
+    /// Every scenario passed or was inconclusive.
     Unseen,
-    /// Without the line, or the faults, the scenario is not green.
+    /// The scenario no longer passes when its faults are removed.
     Decides,
-    /// Without the line, or the faults, all is as green as with.
+    /// The scenario still passes when its faults are removed.
     DecidesNothing,
-    /// It could not be tried.
+    /// The mutant could not be tested.
     Untold,
 }
 
 impl Mark {
-    /// All, the best first.
+    /// All marks, best first.
     pub const ALL: [Self; 7] = [
         Self::SeenByRule,
         Self::Seen,
@@ -152,17 +151,17 @@ impl Mark {
         Self::Untold,
     ];
 
-    /// Whether a broken system was noticed for a fact.
+    /// Returns whether the mutant was caught by something other than a timeout.
     pub fn is_seen(self) -> bool {
         matches!(self, Self::SeenByRule | Self::Seen)
     }
 
-    /// Whether it speaks against the suite.
+    /// Returns whether the result shows a gap in the suite.
     pub fn is_gap(self) -> bool {
         matches!(self, Self::Late | Self::Unseen | Self::DecidesNothing)
     }
 
-    /// What a proof with such a variant exits with.
+    /// Returns the exit status that this result causes.
     pub fn exit(self) -> Exit {
         match self {
             Self::SeenByRule | Self::Seen | Self::Decides => Exit::Passed,
@@ -175,13 +174,13 @@ impl Mark {
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::SeenByRule => "seen by a rule",
-            Self::Seen => "seen",
-            Self::Late => "late",
-            Self::Unseen => "not seen",
-            Self::Decides => "decides",
-            Self::DecidesNothing => "decides nothing",
-            Self::Untold => "not told",
+            Self::SeenByRule => "caught by rule",
+            Self::Seen => "caught",
+            Self::Late => "timed out",
+            Self::Unseen => "missed",
+            Self::Decides => "effective",
+            Self::DecidesNothing => "vacuous",
+            Self::Untold => "untested",
         })
     }
 }
@@ -191,10 +190,10 @@ impl fmt::Display for VariantKind {
         f.pad(match self {
             Self::Control => "control",
             Self::Line => "line",
-            Self::Defect => "defect",
-            Self::Wire => "wire",
+            Self::Defect => "code",
+            Self::Wire => "protocol",
             Self::Setting => "setting",
-            Self::Claim => "claim",
+            Self::Claim => "total",
         })
     }
 }

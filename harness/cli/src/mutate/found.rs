@@ -1,4 +1,4 @@
-//! What one try of a variant came to, by facts alone.
+//! Determines whether one scenario run caught a mutant.
 
 use std::fmt::Write as _;
 
@@ -7,37 +7,35 @@ use serde::{Deserialize, Serialize};
 
 use super::variant::Mark;
 
-/// What a red scenario rests on.
+/// The way in which a scenario failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "by")]
 pub enum Seen {
     Rule {
         rule: String,
-        /// What was found.
         told: String,
     },
-    /// An expectation of the scenario.
+    /// An expectation in the scenario failed.
     Suite {
-        /// What was found.
         told: String,
     },
-    /// Something that did not come in time, alone.
-    Late { told: String },
+    /// The only failure was a timeout.
+    Late {
+        told: String,
+    },
 }
 
-/// What one try came to.
+/// The result of one scenario run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The scenario's verdict.
     pub verdict: Exit,
-    /// What speaks against the system, if it failed.
+    /// The cause, if the scenario failed.
     pub seen: Option<Seen>,
-    /// What speaks against anything else, if it did not pass.
+    /// The cause, if the scenario neither passed nor failed.
     pub told: Option<String>,
 }
 
 impl Found {
-    /// What an outcome comes to.
     pub fn of(outcome: &ScenarioOutcome) -> Self {
         let verdict = if outcome.ran {
             outcome.verdict
@@ -61,7 +59,7 @@ impl Found {
             for row in one.rows.iter().filter(|row| !row.agrees()) {
                 let _ = write!(
                     told,
-                    "; {}: {} expected, {} seen",
+                    "; {}: expected {}, found {}",
                     row.name, row.expected, row.seen
                 );
             }
@@ -82,7 +80,7 @@ impl Found {
         }
     }
 
-    /// What it makes of a change that breaks the system.
+    /// Classifies the run for a mutant.
     pub fn mark(&self) -> Mark {
         match (&self.seen, self.verdict) {
             (Some(Seen::Rule { .. }), _) => Mark::SeenByRule,
@@ -93,12 +91,12 @@ impl Found {
         }
     }
 
-    /// What it makes of something that was left out of a scenario.
+    /// Classifies the run for a control.
     pub fn mark_of_control(&self) -> Mark {
         match self.verdict {
             Exit::Passed => Mark::DecidesNothing,
             Exit::Failed | Exit::Unproven => Mark::Decides,
-            // The harness could not tell, or was not asked to the end.
+            // The harness failed or the run was interrupted.
             _ => Mark::Untold,
         }
     }
@@ -127,7 +125,7 @@ mod tests {
     fn late() -> Evidence {
         Evidence {
             late: true,
-            ..Evidence::new(Exit::Failed, "not quiet")
+            ..Evidence::new(Exit::Failed, "not idle")
         }
     }
 
@@ -145,7 +143,7 @@ mod tests {
     #[test]
     fn what_is_unproven_or_green_sees_nothing() {
         assert_eq!(found(&[]).mark(), Mark::Unseen);
-        let unproven = Evidence::new(Exit::Unproven, "never landed");
+        let unproven = Evidence::new(Exit::Unproven, "not confirmed");
         assert_eq!(found(&[unproven]).mark(), Mark::Unseen);
         let broken = Evidence::new(Exit::Broken, "no disk");
         assert_eq!(found(std::slice::from_ref(&broken)).mark(), Mark::Unseen);

@@ -1,4 +1,4 @@
-//! The answer in words.
+//! Formats the results of a mutation run for the terminal.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -10,12 +10,11 @@ use rehearsal_gherkin::Exit;
 use super::results::{Results, VariantResult};
 use super::variant::{Mark, VariantKind};
 
-/// A verdict that takes longer is named.
+/// Mutants that take longer than this to catch are listed.
 const SLOW: Duration = Duration::from_secs(10);
 
-/// What a proof came to, for people.
+/// The results of a mutation run, ready to be printed.
 pub struct Answer<'a> {
-    /// What was found.
     pub results: &'a Results,
 }
 
@@ -25,18 +24,18 @@ impl Answer<'_> {
         variants.filter(move |one| one.kind == kind)
     }
 
-    /// How many of each kind came to what.
+    /// Renders the number of results per mutant kind and mark.
     pub fn table(&self) -> String {
         let mut table = Table::new();
         table.load_style(UTF8_FULL_CONDENSED);
         table.set_header([
             "",
-            "tried",
-            "by a rule",
-            "by the suite",
-            "late",
-            "gaps",
-            "not told",
+            "tested",
+            "caught by rule",
+            "caught by scenario",
+            "timed out",
+            "missed or vacuous",
+            "untested",
         ]);
         for kind in VariantKind::ALL {
             let count = |marks: &[Mark]| {
@@ -60,7 +59,7 @@ impl Answer<'_> {
         format!("{table}\n")
     }
 
-    /// Every gap, with what was tried.
+    /// Describes each mutant that was not caught, and each vacuous control.
     pub fn gaps(&self) -> String {
         let mut text = String::new();
         for one in &self.results.variants {
@@ -79,13 +78,13 @@ impl Answer<'_> {
                 let _ = writeln!(text, "    {}: {words}", best.scenario);
             }
             if !one.kind.is_control() && one.mark != Mark::Untold {
-                let _ = writeln!(text, "    tried with {} scenarios", one.tried.len());
+                let _ = writeln!(text, "    tested with {} scenarios", one.tried.len());
             }
         }
         text
     }
 
-    /// Broken systems that no scenario saw soon.
+    /// Lists the mutants that were slow to catch.
     pub fn slow(&self) -> String {
         let mut text = String::new();
         for one in &self.results.variants {
@@ -93,25 +92,32 @@ impl Answer<'_> {
             let soonest = saw.min_by_key(|tried| tried.took);
             if let Some(tried) = soonest.filter(|tried| tried.took > SLOW) {
                 let (seconds, scenario) = (tried.took.as_secs_f64(), &tried.scenario);
-                let _ = writeln!(text, "seen after {seconds:.0} s  {}  {scenario}", one.key());
+                let _ = writeln!(
+                    text,
+                    "slow: caught after {seconds:.0} s  {}  {scenario}",
+                    one.key()
+                );
             }
         }
         text
     }
 
-    /// What the manifest names and nobody uses, and calls that have no text to alter.
+    /// Lists the mutants that did not apply, and the manifest entries that no scenario uses.
     pub fn unused(&self) -> String {
         let mut text = String::new();
         for name in &self.results.textless {
-            let _ = writeln!(text, "no mutant, for want of a text: {name}");
+            let _ = writeln!(
+                text,
+                "skipped, because the call has no text to corrupt: {name}"
+            );
         }
         for (kind, names) in &self.results.unused {
-            let _ = writeln!(text, "no scenario uses {kind}: {}", names.join(", "));
+            let _ = writeln!(text, "{kind} that no scenario uses: {}", names.join(", "));
         }
         text
     }
 
-    /// The score in a line or two.
+    /// Returns a one-line summary.
     pub fn score(&self) -> String {
         let Results {
             green,
@@ -130,18 +136,18 @@ impl Answer<'_> {
             .filter(|one| one.kind.is_control());
         let deciding = controls.clone().filter(|one| one.mark == Mark::Decides);
         let (deciding, controls) = (deciding.count(), controls.count());
-        let mut text = format!("{green} of {scenarios} scenarios are green as they are");
+        let mut text = format!("{green} of {scenarios} scenarios pass without mutations");
         if controls > 0 {
-            let _ = write!(text, " · {deciding} of {controls} controls decide");
+            let _ = write!(text, " · {deciding} of {controls} controls effective");
         }
         if all > 0 {
-            let _ = write!(text, " · {seen} of {all} broken systems seen");
+            let _ = write!(text, " · {seen} of {all} mutants caught");
         }
         let _ = writeln!(text, " · {:.1} s", took.as_secs_f64());
         text
     }
 
-    /// What all of it exits with.
+    /// Returns the exit status of the run.
     pub fn exit(&self) -> Exit {
         let marks = self.results.variants.iter().map(|one| one.mark.exit());
         marks.max().unwrap_or(Exit::Passed)

@@ -1,4 +1,5 @@
-//! Settings that are off by one: the system gets another figure than the suite means.
+//! Setting mutants, which give the system a value that differs by 1 from the one a scenario
+//! expects.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use rehearsal_manifest::Manifest;
 
 use super::variant::{Variant, VariantKind};
 
-/// A variant for each whole number that a process gets, one more and one less.
+/// Returns two mutants for each value of each integer setting: one higher and one lower.
 pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Variant> {
     let mut variants = Vec::new();
     for (setting, described) in &manifest.settings {
@@ -19,7 +20,7 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
         if roles.is_empty() {
             continue;
         }
-        // Where a scenario sets it, what it sets is moved, else the default.
+        // Mutate each value that a scenario sets, and the default.
         let setters = scenarios
             .iter()
             .enumerate()
@@ -56,8 +57,8 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
                 variants.push(Variant {
                     needs_text: false,
                     kind: VariantKind::Setting,
-                    name: format!("{setting} {value} is {moved}"),
-                    what: format!("what gets the {setting} {value} gets {moved}"),
+                    name: format!("{setting} changed from {value} to {moved}"),
+                    what: format!("processes receive {moved} instead of {value} for `{setting}`"),
                     given: given.collect(),
                     changes: vec![setting.clone()],
                     left_out: Vec::new(),
@@ -75,7 +76,7 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
     variants
 }
 
-/// The processes whose command or environment holds a setting.
+/// Returns the processes whose command or environment uses a setting.
 fn users(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
     let wanted = format!("setting.{setting}");
     let processes = manifest.processes.iter();
@@ -89,7 +90,7 @@ fn users(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
         .collect()
 }
 
-/// The figure that a step gives a setting.
+/// Returns the value that a step assigns to a setting, if any.
 fn set(step: &StepText, setting: &str) -> Option<i64> {
     let rest = step.text.strip_prefix("the ")?.strip_prefix(setting)?;
     rest.strip_prefix(" is ")?.parse().ok()

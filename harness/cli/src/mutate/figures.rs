@@ -1,15 +1,15 @@
-//! The figures of a list of accepted variants, for a page that is kept beside it.
+//! Renders the accepted results as a table in a Markdown page.
 
 use std::fmt::Write as _;
 
 use super::gate::List;
 use super::variant::{Mark, VariantKind};
 
-const END: &str = "<!-- end of figures -->";
+const END: &str = "<!-- end of mutation results -->";
 
-/// The figures by kind, as a table of Markdown, and how long they took.
+/// Renders the counts per mutant kind as a Markdown table, followed by the run times.
 pub(super) fn figures(list: &List) -> String {
-    let mut table = "| kind | tried | by a rule | by the suite | decide | late | not seen, or decides nothing | not told |\n\
+    let mut table = "| kind | tested | caught by rule | caught by scenario | effective | timed out | missed or vacuous | untested |\n\
                      |---|---|---|---|---|---|---|---|\n"
         .to_owned();
     for kind in VariantKind::ALL {
@@ -39,17 +39,17 @@ pub(super) fn figures(list: &List) -> String {
     let mut took: Vec<String> = took.collect();
     took.sort();
     if !took.is_empty() {
-        let _ = writeln!(table, "\nIt took: {}.", took.join("; "));
+        let _ = writeln!(table, "\nRun time: {}.", took.join("; "));
     }
     table
 }
 
-/// A page of Markdown with these figures in the place that it keeps for those of `system`.
+/// Returns `page` with an updated table between the markers for `system`.
 ///
 /// # Errors
-/// The two lines that the page lacks.
+/// If the markers are missing. The error lists them.
 pub fn figures_in(list: &List, page: &str, system: &str) -> Result<String, String> {
-    let begin = format!("<!-- figures of {system} -->");
+    let begin = format!("<!-- mutation results: {system} -->");
     let lacking = || format!("`{begin}` and `{END}`");
     let (before, rest) = page.split_once(&begin).ok_or_else(lacking)?;
     let (_, after) = rest.split_once(END).ok_or_else(lacking)?;
@@ -67,7 +67,8 @@ mod tests {
     fn a_page_gets_the_figures_of_one_system_and_keeps_all_else() {
         let list = List::default();
         let page = format!(
-            "a\n<!-- figures of shop -->\nstale\n{END}\n<!-- figures of desk -->\nkept\n{END}\n"
+            "a\n<!-- mutation results: shop -->\nstale\n{END}\n<!-- mutation results: desk \
+             -->\nkept\n{END}\n"
         );
         let filled = figures_in(&list, &page, "shop").unwrap();
         assert!(

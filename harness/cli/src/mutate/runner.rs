@@ -1,4 +1,4 @@
-//! Where tries run: each batch on warm servers of its own, like any run of a suite.
+//! Runs batches of scenarios. Each batch gets its own servers, like a normal run of a suite.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,10 +21,10 @@ use super::course::{Progress, ProveError};
 use super::variant::{Made, Variant};
 use super::{claim, wire};
 
-/// Hears of each scenario that ended.
+/// A callback for each finished scenario.
 pub(super) type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 
-/// What tries need.
+/// The state shared by all runs.
 pub(super) struct Runner<'a> {
     pub(super) suite: &'a Suite,
     pub(super) vocabulary: Compiled<ScenarioWorld>,
@@ -35,20 +35,20 @@ pub(super) struct Runner<'a> {
     pub(super) interrupt: &'a Interrupt,
     pub(super) tell: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
-    /// Of each scenario that was run as it is: how long it took, if it was green.
+    /// The duration of each scenario that has run without mutations, or `None` if it did not pass.
     pub(super) baseline: BTreeMap<usize, Option<Duration>>,
 }
 
 impl Runner<'_> {
-    /// Calls that misbehave, from a rehearsal in which nothing goes wrong; and its scenario,
-    /// which stands behind all others.
+    /// Runs a scenario without faults and derives the protocol mutants from its calls. Also returns
+    /// that scenario, which the caller must append to the suite.
     pub(super) fn wires(&mut self) -> Result<(Arc<Scenario>, Vec<Variant>), ProveError> {
-        let directory = self.info.directory.join("wire");
+        let directory = self.info.directory.join("protocol");
         let broken = |error: std::io::Error| ProveError::Broken {
             reason: format!("cannot write {}: {error}", directory.display()),
         };
         create_output_dir(&directory).map_err(broken)?;
-        let file = directory.join("wire.feature");
+        let file = directory.join("protocol.feature");
         fs::write(&file, wire::PLAIN).map_err(broken)?;
         let selection = Selection {
             places: vec![Selector::Path(file)],
@@ -56,19 +56,21 @@ impl Runner<'_> {
         };
         let picked = selection.pick();
         let picked = picked.map_err(|error| ProveError::Invalid(error.to_string()))?;
-        let outcomes = self.run("wire", &picked, None, None, &mut |_, _, _| {})?;
+        let outcomes = self.run("protocol", &picked, None, None, &mut |_, _, _| {})?;
         let history = outcomes.first().and_then(|outcome| outcome.history.clone());
         let entries = history.and_then(|history| wire::entries(&history));
         let Some((entries, scenario)) = entries.zip(picked.into_iter().next()) else {
-            let reason = "what the system does without faults left no record".to_owned();
+            let reason =
+                "cannot generate protocol mutants: the run without faults produced no history"
+                    .to_owned();
             return Err(ProveError::Broken { reason });
         };
         let variants = wire::wire(self.suite.manifest(), &entries, &self.scenarios);
         Ok((scenario, variants))
     }
 
-    /// Those of these scenarios that are green as they are, the quickest first. Each is run
-    /// once, when it is first asked for.
+    /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Each scenario
+    /// runs once, when it is first needed.
     pub(super) fn green(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, ProveError> {
         let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
         let unknown: Vec<usize> = unknown.copied().collect();
@@ -108,7 +110,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// A directory's name for the next run.
+    /// Returns a unique directory name for the next run.
     pub(super) fn next_name(&mut self, of: &str) -> String {
         self.runs += 1;
         format!("{of}-{}", self.runs)
@@ -119,14 +121,14 @@ impl Runner<'_> {
         Plan::new(alone, &self.vocabulary, self.info.seed).is_ok()
     }
 
-    /// How long a changed scenario waits for what may never come: the patience that was asked for,
-    /// doubled until it is twice what the scenario takes as it is.
+    /// Returns the idle timeout for a mutated scenario: the configured value, doubled until it is
+    /// at least twice the scenario's normal duration.
     pub(super) fn patience_with(&self, scenario: usize) -> Duration {
         let took = self.baseline.get(&scenario).copied().flatten();
         enough(self.patience, took.unwrap_or_default())
     }
 
-    /// Runs scenarios on an environment of their own; without a patience by the manifest's limits.
+    /// Runs scenarios in a fresh environment. Without an idle timeout, the manifest's limits apply.
     pub(super) fn run(
         &mut self,
         name: &str,
@@ -154,7 +156,7 @@ impl Runner<'_> {
             .map_err(|problems| ProveError::Invalid(problems.to_string()))?;
         let directory: PathBuf = self.info.directory.join(name);
         let broken = |error: std::io::Error| ProveError::Broken {
-            reason: format!("cannot make {}: {error}", directory.display()),
+            reason: format!("cannot create {}: {error}", directory.display()),
         };
         create_output_dir(&directory).map_err(broken)?;
         let info = Arc::new(RunInfo {
@@ -166,7 +168,8 @@ impl Runner<'_> {
             fail_fast: None,
             jobs: self.jobs,
             spare: 0,
-            // Steps give up by the limits above; this one cuts them off, a promised wait too.
+            // Keep the original hard limit, so that a step with an explicit timeout is not cut
+            // short.
             limits: Limits {
                 step: self.suite.limits().step,
                 ..suite.limits()
@@ -213,7 +216,7 @@ fn with_defects(manifest: &mut Manifest, build: &[String], prepare: &BTreeMap<St
     }
 }
 
-/// A command line of a defect, run by a shell.
+/// Wraps a mutant's build command in a shell.
 fn shell(line: &str) -> Command {
     let words = ["sh", "-c", line].map(Template::literal);
     Command {

@@ -1,0 +1,83 @@
+//! The examples at the end of each command's long help.
+
+pub(super) const REHEARSE: &str = "\
+Examples:
+  rehearse init --from compose.yaml  Create a manifest
+  rehearse explore                   Find bugs without writing scenarios
+  rehearse                           Run the scenarios in features/";
+
+pub(super) const RUN: &str = "\
+Examples:
+  rehearse run                            Run all scenarios
+  rehearse run features/crash.feature:12  Run one scenario
+  rehearse run @reports/rerun.txt         Rerun the scenarios that did not pass
+  rehearse run --report junit=junit.xml   Also write a JUnit report";
+
+pub(super) const EXPLORE: &str = "\
+Examples:
+  rehearse explore                               Kill each process at every crash point
+  rehearse explore --fault all --process worker  Inject every kind of fault into one process
+  rehearse explore --depth 2 --for 10m           Also test pairs of faults, for 10 minutes";
+
+pub(super) const INIT: &str = "\
+Examples:
+  rehearse init --from compose.yaml
+  rehearse init --process 'worker=python3 worker.py' --queue sqs:orders --database postgres";
+
+pub(super) const RECORD: &str = "\
+Examples:
+  rehearse record          Show each process's calls and the suggested entries
+  rehearse record --write  Add the suggested entries to the manifest";
+
+pub(super) const MUTATE: &str = "\
+Examples:
+  rehearse mutate --only protocol  Test the mutants that need no changes to your code
+  rehearse mutate --accept         Test all mutants and save the results
+  rehearse mutate --check          Fail if a result is worse than the saved one";
+
+pub(super) const MERGE: &str = "\
+Example:
+  rehearse merge shard-1/ shard-2/ --check";
+
+pub(super) const STEPS: &str = "\
+Examples:
+  rehearse steps       List all steps
+  rehearse steps kill  List the steps that mention \"kill\"";
+
+pub(super) const CHECK: &str = "\
+Example:
+  rehearse check features/crash.feature";
+
+pub(super) const ANALYZE: &str = "\
+Example:
+  rehearse analyze reports/latest/SCENARIO/history.jsonl";
+
+pub(super) const SHOW: &str = "\
+Examples:
+  rehearse show reports/latest                        Show the failures of the last run
+  rehearse show reports/latest/SCENARIO --message M3  Follow one message through a scenario";
+
+pub(super) const REPORT: &str = "\
+Example:
+  rehearse report reports/latest --report junit=junit.xml";
+
+pub(super) const SERVE: &str = "\
+Example:
+  rehearse serve database --port 5432";
+
+pub(super) const SCHEMA: &str = "\
+Example:
+  rehearse schema > rehearsal.schema.json";
+
+pub(super) const COMPLETIONS: &str = "\
+Example:
+  rehearse completions bash > ~/.local/share/bash-completion/completions/rehearse";
+
+pub(super) const MAN: &str = "\
+Example:
+  rehearse man explore | man -l -";
+
+pub(super) const HELP: &str = "\
+Examples:
+  rehearse help explore   Show the options of `explore`
+  rehearse help manifest  Show every manifest key";
