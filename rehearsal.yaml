@@ -20,7 +20,7 @@ dependencies:
           queue: jobs-dead
           max_receives: ${setting.max receives}
           attempts: ${setting.attempt limit}
-          setbacks: ${setting.expected setbacks}
+          extra_receives: ${setting.expected setbacks}
       jobs-dead: {}
   document-store:
     protocol: http
@@ -152,14 +152,14 @@ consumption:
                   when paused_reason is not null then 'paused'
                   when trial_left is not null then 'trial' else 'normal' end as mode from fleet
   # A pending job without an owner waits in a queue for its next receive, which judges it.
-  ownerless:
+  orphaned_attempts:
     dependency: database
     query: >-
       select count(*) from attempts a join jobs j on j.id = a.job_id
       where a.state in ('received', 'started') and not may_act(a.incarnation) and j.state <> 'pending'
-  in_hand: ${setting.concurrency}
+  in_flight: ${setting.concurrency}
   normal: normal
-  rests: [stopped, paused by an operator]
+  paused_modes: [stopped, paused by an operator]
   paused: paused
   resumed: [resumed, resumed-by-operator]
   stopped: stopped
@@ -172,7 +172,7 @@ messages:
     body: { document: "${message.name}", metadata: { sender: rehearsal, copies: [1, 2] } }
     job: { body: $.job_id }
     durable: submitted
-  recognise:
+  correlate:
     queue: [{ body: $.job_id }]
     database: any-bind
     document-store: [{ path: message }]
@@ -280,39 +280,39 @@ stages:
     after: { dependency: database, transaction: "set state = 'stepped_back'" }
   paused:
     doc: The fleet's pause is durable; nothing may be received from here on.
-    fleet: true
+    global: true
     process: worker
     after: { dependency: database, transaction: "update fleet set paused_reason = $1, paused_at" }
     capture: { reason: { statement: "update fleet set paused_reason = $1", bind: 1 } }
   deaths-blamed:
     doc: A dependency was ill when several messages killed workers; their charges are taken back.
-    fleet: true
+    global: true
     process: worker
     after: { dependency: database, transaction: "where paused_reason = 'several deaths'" }
   resumed:
     doc: The end of the fleet's pause is durable.
-    fleet: true
+    global: true
     process: worker
     after: { dependency: database, transaction: "update fleet set paused_reason = null" }
   stopped:
     doc: The fleet's stop is durable; only an operator resumes it.
-    fleet: true
+    global: true
     process: worker
     after: { dependency: database, transaction: update fleet set stopped_reason = $1 }
     capture: { reason: { statement: update fleet set stopped_reason = $1, bind: 1 } }
   on-trial:
     doc: The fleet is on trial; a crash during a trial begins it anew.
-    fleet: true
+    global: true
     process: worker
     after: { dependency: database, transaction: update fleet set trial_left = $2 }
   trial-over:
     doc: The last message that a trial needed ended without a crash.
-    fleet: true
+    global: true
     process: worker
     after: { dependency: database, transaction: update fleet set trial_left = null }
   resumed-by-operator:
     doc: An operator's end of a stop or a pause is durable.
-    fleet: true
+    global: true
     process: operator
     after: { dependency: database, transaction: update fleet set stopped_reason = null }
   replayed:
@@ -350,26 +350,26 @@ stages:
 
 totals:
   attempts started:
-    witness: { add: [attempt-recorded], subtract: [stepped-back] }
-    claim: { dependency: database, query: "select count(*) from attempts where state <> 'stepped_back'" }
+    observed: { add: [attempt-recorded], subtract: [stepped-back] }
+    reported: { dependency: database, query: "select count(*) from attempts where state <> 'stepped_back'" }
   attempts counted:
-    claim: { dependency: database, query: "select count(*) from attempts where counted" }
+    reported: { dependency: database, query: "select count(*) from attempts where counted" }
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: "select count(*) from results r join jobs j on j.id = r.job_id where r.message_id is not null and j.state = 'succeeded'" }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: "select count(*) from results r join jobs j on j.id = r.job_id where r.message_id is not null and j.state = 'succeeded'" }
   quarantined:
-    witness: { add: [quarantined], distinct: true, by: label }
+    observed: { add: [quarantined], distinct: true, by: label }
     labels: [attempt limit, timed out, outcome unknown, undecodable, unknown job]
-    claim: { dependency: database, query: "select label, count(distinct coalesce(job_id::text, message_id)) from quarantine group by label" }
+    reported: { dependency: database, query: "select label, count(distinct coalesce(job_id::text, message_id)) from quarantine group by label" }
 
   failed:
-    witness: { add: [given-up], distinct: true }
-    claim: { dependency: database, query: "select count(*) from failures" }
+    observed: { add: [given-up], distinct: true }
+    reported: { dependency: database, query: "select count(*) from failures" }
   unsendable:
-    claim: { dependency: database, query: "select count(*) from outbox where state = 'unsendable'" }
+    reported: { dependency: database, query: "select count(*) from outbox where state = 'unsendable'" }
   # Every document whose text can be read says this, and nothing more or less.
   results with another text:
-    claim:
+    reported:
       dependency: database
       query: >-
         select count(*) from results where regexp_replace(trim(E' \n' from text), '\s+', ' ', 'g') not in
@@ -378,20 +378,20 @@ totals:
          'Nothing in this document harms a parser.')
     always: 0
   jobs and results that contradict each other:
-    claim: { dependency: database, query: "select count(*) from jobs j full join results r on r.job_id = j.id where (j.state = 'succeeded') is distinct from (r.job_id is not null)" }
+    reported: { dependency: database, query: "select count(*) from jobs j full join results r on r.job_id = j.id where (j.state = 'succeeded') is distinct from (r.job_id is not null)" }
     always: 0
   results that their outside write does not bear out:
-    claim:
+    reported:
       dependency: database
       query: >-
         select count(*) from results r left join outside_writes w using (job_id)
         where r.message_id is not null and (w.state is distinct from 'performed' or w.text <> r.text)
     always: 0
   jobs with other metadata than were sent:
-    claim: { dependency: database, query: "select count(*) from jobs where metadata <> jsonb_build_object('sender', 'rehearsal', 'copies', array[1, 2])" }
+    reported: { dependency: database, query: "select count(*) from jobs where metadata <> jsonb_build_object('sender', 'rehearsal', 'copies', array[1, 2])" }
     always: 0
   attempts left open by what has its end:
-    claim:
+    reported:
       dependency: database
       query: >-
         select count(*) from attempts a left join jobs j on j.id = a.job_id
@@ -408,7 +408,7 @@ terminal:
 replay: replayed
 
 # Rests in the outbox, where a person sees it.
-resting: [unsendable]
+parked: [unsendable]
 
 order:
   - { stage: marked, after: accepted }
@@ -422,7 +422,7 @@ order:
 attempts:
   started: attempts started
   exhausted:
-    end: quarantined
+    terminal: quarantined
     by: label
     label: attempt limit
     limit: ${setting.attempt limit}
@@ -517,10 +517,10 @@ explore:
   ignore: [attempts, outside_writes.number, results.number, outbox.failures, dependencies.last_success_at]
 
 # What is built in on purpose, to see whether the features notice.
-defects:
+mutants:
   build: [cargo build --quiet --bin document-service --features document-service/defects]
-  environment: { DEFECT: "${defect}" }
+  environment: { DEFECT: "${mutant}" }
   file: system/defects.yaml
 
 # Four scenarios of 200 messages side by side take over a minute on two busy cores.
-limits: { step: 3m, scenario: 5m, quiet: 150s, build: 15m }
+limits: { step: 3m, scenario: 5m, idle: 150s, build: 15m }

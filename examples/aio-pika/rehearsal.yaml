@@ -15,8 +15,8 @@ processes:
     ready_within: 60s
 messages:
   submit: { queue: broker/jobs, body: { job: "${message.key}" } }
-  recognise: { broker: [{ body: $.job }], outside: [{ body: $.job }] }
+  correlate: { broker: [{ body: $.job }], outside: [{ body: $.job }] }
 stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
-totals: { completed: { witness: { add: [charged], distinct: true } } }
+totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -21,9 +21,9 @@ processes:
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  recognise: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, outside: [{ body: $.job }] }
 
 stages: { finished: { process: worker, after: { dependency: redis, command: ZREM, key: "arq:queue" } } }
 terminal: { completed: { stage: finished } }
-totals: { completed: { witness: { add: [finished], distinct: true } } }
+totals: { completed: { observed: { add: [finished], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -19,8 +19,8 @@ processes:
     consumes: redis/celery
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  recognise: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, outside: [{ body: $.job }] }
 stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
-totals: { completed: { witness: { add: [charged], distinct: true } } }
+totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -19,8 +19,8 @@ processes:
     consumes: queue/celery
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  recognise: { queue: [{ body: "$ | base64 | json | $.headers.id" }], outside: [{ body: $.job }] }
+  correlate: { queue: [{ body: "$ | base64 | json | $.headers.id" }], outside: [{ body: $.job }] }
 stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
-totals: { completed: { witness: { add: [charged], distinct: true } } }
+totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

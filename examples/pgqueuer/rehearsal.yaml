@@ -20,10 +20,10 @@ processes:
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  recognise: { outside: [{ body: $.job }] }
+  correlate: { outside: [{ body: $.job }] }
 
 stages:
   finished: { process: worker, after: { dependency: database, row: finished } }
 terminal: { completed: { stage: finished } }
-totals: { completed: { witness: { add: [finished], distinct: true } } }
+totals: { completed: { observed: { add: [finished], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -20,10 +20,10 @@ processes:
     consumes: redis/jobs
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  recognise: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, outside: [{ body: $.job }] }
 stages:
   finished: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:finished:default" } }
   failed: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:failed:default" } }
 terminal: { completed: { stage: finished }, failed: { stage: failed } }
-totals: { completed: { witness: { add: [finished], distinct: true } } }
+totals: { completed: { observed: { add: [finished], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -25,7 +25,7 @@ processes:
 
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
-  recognise: { queue: [{ body: $.id }], database: any-bind }
+  correlate: { queue: [{ body: $.id }], database: any-bind }
 
 stages:
   packing:
@@ -37,10 +37,10 @@ stages:
 
 totals:
   parcels:
-    witness: { add: [packed] }
-    claim: { dependency: database, query: select count(*) from parcels }
+    observed: { add: [packed] }
+    reported: { dependency: database, query: select count(*) from parcels }
 
 terminal:
   completed: { stage: packed }
 
-limits: { linger: 200ms }
+limits: { observe: 200ms }

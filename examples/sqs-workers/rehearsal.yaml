@@ -15,8 +15,8 @@ processes:
     consumes: queue/jobs
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  recognise: { queue: any-value, outside: [{ body: $.job }] }
+  correlate: { queue: any-value, outside: [{ body: $.job }] }
 stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
-totals: { completed: { witness: { add: [charged], distinct: true } } }
+totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

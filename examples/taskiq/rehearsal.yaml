@@ -20,11 +20,11 @@ processes:
     ready_within: 60s
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  recognise: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, outside: [{ body: $.job }] }
 stages:
   charging: { process: worker, before: { dependency: outside, request: POST /charges } }
   finished: { process: worker, after: { dependency: redis, command: SET, key: "{job}" } }
 terminal: { completed: { stage: finished } }
-totals: { completed: { witness: { add: [finished], distinct: true } } }
+totals: { completed: { observed: { add: [finished], distinct: true } } }
 
 limits: { step: 90s, scenario: 3m }

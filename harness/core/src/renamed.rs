@@ -50,6 +50,8 @@ pub const FLAG_VALUES: &[Rename] = &[
 ];
 
 /// Manifest keys. The scope is the current path of the parent mapping, where `*` matches any name.
+///
+/// For a placeholder such as `${name}`, the scope is the path of the value that contains it.
 pub const MANIFEST_KEYS: &[Rename] = &[
     rename("", "defects", "mutants"),
     rename("", "resting", "parked"),
@@ -68,7 +70,9 @@ pub const MANIFEST_KEYS: &[Rename] = &[
     rename("limits", "linger", "observe"),
     rename("limits", "quiet", "idle"),
     rename("messages", "recognise", "correlate"),
+    rename("mutants.environment.*", "${defect}", "${mutant}"),
     rename("mutants.named.*", "what", "description"),
+    rename("mutants.named.*.environment.*", "${defect}", "${mutant}"),
     rename("stages.*", "fleet", "global"),
     rename("stages.*", "makes", "creates"),
     rename("terminal.*", "of", "subscriber"),

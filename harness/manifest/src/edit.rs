@@ -6,6 +6,7 @@ mod flow;
 use std::fmt::Write as _;
 
 use self::flow::{closing, put_in_flow};
+use crate::old_keys;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
 
@@ -232,7 +233,9 @@ impl Editor {
 
     fn tree(&self) -> Option<Node> {
         let source = Source::new(&self.text);
-        Node::parse(&source, &self.text).ok()
+        let mut tree = Node::parse(&source, &self.text).ok()?;
+        old_keys::upgrade(&mut tree, old_keys::MANIFEST);
+        Some(tree)
     }
 
     fn newline(&self) -> &'static str {

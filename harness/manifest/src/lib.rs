@@ -19,6 +19,7 @@ mod error;
 mod keys;
 pub mod lookup;
 mod manifest;
+mod old_keys;
 pub mod protocol;
 mod reader;
 mod reference;

@@ -72,7 +72,7 @@ messages:
     body: { article: "${message.name}" }
     job: { body: $.order.number }
   # Order numbers and the numbers of tries are both 1, 2, 3 …: which one is meant has to be said.
-  recognise:
+  correlate:
     belt: [{ body: $.number }]
     books:
       - { statement: insert into orders, bind: 1 } # the ticket
@@ -112,17 +112,17 @@ stages:
 
 totals:
   tries begun:
-    witness: { add: [begun] }
-    claim: { dependency: books, query: select count(*) from tries where began }
+    observed: { add: [begun] }
+    reported: { dependency: books, query: select count(*) from tries where began }
   tries held against an order:
-    claim: { dependency: books, query: select count(*) from tries where held_against }
+    reported: { dependency: books, query: select count(*) from tries where held_against }
   invoices:
-    witness: { add: [invoiced], distinct: true }
-    claim: { dependency: books, query: select count(*) from invoices }
+    observed: { add: [invoiced], distinct: true }
+    reported: { dependency: books, query: select count(*) from invoices }
   set aside:
-    witness: { add: [laid-by], distinct: true, by: reason }
+    observed: { add: [laid-by], distinct: true, by: reason }
     labels: [too many tries, carrier did not answer]
-    claim: { dependency: books, query: "select reason, count(*) from set_aside group by reason" }
+    reported: { dependency: books, query: "select reason, count(*) from set_aside group by reason" }
 
 terminal:
   invoiced: { stage: invoiced, requires_write: true }
@@ -131,7 +131,7 @@ terminal:
 attempts:
   started: tries begun
   exhausted:
-    end: set aside
+    terminal: set aside
     by: reason
     label: too many tries
     limit: ${setting.patience}
@@ -152,7 +152,7 @@ observations:
   furthest point: { operator: show, path: $.reached }
 
 # Each question to the desk starts Python anew: seven seconds on a crowded machine, and a scenario asks twenty.
-limits: { step: 60s, scenario: 5m, quiet: 60s }
+limits: { step: 60s, scenario: 5m, idle: 60s }
 
 # A try after a death is one more row; a call to the carrier that nobody answered is for a person.
 explore:

@@ -25,6 +25,6 @@ processes:
 background: [{ process: runner, dependency: books, statement: from dispatches }]
 messages:
   submit: { process: counter, request: POST /orders, headers: { X-Ticket: "${message.key}" }, body: { article: "${message.name}" }, job: { body: $.order.number } }
-  recognise: { belt: [{ body: $.number }], books: any-bind, catalogue: [{ path: message }], carrier: [{ header: X-Order }] }
+  correlate: { belt: [{ body: $.number }], books: any-bind, catalogue: [{ path: message }], carrier: [{ header: X-Order }] }
   kinds: { plain: { content: articles/plain.txt, type: text/plain } }
 explore: { ignore: [tries] }

@@ -8,7 +8,7 @@ dependencies:
     provide: container
     tls: true
     queues:
-      jobs: { table: jobs, waiting: not paid, put: insert into jobs (body) values ($1::jsonb) returning id }
+      jobs: { table: jobs, waiting: not paid, insert: insert into jobs (body) values ($1::jsonb) returning id }
 
 prepare:
   - command: [python3, app.py, "create table jobs (id serial, body jsonb, paid bool default false)"]
@@ -29,7 +29,7 @@ messages:
 
 stages:
   paid: { process: worker, after: { dependency: database, row: finished } }
-totals: { paid: { witness: { add: [paid] } } }
+totals: { paid: { observed: { add: [paid] } } }
 terminal: { paid: { stage: paid } }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

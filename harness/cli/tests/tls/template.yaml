@@ -35,7 +35,7 @@ processes:
 
 messages:
   submit: { queue: queue/jobs, body: { id: "${message.uuid}" } }
-  recognise: { queue: [{ body: $.id }], bank: [{ body: $.id }], database: any-bind, cache: any-value }
+  correlate: { queue: [{ body: $.id }], bank: [{ body: $.id }], database: any-bind, cache: any-value }
 
 stages:
   begun: { process: worker, after: { dependency: cache, command: SET } }
@@ -43,9 +43,9 @@ stages:
 
 totals:
   paid:
-    witness: { add: [paid] }
-    claim: { dependency: database, query: select count(*) from paid }
+    observed: { add: [paid] }
+    reported: { dependency: database, query: select count(*) from paid }
 
 terminal: { paid: { stage: paid } }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

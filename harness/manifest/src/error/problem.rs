@@ -55,6 +55,12 @@ pub enum Defect {
     #[error("`{key}` stands twice in {table}")]
     #[diagnostic(help("keep one of the two"))]
     DuplicateKey { key: String, table: String },
+    #[error("both `{new}` and its old name `{old}` are set")]
+    #[diagnostic(help("remove `{old}`"))]
+    BothSpellings {
+        old: &'static str,
+        new: &'static str,
+    },
     #[error("{table} has no `{key}`")]
     #[diagnostic(help("{}", help::of_missing(key)))]
     MissingKey { key: &'static str, table: String },
@@ -196,7 +202,7 @@ pub enum Defect {
     OwnDeadLetter { queue: String },
     #[error("nothing says how a message is put on the table of queue `{queue}`")]
     #[diagnostic(help(
-        "give the queue `put: insert into … values ($1::jsonb) returning id`, or let a process of the system submit"
+        "give the queue `insert: insert into … values ($1::jsonb) returning id`, or let a process of the system submit"
     ))]
     NoPut { queue: String },
     #[error("what becomes of a row is known once it did")]

@@ -11,6 +11,7 @@ use super::remarks::{misplaced_ends, remarks, unbacked_totals};
 use crate::error::problem::{Defect, Mistake};
 use crate::error::{Invalid, ManifestError};
 use crate::keys::keys;
+use crate::old_keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
@@ -43,7 +44,18 @@ pub(super) fn read_defects_file(path: &Path) -> Result<IndexMap<String, OwnDefec
         path: path.to_owned(),
         source,
     })?;
-    read_file(path, &content, read_named_defects)
+    read_file(path, &content, old_keys::MUTANTS_FILE, read_named_defects)
+}
+
+/// Returns the warnings about old spellings in a mutants file.
+///
+/// Errors in the file are ignored here. They are reported when the mutants are needed.
+fn mutants_file_warnings(path: &Path) -> Option<Vec<String>> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let source = Source::new(&text);
+    let mut file = Node::parse(&source, &text).ok()?;
+    let found = old_keys::upgrade(&mut file, old_keys::MUTANTS_FILE);
+    Some(found.iter().map(|it| it.warning(path, &source)).collect())
 }
 
 /// The version of the manifest that is read here.
@@ -104,7 +116,7 @@ keys! {
     /// Stages with which a job comes to rest outside of all queues, where a person sees it: nothing
     /// is lost then, and its message may be deleted. An inbox that a process works off is a queue
     /// in a table (docs/queues.md).
-    RESTING("resting") { shape: List(&Text), default: Described("none"), example: "[unsendable]" }
+    PARKED("parked") { shape: List(&Text), default: Described("none"), example: "[unsendable]" }
     /// What is known of attempts, and what a record at their limit must hold. See `attempts`.
     ATTEMPTS("attempts") {
         shape: Table(AttemptsKeys::ALL),
@@ -141,7 +153,7 @@ keys! {
     /// What exploring takes as it is. See `explore`.
     EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("nothing") }
     /// Defects of one's own, for `rehearse prove`. See `defects`.
-    DEFECTS("defects") { shape: Table(DefectsKeys::ALL), default: Described("none") }
+    MUTANTS("mutants") { shape: Table(DefectsKeys::ALL), default: Described("none") }
     /// How long things may take. See `limits`.
     LIMITS("limits") { shape: Table(LimitsKeys::ALL), default: Described("see there") }
     /// How processes are run: `processes` of this machine or `containers`. `--driver` says
@@ -187,7 +199,7 @@ pub(super) fn read_manifest<'n>(
         read_stage_name(cx, node, "`replay`").map(Some)
     });
     let order = table.optional(cx, RootKeys::ORDER, read_order);
-    let resting = table.optional(cx, RootKeys::RESTING, read_resting);
+    let resting = table.optional(cx, RootKeys::PARKED, read_resting);
     let attempts = table.optional(cx, RootKeys::ATTEMPTS, |cx, node| {
         read_attempts(cx, node).map(Some)
     });
@@ -199,7 +211,7 @@ pub(super) fn read_manifest<'n>(
     });
     let findings = table.optional(cx, RootKeys::FINDINGS, read_findings);
     let explore = table.optional(cx, RootKeys::EXPLORE, read_explore);
-    let defects = table.optional(cx, RootKeys::DEFECTS, read_defects);
+    let defects = table.optional(cx, RootKeys::MUTANTS, read_defects);
     let secrets = table.optional(cx, RootKeys::SECRETS, read_secrets);
     let limits = table.optional(cx, RootKeys::LIMITS, read_limits);
     let driver = read_driver(cx, &table);
@@ -250,6 +262,11 @@ pub(super) fn read_manifest<'n>(
 
 /// Adds the warnings that depend on the whole manifest.
 fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Manifest) {
+    manifest.remarks.extend(cx.rename_warnings.drain(..));
+    if let Some(file) = &manifest.defects.file {
+        let warnings = mutants_file_warnings(&manifest.root.join(file));
+        manifest.remarks.extend(warnings.unwrap_or_default());
+    }
     let misplaced = misplaced_ends(cx, table, manifest);
     manifest.remarks.extend(misplaced);
     if let Some(why) = manifest.blind_to_quiet() {
@@ -309,6 +326,7 @@ fn version_of(file: &Node) -> Option<(&Node, &str)> {
 pub(super) fn read_file<T>(
     path: &Path,
     text: &str,
+    scope: &[&str],
     read: impl for<'n> FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
 ) -> Result<T, ManifestError> {
     let source = Source::new(text);
@@ -317,18 +335,26 @@ pub(super) fn read_file<T>(
         let masked = source.masked(SecretsKeys::ALL.names);
         ManifestError::Invalid(Box::new(Invalid::new(name, masked, problems)))
     };
-    let file = Node::parse(&source, text).map_err(|(span, error)| {
+    let mut file = Node::parse(&source, text).map_err(|(span, error)| {
         invalid(vec![Mistake {
             spot: source.spot(span),
             defect: Defect::Yaml(error),
             earlier: None,
         }])
     })?;
+    let old_keys = old_keys::upgrade(&mut file, scope);
     let root = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),
     };
     let mut cx = Context::new(&source, root, declared_names(&file), has_build(&file));
+    for key in old_keys {
+        if let Some(conflict) = key.conflict {
+            let (old, new) = (key.rename.old, key.rename.new);
+            cx.report_clash(key.span, conflict, Defect::BothSpellings { old, new });
+        }
+        cx.rename_warnings.insert(key.warning(path, &source));
+    }
     match read(&mut cx, &file) {
         Some(value) if cx.problems.is_empty() => Ok(value),
         _ => Err(invalid(cx.problems)),
@@ -346,14 +372,14 @@ mod tests {
     fn a_file_of_defects_is_read_and_its_mistakes_have_places() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("defects.yaml");
-        let good = "no-brake:\n  rules: [29, brake]\n  what: It never stops.\n  scenarios: [\"brake: full\"]\n\
+        let good = "no-brake:\n  rules: [29, brake]\n  description: It never stops.\n  scenarios: [\"brake: full\"]\n\
                     other: { environment: { X: 1 }, scenarios: features/a.feature }\n";
         std::fs::write(&path, good).unwrap();
         let defects = read_defects_file(&path).unwrap();
         assert_eq!(defects["no-brake"].rules, ["29", "brake"]);
         assert_eq!(defects["other"].scenarios, ["features/a.feature"]);
         let all = Defects {
-            environment: BTreeMap::from([("DEFECT".to_owned(), "${defect}".to_owned())]),
+            environment: BTreeMap::from([("DEFECT".to_owned(), "${mutant}".to_owned())]),
             ..Defects::default()
         };
         let chosen = all.variables("no-brake", &defects["no-brake"]);

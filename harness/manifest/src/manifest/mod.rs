@@ -17,6 +17,7 @@ use rehearsal_core::url::match_path;
 use self::load::{read_defects_file, read_file, read_manifest};
 use crate::error::problem::Mistake;
 use crate::error::{Invalid, ManifestError};
+use crate::old_keys;
 use crate::protocol::http::{HTTP, Route};
 use crate::protocol::{Protocol, Receiving};
 use crate::reader::query::{Query, Refusal};
@@ -135,7 +136,9 @@ impl Manifest {
     /// # Errors
     /// The text holds mistakes: all of them are reported together.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ManifestError> {
-        read_file(path, text, |cx, file| read_manifest(cx, file, path))
+        read_file(path, text, old_keys::MANIFEST, |cx, file| {
+            read_manifest(cx, file, path)
+        })
     }
 
     /// Registers the passwords and the `secrets` of this manifest.
@@ -324,11 +327,11 @@ impl Manifest {
     pub fn how_to_recognise(&self, dependency: &DependencyName) -> String {
         if self.messages.recognise.contains_key(dependency) {
             format!(
-                "what `messages.recognise.{dependency}` names held no known id there: name the \
+                "what `messages.correlate.{dependency}` names held no known id there: name the \
                  place in that call that does, or have the call carry the id"
             )
         } else {
-            format!("say under `messages.recognise.{dependency}` where the id stands")
+            format!("say under `messages.correlate.{dependency}` where the id stands")
         }
     }
 

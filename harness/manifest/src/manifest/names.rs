@@ -43,7 +43,7 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
         .map(|(name, node)| {
             (
                 name,
-                child(node, TotalKeys::ALL, TotalKeys::WITNESS).is_some(),
+                child(node, TotalKeys::ALL, TotalKeys::OBSERVED).is_some(),
             )
         })
         .collect();

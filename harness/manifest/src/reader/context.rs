@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use super::placeholders::Placeholders;
 use super::query::Query;
@@ -22,6 +22,8 @@ pub(crate) struct Context<'n> {
     pub(crate) root: PathBuf,
     pub(crate) names: DeclaredNames<'n>,
     pub(crate) problems: Vec<Mistake>,
+    /// The warnings about old spellings, each with its location.
+    pub(crate) rename_warnings: IndexSet<String>,
     /// The queries read so far.
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
@@ -83,6 +85,7 @@ impl<'n> Context<'n> {
             root,
             names,
             problems: Vec::new(),
+            rename_warnings: IndexSet::new(),
             queries: Vec::new(),
             used: BTreeSet::new(),
             without_put: BTreeSet::new(),

@@ -84,7 +84,7 @@ keys! {
     ExhaustedKeys: "exhausted", "An end at the attempt limit";
 
     /// The end, as `terminal` names it.
-    END("end") { shape: Text, default: Required, example: "put aside" }
+    TERMINAL("terminal") { shape: Text, default: Required, example: "put aside" }
     /// Where that end has several labels: the value that its stage captures.
     BY("by") { shape: Text, default: Described("every such end"), example: "label" }
     /// What that value then reads.
@@ -114,7 +114,7 @@ keys! {
 fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Exhausted> {
     let table = Table::read(cx, node, ExhaustedKeys::ALL, title)?;
     let end = table
-        .need_text(cx, ExhaustedKeys::END)
+        .need_text(cx, ExhaustedKeys::TERMINAL)
         .and_then(|(end, span)| {
             let known: Vec<&str> = cx.names.ends.keys().copied().collect();
             cx.one_of(span, Noun::End, end, &known)?;

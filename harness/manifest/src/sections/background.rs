@@ -194,7 +194,7 @@ keys! {
         default: Unset,
         example: "select count(*) from outbox where sent_at is null",
     }
-    /// A command that prints one whole number, and is over within `limits.quiet`; it runs on this
+    /// A command that prints one whole number, and is over within `limits.idle`; it runs on this
     /// machine with either driver.
     COMMAND(CommandKeys::COMMAND) {
         shape: AnyOf(&[Text, List(&Scalar)]),

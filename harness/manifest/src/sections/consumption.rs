@@ -50,17 +50,17 @@ keys! {
     }
     /// How many attempts are open whose owner is dead, a `claim` of one number: nought once
     /// everything is quiet in normal mode.
-    OWNERLESS("ownerless") {
+    ORPHANED_ATTEMPTS("orphaned_attempts") {
         shape: Table(ClaimKeys::ALL),
         default: Described("not checked"),
         example: "{ dependency: database, query: select count(*) from tries where … }",
     }
     /// How many messages one instance of a consumer has in hand in normal mode. A template.
-    IN_HAND("in_hand") { shape: Scalar, default: Required, example: "${setting.concurrency}" }
+    IN_FLIGHT("in_flight") { shape: Scalar, default: Required, example: "${setting.concurrency}" }
     /// The mode in which it takes as many.
     NORMAL("normal") { shape: Text, default: Required, example: "open" }
     /// Modes that only a person ends. Messages may stay in their queues then.
-    RESTS("rests") { shape: List(&Text), default: Described("none"), example: "[stopped]" }
+    PAUSED_MODES("paused_modes") { shape: List(&Text), default: Described("none"), example: "[stopped]" }
     /// The stage that begins a pause.
     PAUSED("paused") { shape: Text, default: Described("none"), example: "gate-closed" }
     /// The stages that end it.
@@ -83,27 +83,27 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         let table = Table::read(cx, node, ClaimKeys::ALL, table.what(ConsumptionKeys::MODE))?;
         read_claim(cx, &table, (0, 1))
     });
-    let ownerless = match table.get(ConsumptionKeys::OWNERLESS) {
+    let ownerless = match table.get(ConsumptionKeys::ORPHANED_ATTEMPTS) {
         None => Some(None),
         Some(node) => Table::read(
             cx,
             node,
             ClaimKeys::ALL,
-            table.what(ConsumptionKeys::OWNERLESS),
+            table.what(ConsumptionKeys::ORPHANED_ATTEMPTS),
         )
         .and_then(|table| read_claim(cx, &table, (0, 2)))
         .map(Some),
     };
-    let what = table.what(ConsumptionKeys::IN_HAND);
+    let what = table.what(ConsumptionKeys::IN_FLIGHT);
     let placeholders = Placeholders::of_settings(&cx.names);
     let in_hand = table
-        .need(cx, ConsumptionKeys::IN_HAND)
+        .need(cx, ConsumptionKeys::IN_FLIGHT)
         .and_then(|node| template(cx, node, &what, &placeholders));
     let normal = table
         .need_text(cx, ConsumptionKeys::NORMAL)
         .map(|(normal, _)| normal.to_owned());
-    let what = table.what(ConsumptionKeys::RESTS);
-    let rests = match table.get(ConsumptionKeys::RESTS) {
+    let what = table.what(ConsumptionKeys::PAUSED_MODES);
+    let rests = match table.get(ConsumptionKeys::PAUSED_MODES) {
         None => Some(Vec::new()),
         Some(node) => list(cx, node, &what).and_then(|items| {
             let modes: Vec<_> = items

@@ -16,14 +16,14 @@ use crate::reader::value::{list, named, scalar, text};
 use crate::yaml::node::{Node, Value};
 
 /// Stands in an environment for the defect's own name.
-const NAME: &str = "${defect}";
+const NAME: &str = "${mutant}";
 
 /// Defects of one's own, as the manifest describes them.
 #[derive(Clone, Debug, Default)]
 pub struct Defects {
     /// What builds the system with all of them in it, instead of `build`.
     pub build: Option<Vec<Command>>,
-    /// What every process of a system with a defect gets. `${defect}` is its name.
+    /// What every process of a system with a defect gets. `${mutant}` is its name.
     pub environment: BTreeMap<String, String>,
     /// A file with further ones, relative to the manifest.
     pub file: Option<PathBuf>,
@@ -69,11 +69,11 @@ keys! {
         default: Described("`build`"),
         example: "[cargo build --features defects]",
     }
-    /// What every process of a system with a defect gets; `${defect}` is its name.
+    /// What every process of a system with a defect gets; `${mutant}` is its name.
     ENVIRONMENT("environment") {
         shape: Map(&Scalar),
         default: Described("none"),
-        example: r#"{ DEFECT: "${defect}" }"#,
+        example: r#"{ DEFECT: "${mutant}" }"#,
     }
     /// A file with further defects, each as under `named`; relative to the manifest.
     FILE("file") { shape: Text, default: Described("none"), example: "defects.yaml" }
@@ -122,7 +122,7 @@ keys! {
     DefectKeys: "defect", "One of them";
 
     /// What is wrong then, in a sentence.
-    WHAT("what") {
+    DESCRIPTION("description") {
         shape: Text,
         default: Described("none"),
         example: "A job is named before it is durable.",
@@ -155,7 +155,7 @@ keys! {
 
 fn read_defect<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<OwnDefect> {
     let table = Table::read(cx, node, DefectKeys::ALL, format!("defect `{name}`"))?;
-    let what = table.text(cx, DefectKeys::WHAT);
+    let what = table.text(cx, DefectKeys::DESCRIPTION);
     let environment = match table.get(DefectKeys::ENVIRONMENT) {
         None => Some(None),
         Some(node) => {

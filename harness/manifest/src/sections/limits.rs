@@ -31,8 +31,8 @@ impl Default for Limits {
         Self {
             step: default(LimitsKeys::STEP),
             scenario: default(LimitsKeys::SCENARIO),
-            quiet: default(LimitsKeys::QUIET),
-            linger: default(LimitsKeys::LINGER),
+            quiet: default(LimitsKeys::IDLE),
+            linger: default(LimitsKeys::OBSERVE),
             hidden: None,
             build: default(LimitsKeys::BUILD),
         }
@@ -47,14 +47,14 @@ keys! {
     /// One scenario.
     SCENARIO("scenario") { shape: Duration, default: Literal("60s"), example: "2m" }
     /// Until everything is quiet.
-    QUIET("quiet") { shape: Duration, default: Literal("20s"), example: "5s" }
+    IDLE("idle") { shape: Duration, default: Literal("20s"), example: "5s" }
     /// How long the deployment is watched once everything was quiet and counted, while other
     /// scenarios run: a write or a stage of a finished job that comes later is convicted. `0s` for
     /// not at all.
-    LINGER("linger") { shape: Duration, default: Literal("4s"), example: "2s" }
+    OBSERVE("observe") { shape: Duration, default: Literal("4s"), example: "2s" }
     /// How long a message may stay hidden once its owner is gone, where that is longer than its
     /// queue hides it: for systems that give back with a long delay.
-    HIDDEN("hidden") {
+    VISIBILITY("visibility") {
         shape: Duration,
         default: Described("the queue's `VisibilityTimeout`"),
         example: "15m",
@@ -67,14 +67,14 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
     let table = Table::read(cx, node, LimitsKeys::ALL, "`limits`")?;
     let step = table.duration(cx, LimitsKeys::STEP);
     let scenario = table.duration(cx, LimitsKeys::SCENARIO);
-    let quiet = table.duration(cx, LimitsKeys::QUIET);
+    let quiet = table.duration(cx, LimitsKeys::IDLE);
     // None at all is a way to say that nobody is to look.
-    let linger = match table.get(LimitsKeys::LINGER).map(|node| &node.value) {
+    let linger = match table.get(LimitsKeys::OBSERVE).map(|node| &node.value) {
         Some(Value::Text(written)) if written.trim() == "0s" => Some(Duration::ZERO),
-        _ => table.duration(cx, LimitsKeys::LINGER),
+        _ => table.duration(cx, LimitsKeys::OBSERVE),
     };
-    let hidden = match table.get(LimitsKeys::HIDDEN) {
-        Some(_) => table.duration(cx, LimitsKeys::HIDDEN).map(Some),
+    let hidden = match table.get(LimitsKeys::VISIBILITY) {
+        Some(_) => table.duration(cx, LimitsKeys::VISIBILITY).map(Some),
         None => Some(None),
     };
     let build = table.duration(cx, LimitsKeys::BUILD);

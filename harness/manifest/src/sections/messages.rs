@@ -129,7 +129,7 @@ keys! {
     /// equals a known id; for ids that are unique by themselves) or a list of binds. Of a
     /// PostgreSQL database of which nothing is said, each bind value that is a known id counts,
     /// unless it is a number of less than six digits; a warning says so. See `place` and `bind`.
-    RECOGNISE("recognise") {
+    CORRELATE("correlate") {
         shape: Map(&AnyOf(&[
             Word("any-bind"),
             Word("any-value"),
@@ -151,7 +151,7 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     let submit = table
         .need(cx, MessagesKeys::SUBMIT)
         .and_then(|node| read_submit(cx, node));
-    let recognise = match table.get(MessagesKeys::RECOGNISE) {
+    let recognise = match table.get(MessagesKeys::CORRELATE) {
         None => Some(IndexMap::new()),
         Some(node) => read_recognise(cx, node),
     };

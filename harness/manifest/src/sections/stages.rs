@@ -131,11 +131,11 @@ keys! {
     /// The captured value that is the job of a message which the system makes here, for the message
     /// that passes the stage (a fan-out). It is judged like a submitted one: `M1.1`, `M1.2` are
     /// made for `M1`.
-    MAKES("makes") { shape: Any, default: Described("none"), example: "part" }
+    CREATES("creates") { shape: Any, default: Described("none"), example: "part" }
     /// Whether it concerns no single message: a pause of all consumers, say. Nothing in its calls
     /// is taken for a message's id, and a receive passes it once, whatever it brought. A stage
     /// before a receive is always such a stage.
-    FLEET("fleet") { shape: Flag, default: Literal("false"), example: "true" }
+    GLOBAL("global") { shape: Flag, default: Literal("false"), example: "true" }
     /// What it means, for `rehearse steps`.
     DOC("doc") { shape: Text, default: Described("none"), example: "The parcel's row is durable." }
 }
@@ -171,10 +171,10 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         (_, Some(_)) => None,
         (_, None) => Some(BTreeMap::new()),
     };
-    let makes = match (table.get(StageKeys::MAKES), &capture) {
+    let makes = match (table.get(StageKeys::CREATES), &capture) {
         (Some(node), Some(capture)) => {
             let names: Vec<&str> = capture.keys().map(String::as_str).collect();
-            text(cx, node, &table.what(StageKeys::MAKES)).and_then(|name| {
+            text(cx, node, &table.what(StageKeys::CREATES)).and_then(|name| {
                 cx.one_of(node.span, Noun::Capture, name, &names)?;
                 Some(Some(name.to_owned()))
             })
@@ -186,7 +186,7 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         (Some(node), Some(capture)) => read_when(cx, node, &table.what(StageKeys::WHEN), capture),
         _ => Some(BTreeMap::new()),
     };
-    let fleet = table.flag(cx, StageKeys::FLEET);
+    let fleet = table.flag(cx, StageKeys::GLOBAL);
     let doc = table.text(cx, StageKeys::DOC);
     let (binding, _) = bound?.1?;
     let doc = doc?.map(|(doc, _)| doc.to_owned());

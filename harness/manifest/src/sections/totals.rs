@@ -141,13 +141,13 @@ keys! {
     TotalKeys: "total", "How one figure is counted";
 
     /// Counted by the harness from what it saw. See `witness`.
-    WITNESS("witness") {
+    OBSERVED("observed") {
         shape: Table(WitnessKeys::ALL),
         default: Described("none"),
         example: "{ add: [packed], distinct: true }",
     }
     /// The system's own figure. See `claim`.
-    CLAIM("claim") { shape: Table(ClaimKeys::ALL), default: Described("none") }
+    REPORTED("reported") { shape: Table(ClaimKeys::ALL), default: Described("none") }
     /// Every label by which the total is split; steps name no other, and a figure under another
     /// makes the verdict an error.
     LABELS("labels") {
@@ -163,22 +163,22 @@ keys! {
 
 fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Total> {
     let table = Table::read(cx, node, TotalKeys::ALL, format!("total `{name}`"))?;
-    let witness = match table.get(TotalKeys::WITNESS) {
+    let witness = match table.get(TotalKeys::OBSERVED) {
         None => Some(None),
-        Some(node) => read_witness(cx, node, table.what(TotalKeys::WITNESS)).map(Some),
+        Some(node) => read_witness(cx, node, table.what(TotalKeys::OBSERVED)).map(Some),
     };
-    let claim = match table.get(TotalKeys::CLAIM) {
+    let claim = match table.get(TotalKeys::REPORTED) {
         None => Some(None),
-        Some(node) => Table::read(cx, node, ClaimKeys::ALL, table.what(TotalKeys::CLAIM))
+        Some(node) => Table::read(cx, node, ClaimKeys::ALL, table.what(TotalKeys::REPORTED))
             .and_then(|table| read_claim(cx, &table, (0, 2)))
             .map(Some),
     };
     if table
-        .get(TotalKeys::WITNESS)
-        .or(table.get(TotalKeys::CLAIM))
+        .get(TotalKeys::OBSERVED)
+        .or(table.get(TotalKeys::REPORTED))
         .is_none()
     {
-        let keys = vec![TotalKeys::WITNESS, TotalKeys::CLAIM];
+        let keys = vec![TotalKeys::OBSERVED, TotalKeys::REPORTED];
         cx.report(
             table.anchor,
             Defect::MissingOneOf {
@@ -415,13 +415,13 @@ pub(crate) fn read_claim<'n>(
     reason = "like every reader: none after a mistake, and then none if the keys are missing"
 )]
 fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<Observed>> {
-    let reads = table.text(cx, TerminalKeys::READS)?;
+    let reads = table.text(cx, TerminalKeys::EXPECTED)?;
     let Some((name, span)) = table.text(cx, TerminalKeys::OBSERVATION)? else {
         if let Some((_, span)) = reads {
             cx.report(
                 span,
                 Defect::KeyDoesNotFit {
-                    key: TerminalKeys::READS,
+                    key: TerminalKeys::EXPECTED,
                     table: table.title.clone(),
                     belongs: "an end with `observation`",
                 },
@@ -510,11 +510,11 @@ keys! {
         example: "state on record",
     }
     /// What the observation reads then.
-    READS("reads") { shape: Text, default: Described("anything but nothing"), example: "packed" }
+    EXPECTED("expected") { shape: Text, default: Described("anything but nothing"), example: "packed" }
     /// The queue of the subscriber whose end it is, where a job is given to several; or a list that
     /// begins with it, of queues whose copies are that subscriber's. Ends that name the same queue
     /// first are of one subscriber.
-    OF("of") {
+    SUBSCRIBER("subscriber") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("the job's, or of the subscriber whose copy its process has"),
         example: "broker/audit",
@@ -553,8 +553,8 @@ fn read_end<'n>(
     }
     let writes = table.optional(cx, TerminalKeys::WRITES, read_writes);
     let observed = read_observed(cx, &table);
-    let subscriber = if let Some(node) = table.get(TerminalKeys::OF) {
-        let queues = read_consumed(cx, node, &table.what(TerminalKeys::OF));
+    let subscriber = if let Some(node) = table.get(TerminalKeys::SUBSCRIBER) {
+        let queues = read_consumed(cx, node, &table.what(TerminalKeys::SUBSCRIBER));
         let said = queues.zip(table.flag(cx, TerminalKeys::EVERY_JOB))?;
         Some(subscribe(cx, node.anchor(), subscribers, said)?)
     } else {

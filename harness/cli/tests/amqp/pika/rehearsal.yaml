@@ -33,7 +33,7 @@ processes:
 
 messages:
   submit: { queue: broker/jobs, body: { job: "${message.key}" } }
-  recognise:
+  correlate:
     broker: [{ body: $.job }, { attribute: job }]
     outside: [{ path: job }]
 
@@ -45,9 +45,9 @@ stages:
   fetched: { process: worker, after: { dependency: broker, action: basic.get, queue: second } }
 
 totals:
-  completed: { witness: { add: [finished], distinct: true } }
+  completed: { observed: { add: [finished], distinct: true } }
 
 terminal:
   completed: { stage: finished }
 
-limits: { step: 5m, scenario: 10m, quiet: 30s, linger: 1s }
+limits: { step: 5m, scenario: 10m, idle: 30s, observe: 1s }

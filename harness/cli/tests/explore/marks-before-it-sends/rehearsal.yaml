@@ -27,4 +27,4 @@ background:
   - { process: sender, dependency: database, statement: from outbox }
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
-  recognise: { queue: [{ body: $.id }], database: any-bind }
+  correlate: { queue: [{ body: $.id }], database: any-bind }

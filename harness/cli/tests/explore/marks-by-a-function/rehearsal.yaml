@@ -15,4 +15,4 @@ processes:
     ready_within: 60s
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
-  recognise: { queue: [{ body: $.id }], database: any-bind }
+  correlate: { queue: [{ body: $.id }], database: any-bind }

@@ -63,7 +63,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: $.job }]
     database: any-bind
     outside: [{ body: $.job }]
@@ -74,18 +74,18 @@ stages:
 
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   counted: { process: worker, after: { dependency: database, transaction: update batches set pending } }
-  called-back: { process: worker, fleet: true, after: { dependency: outside, request: POST /callbacks } }
+  called-back: { process: worker, global: true, after: { dependency: outside, request: POST /callbacks } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 
 totals:
 
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
   callbacks:
-    witness: { add: [called-back] }
+    observed: { add: [called-back] }
 
 terminal:
   completed: { stage: committed }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -54,7 +54,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: "$ | base64 | json | $.body | base64 | json | $[0][0]" }]
     database: any-bind
     outside: [{ body: $.job }]
@@ -67,8 +67,8 @@ stages:
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 totals:
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
 terminal:
   completed: { stage: committed, requires_write: true }
-limits: { step: 90s, scenario: 3m, quiet: 40s }
+limits: { step: 90s, scenario: 3m, idle: 40s }

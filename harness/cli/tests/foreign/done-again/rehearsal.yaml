@@ -56,7 +56,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: $.job }]
     database: any-bind
   kinds:
@@ -68,8 +68,8 @@ stages:
 
 totals:
   completed:
-    witness: { add: [marked, added], distinct: true }
-    claim:
+    observed: { add: [marked, added], distinct: true }
+    reported:
       dependency: database
       query: select count(*) from jobs where state = 'done' or id in (select job_id from finished)
 
@@ -77,4 +77,4 @@ terminal:
   marked: { stage: marked }
   added: { stage: added }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -80,7 +80,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: $.job }, { body: $.part }]
     database: any-bind
     outside: [{ body: $.part }]
@@ -92,21 +92,21 @@ stages:
     process: splitter
     after: { dependency: database, transaction: insert into parts }
     capture: { part: { statement: insert into parts, bind: 1 } }
-    makes: part
+    creates: part
   handed-on: { process: splitter, after: { dependency: queue, action: SendMessage, queue: parts } }
   split: { process: splitter, after: { dependency: database, transaction: insert into splits } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
 
 totals:
   split:
-    witness: { add: [split], distinct: true }
-    claim: { dependency: database, query: select count(*) from splits }
+    observed: { add: [split], distinct: true }
+    reported: { dependency: database, query: select count(*) from splits }
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
 
 terminal:
   split: { stage: split }
   completed: { stage: committed, requires_write: true }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -63,7 +63,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: $.jobb }]
     database: any-bind
     outside: [{ body: $.job }]
@@ -82,14 +82,14 @@ stages:
 totals:
 
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
   failed:
-    witness: { add: [failed], distinct: true }
-    claim: { dependency: database, query: select count(*) from failed_jobs }
+    observed: { add: [failed], distinct: true }
+    reported: { dependency: database, query: select count(*) from failed_jobs }
 
 terminal:
   completed: { stage: committed, requires_write: true }
   failed: { stage: failed }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

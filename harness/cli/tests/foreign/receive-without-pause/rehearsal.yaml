@@ -57,7 +57,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: $.job }]
     database: any-bind
   kinds:
@@ -65,19 +65,19 @@ messages:
 
 stages:
 
-  asking: { process: worker, fleet: true, before: { dependency: queue, action: ReceiveMessage } }
+  asking: { process: worker, global: true, before: { dependency: queue, action: ReceiveMessage } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 
 totals:
 
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
   receives begun:
-    witness: { add: [asking] }
+    observed: { add: [asking] }
 
 terminal:
   completed: { stage: committed }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -30,13 +30,13 @@ background:
   - { process: publisher, dependency: database, statement: from outbox, backlog: { dependency: database, query: "select count(*) from outbox where state = 'unsent'" } }
 messages:
   submit: { process: api, request: POST /jobs, headers: { X-Key: "${message.key}" }, body: { name: "${message.name}" }, job: { body: $.id } }
-  recognise: { queue: [{ body: "$.Message | base64 | gzip | json | $.Records[*].key" }], database: any-bind, outside: [{ path: job }] }
+  correlate: { queue: [{ body: "$.Message | base64 | gzip | json | $.Records[*].key" }], database: any-bind, outside: [{ path: job }] }
 stages:
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
 totals:
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
 terminal:
   completed: { stage: committed }
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -62,7 +62,7 @@ messages:
     headers: { X-Key: "${message.key}" }
     body: { name: "${message.name}" }
     job: { body: $.id }
-  recognise:
+  correlate:
     queue: [{ body: $.job }]
     database: any-bind
     outside: [{ body: $.job }]
@@ -76,10 +76,10 @@ stages:
 
 totals:
   completed:
-    witness: { add: [committed], distinct: true }
-    claim: { dependency: database, query: select count(*) from results }
+    observed: { add: [committed], distinct: true }
+    reported: { dependency: database, query: select count(*) from results }
 
 terminal:
   completed: { stage: committed, requires_write: true }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -26,7 +26,7 @@ processes:
 
 messages:
   submit: { queue: queue/jobs, body: { id: "${message.uuid}" } }
-  recognise:
+  correlate:
     queue: [{ body: $.id }]
     database: any-bind
 
@@ -35,10 +35,10 @@ stages:
 
 totals:
   packed:
-    witness: { add: [inserted] }
-    claim: { dependency: database, query: select count(*) from parcels }
+    observed: { add: [inserted] }
+    reported: { dependency: database, query: select count(*) from parcels }
 
 terminal:
   packed: { stage: inserted }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

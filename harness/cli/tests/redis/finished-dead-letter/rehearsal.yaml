@@ -21,7 +21,7 @@ processes:
 
 messages:
   submit: { queue: redis/jobs, body: { job: "${message.key}" } }
-  recognise: { redis: [{ body: $.job }, { key: "result:{job}" }] }
+  correlate: { redis: [{ body: $.job }, { key: "result:{job}" }] }
 
 stages:
   finished: { process: worker, after: { dependency: redis, command: SET, key: "result:{job}" } }
@@ -31,4 +31,4 @@ terminal:
 
 findings: { finished_dead_letter: fail }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -21,7 +21,7 @@ processes:
 
 messages:
   submit: { queue: redis/jobs, body: { job: "${message.key}" } }
-  recognise:
+  correlate:
     redis: [{ body: $.job }, { key: "result:{job}" }]
     outside: [{ body: $.job }]
 
@@ -29,9 +29,9 @@ stages:
   finished: { process: worker, after: { dependency: redis, command: SET, key: "result:{job}" } }
 
 totals:
-  completed: { witness: { add: [finished], distinct: true } }
+  completed: { observed: { add: [finished], distinct: true } }
 
 terminal:
   completed: { stage: finished }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s, linger: 0s }
+limits: { step: 90s, scenario: 3m, idle: 30s, observe: 0s }

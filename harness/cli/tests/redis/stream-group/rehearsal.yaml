@@ -23,7 +23,7 @@ processes:
 
 messages:
   submit: { queue: redis/jobs, body: { job: "${message.key}" } }
-  recognise:
+  correlate:
     redis: [{ attribute: body | json | $.job }, { key: "result:{job}" }]
     outside: [{ body: $.job }]
 
@@ -33,9 +33,9 @@ stages:
   removed: { process: worker, after: { dependency: redis, command: XACK, key: jobs } }
 
 totals:
-  completed: { witness: { add: [finished], distinct: true } }
+  completed: { observed: { add: [finished], distinct: true } }
 
 terminal:
   completed: { stage: finished }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -26,7 +26,7 @@ processes:
 
 messages:
   submit: { queue: redis/billing, body: { job: "${message.key}" } }
-  recognise:
+  correlate:
     redis: [{ attribute: body | json | $.job }, { key: "billing:{job}" }, { key: "audit:{job}" }]
 
 stages:
@@ -35,7 +35,7 @@ stages:
   audited: { process: auditor, after: { dependency: redis, command: SET, key: "audit:{job}" } }
 
 terminal:
-  billed: { stage: billed, of: redis/billing }
-  audited: { stage: audited, of: redis/audit }
+  billed: { stage: billed, subscriber: redis/billing }
+  audited: { stage: audited, subscriber: redis/audit }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s, linger: 0s }
+limits: { step: 90s, scenario: 3m, idle: 30s, observe: 0s }

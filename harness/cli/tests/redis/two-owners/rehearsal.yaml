@@ -20,7 +20,7 @@ processes:
 
 messages:
   submit: { queue: redis/jobs, body: { job: "${message.key}" } }
-  recognise:
+  correlate:
     redis: [{ body: $.job }, { attribute: body }, { key: "tries:{job}" }, { key: "result:{job}" }]
 
 stages:
@@ -32,4 +32,4 @@ terminal:
 
 findings: { two_owners: fail, redelivery: fail }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

@@ -35,4 +35,4 @@ operator:
   inspect: { command: [sh, -c, "echo $$OPERATOR_TOKEN; echo $$OPERATOR_TOKEN >&2"], environment: { OPERATOR_TOKEN: CANARYoperator } }
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}", card: CANARYmessage } }
-  recognise: { queue: [{ body: $.id }], database: any-bind, cache: any-value, partner: [{ body: $.order }] }
+  correlate: { queue: [{ body: $.id }], database: any-bind, cache: any-value, partner: [{ body: $.order }] }

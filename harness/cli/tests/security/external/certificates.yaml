@@ -16,4 +16,4 @@ processes:
     consumes: queue/orders
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
-  recognise: { queue: [{ body: $.id }] }
+  correlate: { queue: [{ body: $.id }] }

@@ -18,4 +18,4 @@ processes:
     consumes: queue/orders
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
-  recognise: { queue: any-value }
+  correlate: { queue: any-value }

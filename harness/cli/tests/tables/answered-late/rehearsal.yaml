@@ -33,7 +33,7 @@ stages:
   finished: { process: worker, after: { dependency: database, row: finished } }
 
 totals:
-  completed: { witness: { add: [finished], distinct: true } }
+  completed: { observed: { add: [finished], distinct: true } }
 
 terminal:
   completed: { stage: finished, observation: result }
@@ -41,4 +41,4 @@ terminal:
 observations:
   result: { dependency: database, query: "select true from results where job = $1::bigint" }
 
-limits: { step: 90s, scenario: 3m, quiet: 8s }
+limits: { step: 90s, scenario: 3m, idle: 8s }

@@ -7,7 +7,7 @@ dependencies:
     protocol: postgres
     provide: embedded
     queues:
-      jobs: { table: jobs, waiting: "not done and hidden_until <= clock_timestamp()", in_hand: "not done and hidden_until > clock_timestamp()", claim: tries, expire: "update jobs set hidden_until = '-infinity' where id = $1::bigint" }
+      jobs: { table: jobs, waiting: "not done and hidden_until <= clock_timestamp()", in_flight: "not done and hidden_until > clock_timestamp()", claim: tries, expire: "update jobs set hidden_until = '-infinity' where id = $1::bigint" }
   outside:
     protocol: http
     provide: stub
@@ -32,7 +32,7 @@ processes:
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  recognise: { outside: [{ body: $.job }] }
+  correlate: { outside: [{ body: $.job }] }
 
 stages:
   taken: { process: worker, after: { dependency: database, row: claimed } }
@@ -40,7 +40,7 @@ stages:
   recorded: { process: worker, after: { dependency: database, transaction: insert into results } }
 
 totals:
-  completed: { witness: { add: [recorded], distinct: true } }
+  completed: { observed: { add: [recorded], distinct: true } }
 
 terminal:
   completed: { stage: recorded, observation: result }
@@ -48,4 +48,4 @@ terminal:
 observations:
   result: { dependency: database, query: "select true from results where job = $1::bigint" }
 
-limits: { step: 90s, scenario: 3m, quiet: 8s }
+limits: { step: 90s, scenario: 3m, idle: 8s }

@@ -7,7 +7,7 @@ dependencies:
     protocol: postgres
     provide: embedded
     queues:
-      jobs: { table: jobs, waiting: state = 'new', in_hand: state = 'taken', claim: worker, calls: [finish] }
+      jobs: { table: jobs, waiting: state = 'new', in_flight: state = 'taken', claim: worker, calls: [finish] }
   outside:
     protocol: http
     provide: stub
@@ -32,16 +32,16 @@ processes:
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  recognise: { outside: [{ body: $.job }] }
+  correlate: { outside: [{ body: $.job }] }
 
 stages:
   taken: { process: worker, after: { dependency: database, row: claimed } }
   finished: { process: worker, after: { dependency: database, row: finished } }
 
 totals:
-  completed: { witness: { add: [finished], distinct: true } }
+  completed: { observed: { add: [finished], distinct: true } }
 
 terminal:
   completed: { stage: finished }
 
-limits: { step: 90s, scenario: 3m, quiet: 8s }
+limits: { step: 90s, scenario: 3m, idle: 8s }

@@ -7,7 +7,7 @@ dependencies:
     protocol: postgres
     provide: embedded
     queues:
-      jobs: { table: jobs, waiting: state = 'new', in_hand: state = 'taken', where: name <> 'sweep' }
+      jobs: { table: jobs, waiting: state = 'new', in_flight: state = 'taken', where: name <> 'sweep' }
 
 prepare:
   - { command: [python3, base.py], environment: { DATABASE_URL: "${database.url}" } }
@@ -43,17 +43,17 @@ stages:
     after: { dependency: database, row: finished }
     capture: { state: { column: state } }
     when: { state: failed }
-  swept: { process: worker, fleet: true, after: { dependency: database, transaction: insert into jobs } }
+  swept: { process: worker, global: true, after: { dependency: database, transaction: insert into jobs } }
 
 totals:
-  by bind: { witness: { add: [failing] } }
-  by reply: { witness: { add: [done], distinct: true } }
-  by row: { witness: { add: [failed] } }
-  sweeps: { witness: { add: [swept] } }
-  swept messages: { witness: { add: [swept], distinct: true } }
+  by bind: { observed: { add: [failing] } }
+  by reply: { observed: { add: [done], distinct: true } }
+  by row: { observed: { add: [failed] } }
+  sweeps: { observed: { add: [swept] } }
+  swept messages: { observed: { add: [swept], distinct: true } }
 
 terminal:
   done: { stage: done }
   failed: { stage: failed }
 
-limits: { step: 90s, scenario: 3m, quiet: 30s }
+limits: { step: 90s, scenario: 3m, idle: 30s }

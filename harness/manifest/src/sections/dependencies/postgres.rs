@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use indexmap::IndexMap;
 use serde::Deserialize;
@@ -9,11 +10,13 @@ use serde::Deserialize;
 use super::{DependencyKeys, check_dead_letter, read_queues};
 use crate::error::problem::Defect;
 use crate::keys::keys;
+use crate::old_keys;
 use crate::protocol::postgres::{PgConfig, TableQueue};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::reader::value::text;
 use crate::yaml::node::{Node, Value};
+use crate::yaml::source::Source;
 
 pub(super) fn read_postgres<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<PgConfig> {
     let queues = match table.get(DependencyKeys::QUEUES) {
@@ -40,11 +43,11 @@ struct Profile {
     #[serde(rename = "where")]
     only: Option<String>,
     waiting: Option<String>,
-    in_hand: Option<String>,
+    in_flight: Option<String>,
     due: Option<String>,
     claim: Option<String>,
     calls: Option<Words>,
-    put: Option<String>,
+    insert: Option<String>,
     expire: Option<String>,
 }
 
@@ -80,7 +83,7 @@ keys! {
         example: "status = 'new'",
     }
     /// Which rows somebody works on.
-    IN_HAND("in_hand") {
+    IN_FLIGHT("in_flight") {
         shape: Text,
         default: Described("those that an open transaction holds and was handed"),
         example: "status = 'taken'",
@@ -101,7 +104,7 @@ keys! {
     }
     /// How the harness puts a message there: `$1` is the body as text, the id is returned. Needed
     /// for `submit: { queue: … }`.
-    PUT("put") {
+    INSERT("insert") {
         shape: Text,
         default: Described("none"),
         example: "insert into jobs (body) values ($1::jsonb) returning id",
@@ -159,7 +162,7 @@ fn read_queue<'n>(
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),
     };
-    let put = own(cx, TableQueueKeys::PUT)?.or(profile.put);
+    let put = own(cx, TableQueueKeys::INSERT)?.or(profile.insert);
     if put.is_none() {
         cx.without_put.insert(name.to_owned());
     }
@@ -170,7 +173,7 @@ fn read_queue<'n>(
             .or(profile.id)
             .unwrap_or("id".to_owned()),
         only: own(cx, TableQueueKeys::WHERE)?.or(profile.only),
-        in_hand: own(cx, TableQueueKeys::IN_HAND)?.or(profile.in_hand),
+        in_hand: own(cx, TableQueueKeys::IN_FLIGHT)?.or(profile.in_flight),
         due: own(cx, TableQueueKeys::DUE)?.or(profile.due),
         claim: own(cx, TableQueueKeys::CLAIM)?.or(profile.claim),
         calls: calls.unwrap_or_default(),
@@ -195,16 +198,36 @@ fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Ve
 }
 
 /// A profile by its name: one that is built in, or `FILE#NAME`, relative to the manifest.
-fn profile(cx: &Context<'_>, uses: &str) -> Result<Profile, String> {
+fn profile(cx: &mut Context<'_>, uses: &str) -> Result<Profile, String> {
     if let Some((file, name)) = uses.split_once('#') {
         let path = cx.root.join(file);
         let text = fs::read_to_string(&path)
             .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+        let text = upgrade_profiles(cx, &path, &text)?;
         let profiles: Profiles = serde_yaml::from_str(&text)
             .map_err(|error| format!("{} describes no queues: {error}", path.display()))?;
         return named(&profiles, name);
     }
     named(&built_in(), uses)
+}
+
+/// Returns the text of a profile file with old keys replaced, and records a warning for each.
+fn upgrade_profiles(cx: &mut Context<'_>, path: &Path, text: &str) -> Result<String, String> {
+    let source = Source::new(text);
+    let Ok(mut file) = Node::parse(&source, text) else {
+        // The caller reports the syntax error.
+        return Ok(text.to_owned());
+    };
+    let found = old_keys::upgrade(&mut file, old_keys::QUEUE_PROFILES);
+    for key in &found {
+        if key.conflict.is_some() {
+            let (old, new) = (key.rename.old, key.rename.new);
+            let error = Defect::BothSpellings { old, new };
+            return Err(format!("{error} in `{}`", path.display()));
+        }
+        cx.rename_warnings.insert(key.warning(path, &source));
+    }
+    Ok(old_keys::upgrade_text(text, &found))
 }
 
 fn named(profiles: &Profiles, name: &str) -> Result<Profile, String> {

@@ -226,7 +226,7 @@ keys! {
     }
     /// How many receives beyond those are to be expected. What a scenario's faults add is added by
     /// itself.
-    SETBACKS("setbacks") {
+    EXTRA_RECEIVES("extra_receives") {
         shape: Scalar,
         default: Literal("0"),
         example: r#""${setting.expected setbacks}""#,
@@ -260,7 +260,7 @@ fn read_dead_letter<'n>(
     };
     let (attempts, setbacks) = (
         optional(DeadLetterKeys::ATTEMPTS),
-        optional(DeadLetterKeys::SETBACKS),
+        optional(DeadLetterKeys::EXTRA_RECEIVES),
     );
     Some(DeadLetter {
         queue: queue?,

@@ -4,7 +4,7 @@ graphile_worker:
   # Jobs of the crontab are nobody's.
   where: &own payload -> '_cron' is null
   waiting: locked_at is null and attempts < max_attempts
-  in_hand: locked_at is not null
+  in_flight: locked_at is not null
   due: run_at <= now()
   claim: locked_at
   calls: graphile_worker

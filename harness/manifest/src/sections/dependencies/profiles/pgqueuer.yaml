@@ -2,7 +2,7 @@
 pgqueuer:
   table: pgqueuer
   waiting: status = 'queued'
-  in_hand: status = 'picked'
+  in_flight: status = 'picked'
   due: execute_after <= now()
   claim: queue_manager_id
 pgqueuer/failed: { table: pgqueuer, waiting: status = 'failed' }

@@ -4,7 +4,7 @@ procrastinate:
   # Periodic jobs are nobody's.
   where: &own not (args ? 'timestamp' and task_name in (select task_name from procrastinate_periodic_defers))
   waiting: status = 'todo'
-  in_hand: status = 'doing'
+  in_flight: status = 'doing'
   due: scheduled_at is null or scheduled_at <= now()
   claim: worker_id || ' ' || attempts
   calls: procrastinate_
