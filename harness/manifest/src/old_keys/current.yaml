@@ -4,7 +4,7 @@ name: shop
 dependencies:
   database:
     protocol: postgres
-    provide: builtin
+    provide: embedded
     queues:
       jobs:
         table: jobs
@@ -13,7 +13,7 @@ dependencies:
         insert: insert into jobs (body) values ($1::jsonb) returning id
   queue:
     protocol: sqs
-    provide: builtin
+    provide: embedded
     queues:
       orders:
         dead_letter:
@@ -27,9 +27,9 @@ processes:
     environment: { DATABASE_URL: "${database.url}", QUEUE_URL: "${queue.url}" }
     consumes: [queue/orders, database/jobs]
 messages:
-  submit: { queue: queue/orders, body: { id: "${message.uuid}" }, job: "${message.uuid}" }
+  submit: { queue: queue/orders, body: { id: "${message.uuid}" } }
   correlate:
-    queue: { body: $.id }
+    queue: [{ body: $.id }]
 stages:
   packed: { process: worker, after: { dependency: database, transaction: insert into parcels } }
   audited: { process: worker, after: { dependency: database, transaction: insert into audit } }
