@@ -51,10 +51,10 @@ pub(super) struct RunArguments {
     /// Write an extra report: html, junit, json, markdown, messages or rerun (FILE `-` is stdout)
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
-    /// Scenarios whose files are kept: all, failed or none
+    /// Keep the full logs and history of these scenarios: all, failed or none
     ///
-    /// With `failed`, a passing scenario keeps only its compressed history. With `none`, it keeps
-    /// nothing.
+    /// Scenarios that did not pass are always kept in full. For a passing scenario, `failed` keeps
+    /// the compressed history and the report data, and `none` keeps only the report data.
     #[arg(long, value_name = "WHICH", default_value = "failed")]
     keep: Keep,
     /// Wait for visibility timeouts and similar delays instead of skipping them

@@ -140,8 +140,9 @@ const OWN_PARAMETERS: &str = "\
 {signal}: SIGKILL, SIGTERM, SIGSTOP …
 {message}: M3
 {messages}: M1; M1 to M5; M1, M2 and M4
-{whose}: M1 to M5 or each message (counted per message); any message (counted together)
-{times}: every time; once; the first time; the first 3 times; on time 2
+{target}: M1 to M5 or each message (counted per message); any message (counted together)
+{times}: once; twice; 3 times; the first 3 times; the 2nd time; every time
+{count}: 3; exactly 3; 2 to 4; at least 2
 {int}: 3   {float}: 0.5   {word}: a single word, or text in quotes   {string}: \"in quotes\"
 ";
 

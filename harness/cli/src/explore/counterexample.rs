@@ -123,7 +123,7 @@ fn feature(outcome: &Outcome) -> String {
         lines.join(", and ").replace('"', "'"),
     );
     let _ = writeln!(text, "    Given the {declared}");
-    let _ = writeln!(text, "    And databases hand out large numbers");
+    let _ = writeln!(text, "    And database sequences start at a high offset");
     for part in outcome.point.parts() {
         if part.strike.gives_away() {
             let process = &part.class.boundary.process;
@@ -140,12 +140,12 @@ fn feature(outcome: &Outcome) -> String {
         let keyword = if index == 0 { "When" } else { "And" };
         let _ = writeln!(
             text,
-            "    {keyword} the client submits {message} until it is told its job"
+            "    {keyword} the client submits {message} until it gets a job ID"
         );
     }
-    let _ = writeln!(text, "    Then everything is quiet");
+    let _ = writeln!(text, "    Then the system is idle");
     if !outcome.expected.is_empty() {
-        let _ = writeln!(text, "    And this is durable");
+        let _ = writeln!(text, "    And the durable state is");
         for expected in &outcome.expected {
             let nothing = [NOTHING.to_owned()];
             let lines = if expected.lines.is_empty() {
@@ -176,7 +176,7 @@ fn struck(point: &Point) -> Vec<String> {
     let times = match boundary.nth {
         _ if point.every => "every time".to_owned(),
         1 => "once".to_owned(),
-        nth => format!("on time {nth}"),
+        nth => format!("the {} time", ordinal(nth)),
     };
     let phrases = point.strike.phrases(boundary.side, point.protocol());
     let lines = phrases.into_iter().map(|phrase| {
@@ -186,6 +186,18 @@ fn struck(point: &Point) -> Vec<String> {
         )
     });
     lines.collect()
+}
+
+/// Formats a number as `2nd`, `3rd`, `11th` and so on.
+fn ordinal(number: u32) -> String {
+    let suffix = match (number % 100, number % 10) {
+        (11..=13, _) => "th",
+        (_, 1) => "st",
+        (_, 2) => "nd",
+        (_, 3) => "rd",
+        _ => "th",
+    };
+    format!("{number}{suffix}")
 }
 
 /// Escapes text for a Gherkin table cell.

@@ -116,15 +116,15 @@ impl Strike {
             Side::Before => "before",
             Side::After => "after",
         };
-        let outlasts = || "outlasts the visibility before".to_owned();
+        let outlasts = || "exceeds the visibility timeout before".to_owned();
         let time = format!("{}ms", OUTLASTING.as_millis());
         vec![match self {
             Self::Kill => format!("is killed {at}"),
             Self::Terminate => format!("gets SIGTERM {at}"),
             Self::LostRequest => "loses its request at".to_owned(),
             Self::LostReply => "loses the reply at".to_owned(),
-            Self::Refused => format!("is refused with {} at", protocol.wording().passing_error),
-            Self::Twice => "is heard twice at".to_owned(),
+            Self::Refused => format!("gets error {} at", protocol.wording().passing_error),
+            Self::Twice => "sends a duplicate request at".to_owned(),
             Self::DeliveredTwice => outlasts(),
             Self::Delayed => return vec![outlasts(), format!("is delayed by {time} at")],
             Self::Paused => return vec![outlasts(), format!("is paused for {time} before")],

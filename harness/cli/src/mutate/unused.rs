@@ -14,7 +14,7 @@ const KINDS: [(&str, &str); 7] = [
     ("setting", "settings"),
     ("kind", "message kinds"),
     ("total", "totals"),
-    ("end", "terminal states"),
+    ("state", "terminal states"),
     ("command", "commands"),
 ];
 

@@ -21,7 +21,7 @@ Feature: Protocol mutants
   Scenario: Messages are processed without faults
     Given the messages M1 to M3
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle
 ";
 
 /// Returns the scenario in [`PLAIN`].
@@ -53,31 +53,31 @@ struct Phrase {
 }
 
 const AT_ONCE: Phrase = Phrase {
-    phrase: "is heard twice at",
+    phrase: "sends a duplicate request at",
     what: "immediately repeats",
 };
 const LATER: Phrase = Phrase {
-    phrase: "is heard again 2s after",
+    phrase: "replays its request 2s after",
     what: "waits 2s and repeats",
 };
 const PRETENCE: Phrase = Phrase {
-    phrase: "is told falsely that all is done at",
+    phrase: "gets a fake success reply to",
     what: "skips",
 };
 const ALTERED: Phrase = Phrase {
-    phrase: "gets one letter wrong at",
+    phrase: "sends a corrupted request at",
     what: "corrupts",
 };
 const HIDDEN: Phrase = Phrase {
-    phrase: "hides too long at",
+    phrase: "sets an excessive visibility timeout at",
     what: "sets a 12h visibility timeout in",
 };
 const EARLY: Phrase = Phrase {
-    phrase: "is answered 1s before",
+    phrase: "gets a success reply 1s before",
     what: "does not wait for",
 };
 const ASKS_ON: Phrase = Phrase {
-    phrase: "goes on to ask at",
+    phrase: "keeps polling at",
     what: "ignores pauses and SIGTERM and keeps calling",
 };
 
@@ -105,15 +105,14 @@ pub(super) fn wire(
     for ((role, shape), site) in sites(manifest, entries) {
         for misdeed in misdeeds(manifest, &shape, &site) {
             let Phrase { phrase, what } = misdeed;
-            let given = format!(
-                "the {role} {phrase} \"{shape}\" of any message every time, if it gets there"
-            );
+            let given =
+                format!("the {role} {phrase} \"{shape}\" of any message every time, if reached");
             // The scenario without faults never stops or pauses a process.
             let is_plain = misdeed != ASKS_ON;
             let words = match misdeed {
                 ASKS_ON => vec!["stop", "pause"],
                 // A long visibility timeout only matters after the consumer crashes.
-                HIDDEN => vec!["killed", "died"],
+                HIDDEN => vec!["killed", "crashed"],
                 _ => site.stages.iter().map(StageName::as_str).collect(),
             };
             variants.push(Variant {
