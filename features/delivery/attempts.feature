@@ -27,8 +27,8 @@ Feature: A failed attempt is not a failed job
       | quarantined      | 0         |
       | left in queue    | 0         |
       | outside requests | 1         |
-    And M1 ended as completed
-    And M1 passed committed 1 time
+    And M1 finished as completed
+    And M1 reached committed 1 time
     And M1 was received <receives> times
     And the worker was killed 1 time
 
@@ -49,9 +49,9 @@ Feature: A failed attempt is not a failed job
     Given the message M1
     And the worker is held at committed of M1 once
     When M1 is submitted
-    And M1 has passed committed
+    And M1 has reached committed
     Then the client state of M1 is still "succeeded"
-    And M1 has not passed deleted yet
+    And M1 has not reached deleted yet
     When the worker is killed
     Then the totals are
       | attempts started | 1 |
@@ -59,15 +59,15 @@ Feature: A failed attempt is not a failed job
       | left in queue    | 0 |
       | outside requests | 1 |
     And M1 was received 2 times
-    And M1 passed stepped-back 1 time
+    And M1 reached stepped-back 1 time
 
   Scenario: the client is told of no result before it is durable
     Given the message M1
     And the worker is held at committing of M1 once
     When M1 is submitted
-    And M1 has passed committing
+    And M1 has reached committing
     Then the client state of M1 is still "pending"
-    When the held worker goes on
+    When the held worker resumes
     Then the totals are
       | attempts started | 1 |
       | attempts counted | 0 |
@@ -85,32 +85,32 @@ Feature: A failed attempt is not a failed job
       | completed        | 2 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 and M2 passed committed 1 time
+    And M1 and M2 reached committed 1 time
     And M1 and M2 were received 1 time
-    And M1 passed committing 1 time
-    And M2 passed committing 2 times
+    And M1 reached committing 1 time
+    And M2 reached committing 2 times
     And the worker was started 1 time
 
   Scenario: a message that is delivered twice is worked on once
     Given the message M1
     And 2 instances of the worker run
-    And the visibility of M1 ends at processing once
-    And the worker is held at processing of M1 until M1 has passed stepped-back
+    And the visibility timeout of M1 expires at processing once
+    And the worker is held at processing of M1 until M1 has reached stepped-back
     When M1 is submitted
-    And M1 has passed deleted
-    And the visibility of M1 ends
+    And M1 has reached deleted
+    And the visibility timeout of M1 expires
     Then the totals are
       | attempts started | 1 |
       | attempts counted | 0 |
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 passed committed 1 time
+    And M1 reached committed 1 time
     And M1 was received 3 times
 
   Scenario: a duplicate of a finished job is recognised and deleted
     Given the messages M1 to M5
-    And the publisher is heard twice at accepted of each message once
+    And the publisher sends a duplicate request at accepted of each message once
     When all messages are submitted
     Then the totals are
       | attempts started | 5 |
@@ -128,19 +128,19 @@ Feature: A failed attempt is not a failed job
     And the visibility timeout is 1
     And the worker gets SIGSTOP at outside-answered of M1 once
     When M1 is submitted
-    And M1 has passed committed
-    And the worker goes on
+    And M1 has reached committed
+    And the worker resumes
     Then the totals are
       | attempts started | 2 |
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 passed committed 1 time
+    And M1 reached committed 1 time
 
   Scenario: a temporary read failure clears, a malformed document fails every time
     Given the messages M1 and M2
     And M2 is malformed
-    And the worker is refused with 503 at read of M1 once
+    And the worker gets error 503 at read of M1 once
     When all messages are submitted
     Then the totals are
       | attempts started            | 5 |
@@ -151,8 +151,8 @@ Feature: A failed attempt is not a failed job
     And M1 has 2 attempts started
     And M2 has 3 attempts started
     And M2 was received 4 times
-    And M1 ended as completed
-    And M2 ended as quarantined
+    And M1 finished as completed
+    And M2 finished as quarantined
 
   Scenario: deaths and failures add up
     Given the message M1
@@ -170,8 +170,8 @@ Feature: A failed attempt is not a failed job
 
   Scenario: a deletion that is refused is tried by the next receive
     Given the message M1
-    And the worker is refused with InternalError at deleted of M1 the first 3 times
-    And the visibility of M1 ends at deleted the first 3 times
+    And the worker gets error InternalError at deleted of M1 the first 3 times
+    And the visibility timeout of M1 expires at deleted the first 3 times
     When M1 is submitted
     Then the totals are
       | attempts started | 1 |
@@ -196,14 +196,14 @@ Feature: A failed attempt is not a failed job
     And the visibility timeout is 3
     And the worker is held at processing of M1 once
     When M1 is submitted
-    And the visibility of M1 has been extended 2 times
-    And the held worker goes on
+    And the visibility timeout of M1 has been extended 2 times
+    And the held worker resumes
     Then the totals are
       | attempts started | 1 |
       | completed        | 1 |
       | left in queue    | 0 |
     And M1 was received 1 time
-    And no receipt was touched after it was deleted or released
+    And no receipt handle was used after a delete or release
 
   Scenario: an attempt that takes too long is timed out, and the next may succeed
     Given the message M1
@@ -216,7 +216,7 @@ Feature: A failed attempt is not a failed job
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And no receipt was touched after it was deleted or released
+    And no receipt handle was used after a delete or release
 
   Scenario: a job that is timed out each time ends in quarantine as such
     Given the message M1
@@ -224,7 +224,7 @@ Feature: A failed attempt is not a failed job
     And the attempt limit is 2
     And the worker is held at processing of M1 every time
     When M1 is submitted
-    Then M1 passes quarantined within 12s
+    Then M1 reaches quarantined within 12s
     And the totals are
       | attempts started        | 2 |
       | completed               | 0 |
@@ -232,7 +232,7 @@ Feature: A failed attempt is not a failed job
       | left in queue           | 0 |
       | outside requests        | 0 |
     And the client label of M1 is "timed out"
-    And the stored content of M1 is exactly its content
+    And the stored content of M1 equals the submitted content
     And the last stage of M1 is "processing"
 
   # Nothing is to show of it.
@@ -247,7 +247,7 @@ Feature: A failed attempt is not a failed job
     And the worker loses the reply at outside-answered of M4 once
     And the worker loses the reply at quarantined of M5 once
     When all messages are submitted
-    Then M1 to M5 pass deleted within 12s
+    Then M1 to M5 reach deleted within 12s
     And the totals are
       | attempts started            | 5 |
       | attempts counted            | 1 |

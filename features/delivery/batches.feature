@@ -9,7 +9,7 @@ Feature: A row that is refused condemns nobody
     And the system is running
     When the publisher is stopped
     And all messages are submitted
-    And the publisher <is refused> with <code> at accepted of M3 every time
+    And the publisher <fault> <code> at accepted of M3 every time
     And the publisher is started
     Then the unsendable rows of M3 becomes "1" within 8s
     And the totals are
@@ -20,11 +20,11 @@ Feature: A row that is refused condemns nobody
       | outside requests | 4 |
     And M1, M2, M4 and M5 were sent 1 time
     And M3 was sent 0 times
-    And M3 passed sending <tries> times
+    And M3 reached sending <tries> times
     And the client state of M3 is "pending"
 
     Examples:
-      | what  | is refused              | code                   | tries      |
-      | batch | is refused              | InvalidMessageContents | at least 3 |
-      | batch | is refused              | BatchRequestTooLong    | at least 3 |
-      | entry | finds its entry refused | InvalidMessageContents | 3          |
+      | what  | fault                             | code                   | tries      |
+      | batch | gets error                        | InvalidMessageContents | at least 3 |
+      | batch | gets error                        | BatchRequestTooLong    | at least 3 |
+      | entry | has its batch entry rejected with | InvalidMessageContents | 3          |

@@ -3,8 +3,8 @@ Feature: What people do to queues, and processes that fare badly by themselves
   Scenario: a copy of a finished message is no second job
     Given the messages M1 and M2
     When all messages are submitted
-    And everything is quiet
-    And a copy of M1 is put on the queue jobs
+    And the system is idle
+    And a duplicate of M1 is put on the queue jobs
     Then the totals are
       | attempts started | 2 |
       | completed        | 2 |
@@ -36,12 +36,12 @@ Feature: What people do to queues, and processes that fare badly by themselves
     And the visibility timeout is 2
     And the worker is held at processing of M1 once
     When M1 is submitted
-    And M1 has passed processing
-    And a copy of M1 is put on the queue jobs
-    And M1 has passed stepped-back
-    And the visibility of copy 2 of M1 ends
-    And M1 has passed stepped-back 2 times
-    And the held worker goes on
+    And M1 has reached processing
+    And a duplicate of M1 is put on the queue jobs
+    And M1 has reached stepped-back
+    And the visibility timeout of queue message 2 of M1 expires
+    And M1 has reached stepped-back 2 times
+    And the held worker resumes
     Then the totals are
       | attempts started | 1 |
       | completed        | 1 |
@@ -55,10 +55,10 @@ Feature: What people do to queues, and processes that fare badly by themselves
     And the visibility timeout is 2
     And the worker gets SIGSTOP at processing of M1 once
     When M1 is submitted
-    And M1 has passed processing
-    And the worker holding M1 stands still for good
+    And M1 has reached processing
+    And the worker holding M1 is suspended permanently
     And M2 is submitted
-    Then M1 and M2 pass committed within 12s
+    Then M1 and M2 reach committed within 12s
     And the totals are
       | attempts started | 3 |
       | attempts counted | 1 |
@@ -72,9 +72,9 @@ Feature: What people do to queues, and processes that fare badly by themselves
     And the attempt limit is 2
     And the retry backoff of the worker-1 is 1s
     When M1 is submitted
-    Then M1 passed received not before 900ms after released
-    And M1 passed received within 20s of released
-    And M1 passed released 1 to 2 times
+    Then M1 reached received no sooner than 900ms after released
+    And M1 reached received within 20s of released
+    And M1 reached released 1 to 2 times
 
   Scenario: each pause between attempts is twice as long as the one before
     Given the message M1
@@ -82,7 +82,7 @@ Feature: What people do to queues, and processes that fare badly by themselves
     And the attempt limit is 3
     And the retry backoff is 1s
     When M1 is submitted
-    Then M1 passed quarantined not before 1900ms after released
+    Then M1 reached quarantined no sooner than 1900ms after released
 
   Scenario: a reconciler that cannot start harms nobody
     Given the message M1
@@ -94,4 +94,4 @@ Feature: What people do to queues, and processes that fare badly by themselves
       | attempts started | 1 |
       | completed        | 1 |
       | left in queue    | 0 |
-    And the reconciler died at least 5 times by itself
+    And the reconciler crashed at least 5 times

@@ -5,9 +5,9 @@ Feature: What a client is told
   Scenario: a finished job tells its whole text and what the client sent along
     Given the message M1
     When M1 is submitted
-    Then M1 ended as completed
+    Then M1 finished as completed
     And the client state of M1 is "succeeded"
-    And the client text of M1 is exactly its content
+    And the client text of M1 equals the submitted content
     And the client sender of M1 is "rehearsal"
 
   Scenario: pages and papers yield their text, and nothing else
@@ -25,10 +25,10 @@ Feature: What a client is told
     And M1 is malformed
     And the attempt limit is 1
     When M1 is submitted
-    Then M1 ended as quarantined
+    Then M1 finished as quarantined
     And the client state of M1 is "quarantined"
     And the client label of M1 is "attempt limit"
-    When a copy of M1 is put on the queue jobs-dead
+    When a duplicate of M1 is put on the queue jobs-dead
     And the operator runs reconcile
     Then the totals are
       | failed       | 0 |
@@ -50,7 +50,7 @@ Feature: What a client is told
     Given the message M1
     And M1 is unreadable
     And the max receives is 2
-    And the worker is killed at started of M1 on time 2
+    And the worker is killed at started of M1 the 2nd time
     When M1 is submitted
     Then the totals are
       | dead letters | 1 |

@@ -7,8 +7,8 @@ Feature: The dead-letter queue proves nothing
   Scenario: finished work in the dead-letter queue (K16)
     Given the messages M1 to M11
     And the max receives is 4
-    And the worker is refused with InternalError at deleted of any message every time
-    And the visibility of each message ends at deleted every time
+    And the worker gets error InternalError at deleted of any message every time
+    And the visibility timeout of each message expires at deleted every time
     When all messages are submitted
     Then the totals are
       | completed        | 11 |
@@ -16,9 +16,9 @@ Feature: The dead-letter queue proves nothing
       | left in queue    | 0  |
       | attempts started | 11 |
     And M1 to M11 were received 4 times
-    When all faults are over
+    When all faults are cleared
     And the operator runs reconcile
-    Then the operator is told '"failed": 0'
+    Then the command output contains '"failed": 0'
     And the totals are
       | attempts started | 11 |
       | completed        | 11 |
@@ -48,14 +48,14 @@ Feature: The dead-letter queue proves nothing
       | dead letters     | 0 |
     And the client state of M1 is "failed"
     And the client state of M2 is "succeeded"
-    And M1 ended as failed
+    And M1 finished as failed
     And the given-up attempts of M1 is 2
     And the given-up receives of M1 is 2
     And the preflight warned "maxReceiveCount is 2"
     And the worker logged "maxReceiveCount is 2"
-    When a copy of M1 is put on the queue jobs
+    When a duplicate of M1 is put on the queue jobs
     Then M1 has 2 attempts started
-    And M1 passed deleted 1 time
+    And M1 reached deleted 1 time
 
   Scenario: a message that was never attempted is told apart
     Given the message M1
@@ -100,8 +100,8 @@ Feature: The dead-letter queue proves nothing
       | failed       | 1 |
       | dead letters | 0 |
       | completed    | 0 |
-    And M1 passed given-up 1 time
-    And M1 passed received-dead <receives> times
+    And M1 reached given-up 1 time
+    And M1 reached received-dead <receives> times
     And the reconciler was killed 1 time
 
     Examples:
@@ -117,13 +117,13 @@ Feature: The dead-letter queue proves nothing
     And the reconcile again is 2s
     And the worker is held at processing of M1 once
     When M1 is submitted
-    And M1 has passed processing
-    And the visibility of M1 ends
+    And M1 has reached processing
+    And the visibility timeout of M1 expires
     And the reconciler is started
-    Then M1 passes received-dead 2 times within 10s
-    And M1 has not passed given-up yet
+    Then M1 reaches received-dead 2 times within 10s
+    And M1 has not reached given-up yet
     And the client state of M1 is still "pending"
-    When the held worker goes on
+    When the held worker resumes
     Then the totals are
       | attempts started | 1 |
       | completed        | 1 |
@@ -132,7 +132,7 @@ Feature: The dead-letter queue proves nothing
       | left in queue    | 0 |
       | outside requests | 1 |
     And the client state of M1 is "succeeded"
-    And M1 passed received-dead not before 1900ms after received-dead
+    And M1 reached received-dead no sooner than 1900ms after received-dead
 
   # Stopping the reconciler only widens the race: its end is the same.
   @always
@@ -144,12 +144,12 @@ Feature: The dead-letter queue proves nothing
     And the worker gets SIGSTOP at read of M1 once
     And the reconciler gets SIGSTOP at found-dead of M1 once
     When M1 is submitted
-    And M1 has passed read
-    And the visibility of M1 ends
+    And M1 has reached read
+    And the visibility timeout of M1 expires
     And the reconciler is started
-    And M1 has passed found-dead
-    And the worker goes on
-    And the reconciler goes on
+    And M1 has reached found-dead
+    And the worker resumes
+    And the reconciler resumes
     Then the totals are
       | completed        | 0 |
       | failed           | 1 |
@@ -168,20 +168,20 @@ Feature: The dead-letter queue proves nothing
     And the worker gets SIGSTOP at outside-answered of M1 once
     And the reconciler gets SIGSTOP at found-dead of M1 once
     When M1 is submitted
-    And M1 has passed outside-answered
-    And the visibility of M1 ends
+    And M1 has reached outside-answered
+    And the visibility timeout of M1 expires
     And the reconciler is started
-    And M1 has passed found-dead
-    And the worker goes on
-    And M1 has passed finishing
-    And the reconciler goes on
+    And M1 has reached found-dead
+    And the worker resumes
+    And M1 has reached finishing
+    And the reconciler resumes
     Then the totals are
       | completed        | 0 |
       | failed           | 1 |
       | dead letters     | 0 |
       | outside requests | 1 |
-    And M1 never passed committed
-    And M1 ended as failed
+    And M1 never reached committed
+    And M1 finished as failed
 
   # A result stands, whether its message became a dead letter meanwhile or not.
   @always
@@ -192,10 +192,10 @@ Feature: The dead-letter queue proves nothing
     And the lease is 1s
     And the worker gets SIGSTOP at outside-answered of M1 once
     When M1 is submitted
-    And M1 has passed outside-answered
-    And the visibility of M1 ends
-    And the worker goes on
-    And M1 has passed committed
+    And M1 has reached outside-answered
+    And the visibility timeout of M1 expires
+    And the worker resumes
+    And M1 has reached committed
     And the reconciler is started
     Then the totals are
       | completed        | 1 |
@@ -203,7 +203,7 @@ Feature: The dead-letter queue proves nothing
       | dead letters     | 0 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 ended as completed
+    And M1 finished as completed
 
   Scenario: the reconciler was first; the owner wakes later (K11)
     Given the message M1
@@ -212,18 +212,18 @@ Feature: The dead-letter queue proves nothing
     And the lease is 1s
     And the worker gets SIGSTOP at outside-answered of M1 once
     When M1 is submitted
-    And M1 has passed outside-answered
-    And the visibility of M1 ends
+    And M1 has reached outside-answered
+    And the visibility timeout of M1 expires
     And the reconciler is started
-    And M1 has passed reconciled
+    And M1 has reached reconciled
     Then the client state of M1 is still "failed"
-    When the worker goes on
+    When the worker resumes
     Then the totals are
       | completed        | 0 |
       | failed           | 1 |
       | dead letters     | 0 |
       | outside requests | 1 |
-    And M1 never passed committed
+    And M1 never reached committed
 
   # A worker that stood still for longer than it waits for its database asks again, and sends nothing.
   Scenario Outline: an intent without an answer is an unknown outcome, never a failure (K11)
@@ -234,19 +234,19 @@ Feature: The dead-letter queue proves nothing
     And the database timeout is 30s
     And the worker gets SIGSTOP at <stage> of M1 once
     When M1 is submitted
-    And M1 has passed <stage>
-    And the visibility of M1 ends
+    And M1 has reached <stage>
+    And the visibility timeout of M1 expires
     And the reconciler is started
-    And M1 has passed reconciled
-    And the worker goes on
+    And M1 has reached reconciled
+    And the worker resumes
     Then the totals are
       | completed                     | 0          |
       | failed                        | 0          |
       | quarantined (outcome unknown) | 1          |
       | dead letters                  | 0          |
       | outside requests              | <requests> |
-    And M1 ended as quarantined
-    And the stored content of M1 is exactly its content
+    And M1 finished as quarantined
+    And the stored content of M1 equals the submitted content
 
     Examples:
       | stage            | requests |

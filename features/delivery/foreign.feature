@@ -20,14 +20,14 @@ Feature: What else may stand in the queue
       | dead letters              | 0  |
       | outside requests          | 15 |
     And the worker was started 1 time
-    And M1 to M15 ended as completed
-    And M16 to M20 ended as quarantined
+    And M1 to M15 finished as completed
+    And M16 to M20 finished as quarantined
     And M16 to M20 were received 1 time
-    And the stored body of M16 is exactly what the queue delivered
-    And the stored body of M17 is exactly what the queue delivered
-    And the stored body of M18 is exactly what the queue delivered
-    And the stored body of M19 is exactly what the queue delivered
-    And the stored body of M20 is exactly what the queue delivered
+    And the stored body of M16 equals the delivered body
+    And the stored body of M17 equals the delivered body
+    And the stored body of M18 equals the delivered body
+    And the stored body of M19 equals the delivered body
+    And the stored body of M20 equals the delivered body
     And the label of M19 is "undecodable"
 
   Scenario: a message whose job does not exist ends as such, and nothing else suffers
@@ -42,9 +42,9 @@ Feature: What else may stand in the queue
       | quarantined (unknown job) | 1 |
       | left in queue             | 0 |
       | outside requests          | 2 |
-    And M3 ended as quarantined
+    And M3 finished as quarantined
     And M3 was received 1 time
-    And the stored body of M3 is exactly what the queue delivered
+    And the stored body of M3 equals the delivered body
 
   Scenario: a worker dies while it puts a foreign body aside
     Given the message M1
@@ -69,7 +69,7 @@ Feature: What else may stand in the queue
       | quarantined (undecodable) | 1 |
       | quarantined (unknown job) | 1 |
       | dead letters              | 0 |
-    And the stored body of M2 is exactly what the queue delivered
+    And the stored body of M2 equals the delivered body
 
   Scenario: a full quarantine takes no foreign body either
     Given the quarantine capacity is 1
@@ -79,4 +79,4 @@ Feature: What else may stand in the queue
     Then the totals are
       | quarantined (undecodable) | 1 |
       | left in queue             | 1 |
-    And stopped was passed with "quarantine full"
+    And stopped was reached with "quarantine full"

@@ -10,7 +10,7 @@ Feature: What a database transaction cannot take back
     Then the totals are
       | completed        | 1 |
       | outside requests | 1 |
-    And outside-sent of M1 carried its job id as key
+    And outside-sent of M1 captured the job ID as key
 
   Scenario Outline: the key alone permits no repetition
     Given the message M1
@@ -34,7 +34,7 @@ Feature: What a database transaction cannot take back
     Given the message M1
     And the outside key header is Idempotency-Key
     And the honoured key header is Idempotency-Key
-    And the worker is heard twice at outside-asked of M1 once
+    And the worker sends a duplicate request at outside-asked of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started    | 1 |
@@ -42,7 +42,7 @@ Feature: What a database transaction cannot take back
       | left in queue       | 0 |
       | outside requests    | 1 |
       | outside repetitions | 1 |
-    And outside-sent of M1 carried its job id as key
+    And outside-sent of M1 captured the job ID as key
 
   Scenario: a service that honours keys is not asked again after a lost answer
     Given the message M1
@@ -57,7 +57,7 @@ Feature: What a database transaction cannot take back
       | left in queue                 | 0 |
       | outside requests              | 1 |
       | outside repetitions           | 0 |
-    And M1 passed outside-asked 1 time
+    And M1 reached outside-asked 1 time
     And the client label of M1 is "outcome unknown"
 
   Scenario: an answer that comes after the deadline is an answer
@@ -71,7 +71,7 @@ Feature: What a database transaction cannot take back
       | completed        | 1 |
       | quarantined      | 0 |
       | outside requests | 1 |
-    And M1 passed committed not before 2400ms after outside-intended
+    And M1 reached committed no sooner than 2400ms after outside-intended
 
   Scenario: a write that was answered is not repeated by the next attempt
     Given the message M1
@@ -81,4 +81,4 @@ Feature: What a database transaction cannot take back
       | attempts started | 3 |
       | completed        | 1 |
       | outside requests | 1 |
-    And M1 passed outside-sent 1 time
+    And M1 reached outside-sent 1 time

@@ -14,8 +14,8 @@ Feature: The gap between the outbox and the queue
       | dead letters     | 0  |
       | outside requests | 10 |
     And M1 to M10 were sent 2 times
-    And M1 to M10 ended as completed
-    And M1 to M10 did not pass accepted after marked
+    And M1 to M10 finished as completed
+    And M1 to M10 did not reach accepted after marked
     And the publisher was killed 10 times
 
   Scenario: the publisher dies at ten of its stages, as the seed has it (K9)
@@ -29,24 +29,24 @@ Feature: The gap between the outbox and the queue
       | left in queue    | 0   |
       | dead letters     | 0   |
       | outside requests | 100 |
-    And accepted was passed 100 to 110 times
-    And M1 to M100 did not pass accepted after marked
+    And accepted was reached 100 to 110 times
+    And M1 to M100 did not reach accepted after marked
     And the publisher was killed 10 times
 
   Scenario: what is marked is not sent again
     Given the message M1
     When M1 is submitted
     Then M1 was sent 1 time
-    And M1 did not pass accepted after marked
+    And M1 did not reach accepted after marked
 
   @always
   Scenario: a publisher that is asked to stop has marked what it sent
     Given the message M1
     When M1 is submitted
-    And M1 has passed accepted
+    And M1 has reached accepted
     And the publisher is stopped
     Then the unsent rows of M1 is still "0"
-    And M1 passed marked 1 time
+    And M1 reached marked 1 time
 
   Scenario: a publisher that was down sends all that waited
     Given the messages M1 to M3
@@ -56,8 +56,8 @@ Feature: The gap between the outbox and the queue
     Then the unsent rows of M1 is still "3"
     And the client state of M1 is still "pending"
     When the operator runs outbox
-    Then the operator is told '"unsent": 3'
-    And the operator is told "oldest_unsent_seconds"
+    Then the command output contains '"unsent": 3'
+    And the command output contains "oldest_unsent_seconds"
     When the publisher is started
     Then the unsent rows of M1 becomes "0" within 8s
     And the totals are
@@ -83,7 +83,7 @@ Feature: The gap between the outbox and the queue
       | completed        | 10 |
       | left in queue    | 0  |
       | outside requests | 10 |
-    And accepted was passed at least 11 times
+    And accepted was reached at least 11 times
 
   Scenario: the answer to a batch is read entry by entry
     Given the messages M1 to M5
@@ -91,15 +91,15 @@ Feature: The gap between the outbox and the queue
     And the system is running
     When the publisher is stopped
     And all messages are submitted
-    And the publisher finds its entry refused with InternalError at accepted of M3 the first 2 times
+    And the publisher has its batch entry rejected with InternalError at accepted of M3 the first 2 times
     And the publisher is started
     Then the totals are
       | attempts started | 5 |
       | completed        | 5 |
       | left in queue    | 0 |
     And M1 to M5 were sent 1 time
-    And M1 to M5 passed marked 1 time
-    And M3 passed sending 3 times
+    And M1 to M5 reached marked 1 time
+    And M3 reached sending 3 times
 
   Scenario: a batch whose answer is lost is sent again
     Given the messages M1 to M5
@@ -119,7 +119,7 @@ Feature: The gap between the outbox and the queue
   Scenario: a queue that refuses for a while is tried again for as long as it lasts
     Given the messages M1 and M2
     And the publish backoff is 1ms
-    And the publisher is refused with InternalError at accepted of M1 the first 10 times
+    And the publisher gets error InternalError at accepted of M1 the first 10 times
     And the publisher loses its request at accepted of M2 the first 2 times
     When all messages are submitted
     Then the totals are
@@ -127,12 +127,12 @@ Feature: The gap between the outbox and the queue
       | unsendable    | 0 |
       | left in queue | 0 |
     And M1 and M2 were sent 1 time
-    And M1 passed sending 11 times
-    And M2 passed sending 3 times
+    And M1 reached sending 11 times
+    And M2 reached sending 3 times
 
   Scenario: the network repeats a send
     Given the message M1
-    And the publisher is heard twice at accepted of M1 once
+    And the publisher sends a duplicate request at accepted of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started | 1 |
@@ -143,30 +143,30 @@ Feature: The gap between the outbox and the queue
 
   Scenario: a row that can never be sent is set aside where it is seen, and blocks nobody
     Given the messages M1 to M3
-    And the publisher is refused with InvalidMessageContents at accepted of M2 every time
+    And the publisher gets error InvalidMessageContents at accepted of M2 every time
     When all messages are submitted
-    Then M1 and M3 pass marked within 10s
+    Then M1 and M3 reach marked within 10s
     And the unsendable rows of M2 becomes "1" within 10s
     And the totals are
       | completed        | 2 |
       | unsendable       | 1 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 and M3 ended as completed
+    And M1 and M3 finished as completed
     And M2 was sent 0 times
-    And M2 passed sending 3 times
+    And M2 reached sending 3 times
     And the client state of M2 is "pending"
     And the unsendable rows of M2 is 1
     And the unsent rows of M2 is 0
     When the operator runs outbox
-    Then the operator is told '"unsendable": 1'
-    And the operator is told '"oldest_unsent_seconds": null'
+    Then the command output contains '"unsendable": 1'
+    And the command output contains '"oldest_unsent_seconds": null'
 
   Scenario: a send that fails in between takes no refusal back
     Given the message M1
-    And the publisher is refused with InvalidMessageContents at accepted of M1 the first 2 times
-    And the publisher is refused with InternalFailure at accepted of M1 on time 3
-    And the publisher is refused with InvalidParameterValue at accepted of M1 on time 4
+    And the publisher gets error InvalidMessageContents at accepted of M1 the first 2 times
+    And the publisher gets error InternalFailure at accepted of M1 the 3rd time
+    And the publisher gets error InvalidParameterValue at accepted of M1 the 4th time
     When M1 is submitted
     Then the unsendable rows of M1 becomes "1" within 10s
     And the totals are
@@ -174,19 +174,19 @@ Feature: The gap between the outbox and the queue
       | unsendable       | 1 |
       | left in queue    | 0 |
     And M1 was sent 0 times
-    And M1 passed sending 4 times
+    And M1 reached sending 4 times
 
   Scenario: a send that fails for a passing reason, however often, is no refusal
     Given the message M1
-    And the publisher is refused with InternalFailure at accepted of M1 the first 3 times
-    And the publisher is refused with InvalidMessageContents at accepted of M1 on time 4
+    And the publisher gets error InternalFailure at accepted of M1 the first 3 times
+    And the publisher gets error InvalidMessageContents at accepted of M1 the 4th time
     When M1 is submitted
     Then the totals are
       | completed     | 1 |
       | unsendable    | 0 |
       | left in queue | 0 |
     And M1 was sent 1 time
-    And M1 passed sending 5 times
+    And M1 reached sending 5 times
 
   # That the mark of M2 was not answered is to change nothing.
   @always
@@ -205,7 +205,7 @@ Feature: The gap between the outbox and the queue
   Scenario: a queue that refuses is not asked without a pause
     Given the message M1
     And the publish backoff is 200ms
-    And the queue answers "InternalFailure"
+    And the queue responds with "InternalFailure"
       | only  | SendMessage |
       | until | 1500ms      |
     When M1 is submitted
@@ -216,16 +216,16 @@ Feature: The gap between the outbox and the queue
 
   Scenario: a row that is refused for a while blocks nobody
     Given the messages M1 to M3
-    And the queue answers "InternalFailure"
+    And the queue responds with "InternalFailure"
       | only  | SendMessage  |
       | for   | M1           |
       | until | marked of M3 |
     When all messages are submitted
-    Then M3 passes marked within 10s
+    Then M3 reaches marked within 10s
     And the totals are
       | completed     | 3 |
       | left in queue | 0 |
-    And M1 passed sending at least 2 times
+    And M1 reached sending at least 2 times
 
   Scenario: the outbox lags for as long as its oldest row waits too long
     Given the messages M1 and M2
@@ -260,10 +260,10 @@ Feature: The gap between the outbox and the queue
     Given the messages M1 and M2
     And the client gives up after 1s
     And the api is delayed by 2s at recording of M1 once
-    When the client submits M1 and gets no answer
+    When the client submits M1 and gets no response
     And M2 is submitted
-    And the client submits M1 until it is told its job
-    Then M1 and M2 pass marked within 10s
+    And the client submits M1 until it gets a job ID
+    Then M1 and M2 reach marked within 10s
     And the totals are
       | completed     | 2 |
       | left in queue | 0 |

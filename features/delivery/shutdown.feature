@@ -18,7 +18,7 @@ Feature: Deploys stop workers all the time
       | dead letters     | 0 |
       | outside requests | 1 |
     And M1 was received 5 times
-    And the preflight had nothing to warn of
+    And the preflight had no warnings
 
   Scenario: with too few receives, deploys alone bring a message to the dead-letter queue (K3)
     Given the message M1
@@ -44,7 +44,7 @@ Feature: Deploys stop workers all the time
     When M1 is submitted
     Then the totals are
       | completed | 1 |
-    And the preflight had nothing to warn of
+    And the preflight had no warnings
 
   Scenario: one receive too few is told
     Given the message M1
@@ -59,7 +59,7 @@ Feature: Deploys stop workers all the time
   Scenario: what is in hand at SIGTERM is finished inside the grace
     Given the messages M1 and M2
     And the worker gets SIGTERM at started of M1 once
-    And M1 waits at started until M1 has passed stop-requested
+    And M1 waits at started until M1 has reached stop-requested
     And the worker is delayed by 500ms at read of M1 once
     And the worker is delayed by 500ms at outside-asked of M1 once
     When all messages are submitted
@@ -70,7 +70,7 @@ Feature: Deploys stop workers all the time
       | left in queue    | 0 |
       | outside requests | 2 |
     And M1 was received 1 time
-    And the worker received nothing after it got SIGTERM
+    And the worker stopped polling after SIGTERM
     And the worker exited with code 0
     And the worker was started 2 times
 
@@ -88,10 +88,10 @@ Feature: Deploys stop workers all the time
       | left in queue    | 0 |
       | outside requests | 1 |
     And M1 was received 2 times
-    And M1 passed released 1 time
-    And the worker received nothing after it got SIGTERM
+    And M1 reached released 1 time
+    And the worker stopped polling after SIGTERM
     And the worker exited with code 0
-    And no receipt was touched after it was deleted or released
+    And no receipt handle was used after a delete or release
 
   Scenario Outline: a <process> with nothing to do leaves at once
     Given the message M1
@@ -113,4 +113,4 @@ Feature: Deploys stop workers all the time
       | completed | 1 |
     When the worker is stopped
     Then the worker exited with code 0
-    And the worker received nothing after it got SIGTERM
+    And the worker stopped polling after SIGTERM

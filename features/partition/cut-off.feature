@@ -8,11 +8,11 @@ Feature: A process that is cut off for a while loses and repeats nothing
     Given the messages M1 to M5
     And the <process> is held at <stage> of M1 once
     When M1 is submitted
-    And M1 has passed <stage>
-    And the <process> is cut off from everything
+    And M1 has reached <stage>
+    And the <process> is partitioned
     And M2 to M5 are submitted
-    And the held <process> goes on
-    And the <process> is reached again
+    And the held <process> resumes
+    And the partition of the <process> heals
     Then the totals are
       | completed        | 5 |
       | quarantined      | 0 |

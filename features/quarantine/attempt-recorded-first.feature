@@ -20,10 +20,10 @@ Feature: An attempt is recorded before anything else happens
     Given the message M1
     And the worker is held at read of M1 once
     When M1 is submitted
-    And M1 has passed read
+    And M1 has reached read
     Then the latest state of M1 is still "started"
-    When the held worker goes on
-    Then M1 passed started 1 time
+    When the held worker resumes
+    Then M1 reached started 1 time
 
   Scenario: a worker killed each time it has recorded an attempt gives the message up at the limit
     Given the messages M1 to M3

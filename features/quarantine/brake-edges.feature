@@ -16,15 +16,15 @@ Feature: Where the brake begins
     And consumption is "stopped"
     When the operator runs pause
     And the operator runs status
-    Then the operator is told '"mode": "stopped"'
-    And the operator is told '"reason": "too large a share quarantined"'
+    Then the command output contains '"mode": "stopped"'
+    And the command output contains '"reason": "too large a share quarantined"'
     When the operator runs resume
     Then the totals are
       | completed                   | 8 |
       | quarantined (attempt limit) | 4 |
       | left in queue               | 0 |
     And consumption is "normal"
-    And stopped was passed 1 time
+    And stopped was reached 1 time
 
   Scenario: what timed out is braked, and brakes
     Given the messages M1 to M12
@@ -67,7 +67,7 @@ Feature: Where the brake begins
     And M12 is malformed
     And the attempt limit is 1
     And the quarantine share is 20
-    And the outside answers 502
+    And the outside responds with 502
       | only | POST /notifications |
       | for  | M9, M10 and M11     |
     When all messages are submitted
@@ -86,7 +86,7 @@ Feature: Where the brake begins
     And the quarantine share is 99
     And consumption is expected to stop
     When M1 is submitted
-    Then M1 ended as completed
+    Then M1 finished as completed
     When M2 to M53 are submitted
     Then the totals are
       | completed                   | 1  |

@@ -17,11 +17,11 @@ Feature: The brake on quarantine
       | dead letters                 | 0          |
       | outside requests             | 0          |
     And consumption is "stopped"
-    And stopped was passed with "too large a share quarantined"
+    And stopped was reached with "too large a share quarantined"
     When the worker is killed
-    And everything is quiet
+    And the system is idle
     And the worker is killed
-    Then nothing more happens over 20 calls of the worker
+    Then nothing happens during the next 20 calls of the worker
     And the totals are
       | quarantined (attempt limit)  | at most 11 |
       | quarantined + left in queue  | 100        |
@@ -45,4 +45,4 @@ Feature: The brake on quarantine
       | dead letters                | 0  |
       | outside requests            | 0  |
     And consumption is "stopped"
-    And stopped was passed with "too large a share quarantined"
+    And stopped was reached with "too large a share quarantined"

@@ -9,17 +9,17 @@ Feature: What a quarantine record holds
       | attempts started            | 2 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-    And the stored content of M1 is exactly its content
+    And the stored content of M1 equals the submitted content
     And the first error on record of M1 is "there is no parser for `image/x-unknown`"
-    And M1 passed released 2 times
+    And M1 reached released 2 times
 
   Scenario: the last stage is that of the last attempt
     Given the messages M1 and M2
     And the attempt limit is 2
-    And the worker is killed at started of M1 on time 1
+    And the worker is killed at started of M1 the 1st time
     And the worker is killed at processing of M1 once
-    And the worker is killed at processing of M2 on time 1
-    And the worker is killed at started of M2 on time 2
+    And the worker is killed at processing of M2 the 1st time
+    And the worker is killed at started of M2 the 2nd time
     When all messages are submitted
     Then the totals are
       | attempts started            | 4 |
@@ -35,7 +35,7 @@ Feature: What a quarantine record holds
   Scenario: failures count for a job, whichever copy they met
     Given the message M1
     And M1 is malformed
-    And the publisher is heard twice at accepted of M1 once
+    And the publisher sends a duplicate request at accepted of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started            | 3 |

@@ -8,7 +8,7 @@ Feature: Deaths on the last attempt
     Given the message M1
     And the worker is killed at processing of M1 every time
     When M1 is submitted
-    And M1 has passed processing 3 times
+    And M1 has reached processing 3 times
     And the worker is stopped
     And the publisher is stopped
     And the api is stopped

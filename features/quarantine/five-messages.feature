@@ -17,14 +17,14 @@ Feature: Five messages, one of which kills its worker
       | dead letters                | 0          |
       | outside requests            | 4          |
     And M3 was received <receives> times
-    And paused was passed 0 times
-    And the worker died <limit> times by itself
-    And M1, M2, M4 and M5 ended as completed
-    And M3 ended as quarantined
+    And paused was reached 0 times
+    And the worker crashed <limit> times
+    And M1, M2, M4 and M5 finished as completed
+    And M3 finished as quarantined
     And the attempts in quarantine of M3 is <limit>
     And the last stage of M3 is "processing"
-    And the stored content of M3 is exactly its content
-    And the stored body of M3 is exactly what the queue delivered
+    And the stored content of M3 equals the submitted content
+    And the stored body of M3 equals the delivered body
     And the attempts on record of M3 is <receives>
     And the latest number of M5 is 1
 
@@ -47,4 +47,4 @@ Feature: Five messages, one of which kills its worker
       | outside requests            | 4 |
     And M3 was received 4 times
     And the worker was killed 3 times
-    And M4 and M5 ended as completed
+    And M4 and M5 finished as completed

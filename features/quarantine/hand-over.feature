@@ -9,7 +9,7 @@ Feature: The hand-over to quarantine
 
   Scenario: quarantine refuses writes while attempts can be recorded
     Given consumption is expected to stop
-    And the database answers "53100"
+    And the database responds with "53100"
       | only | insert into quarantine |
     When all messages are submitted
     Then the totals are
@@ -17,9 +17,9 @@ Feature: The hand-over to quarantine
       | completed + left in queue | 5 |
       | dead letters              | 0 |
     And consumption is "stopped"
-    And stopped was passed with "quarantine refuses writes"
-    And M2 never passed deleted
-    When the database is well again
+    And stopped was reached with "quarantine refuses writes"
+    And M2 never reached deleted
+    When the database recovers
     And the operator runs resume
     Then the totals are
       | quarantined (attempt limit) | 1 |
@@ -29,7 +29,7 @@ Feature: The hand-over to quarantine
   Scenario: a hand-over whose document cannot be read waits for it
     Given the attempt limit is 1
     And the retry backoff is 1s
-    And the document-store answers 503
+    And the document-store responds with 503
       | only  | GET /documents/{message} |
       | for   | M2                       |
       | from  | released of M2           |
@@ -40,9 +40,9 @@ Feature: The hand-over to quarantine
       | quarantined (attempt limit) | 1 |
       | completed                   | 4 |
       | left in queue               | 0 |
-    And M2 passed received not before 900ms after released
-    And M2 passed released 2 times
-    And the stored content of M2 is exactly its content
+    And M2 reached received no sooner than 900ms after released
+    And M2 reached released 2 times
+    And the stored content of M2 equals the submitted content
 
   Scenario: the worker dies just after the record is durable
     Given the worker is killed at quarantined of M2 once
@@ -54,11 +54,11 @@ Feature: The hand-over to quarantine
       | left in queue               | 0 |
     And M2 has 3 attempts started
     And M2 was received 5 times
-    And quarantined was passed 1 time
+    And quarantined was reached 1 time
 
   Scenario: the deletion fails three times after the record is durable
     Given the visibility timeout is 1
-    And the worker is refused with InternalError at deleted of M2 the first 3 times
+    And the worker gets error InternalError at deleted of M2 the first 3 times
     When all messages are submitted
     Then the totals are
       | quarantined (attempt limit) | 1 |
@@ -67,7 +67,7 @@ Feature: The hand-over to quarantine
       | left in queue               | 0 |
     And M2 has 3 attempts started
     And M2 was received at least 7 times
-    And quarantined was passed 1 time
+    And quarantined was reached 1 time
 
   Scenario: a full quarantine stops consumption until an operator settled something
     Given M4 is malformed
@@ -79,7 +79,7 @@ Feature: The hand-over to quarantine
       | completed + left in queue | 4 |
       | dead letters              | 0 |
     And consumption is "stopped"
-    And stopped was passed with "quarantine full"
+    And stopped was reached with "quarantine full"
     When the operator runs resolve "done" for M2
     Then consumption is "stopped"
     When the operator runs resume
@@ -87,6 +87,6 @@ Feature: The hand-over to quarantine
       | quarantined (attempt limit) | 2 |
       | completed                   | 3 |
       | left in queue               | 0 |
-    And M2 and M4 ended as quarantined
+    And M2 and M4 finished as quarantined
     And the worker was started 1 time
     And consumption is "normal"

@@ -10,11 +10,11 @@ Feature: The database itself is ill
   # Nothing is to show of it.
   @always
   Scenario: the database is frozen at the first receive
-    Given the database has a server of its own
+    Given the database has a dedicated server
     And the system is running
     When the worker is stopped
     And all messages are submitted
-    And M1 to M50 have passed accepted
+    And M1 to M50 have reached accepted
     And the database freezes
       | from  | received |
       | until | 3s       |
@@ -31,7 +31,7 @@ Feature: The database itself is ill
     Given the system is running
     When the worker is stopped
     And all messages are submitted
-    And M1 to M50 have passed accepted
+    And M1 to M50 have reached accepted
     And the database is read-only
       | of    | worker   |
       | from  | received |
@@ -49,11 +49,11 @@ Feature: The database itself is ill
   # Nothing is to show of it.
   @always
   Scenario: the database dies and comes back with what it had acknowledged
-    Given the database has a server of its own
+    Given the database has a dedicated server
     And the system is running
     When the worker is stopped
     And all messages are submitted
-    And M1 to M50 have passed marked
+    And M1 to M50 have reached marked
     And the database dies
       | from  | committed, 10 times |
       | until | 1s                  |

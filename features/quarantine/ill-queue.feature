@@ -37,7 +37,7 @@ Feature: The queue itself is ill
 
   Scenario: nothing can be deleted for a while
     Given the visibility timeout is 1
-    And the queue answers "InternalFailure"
+    And the queue responds with "InternalFailure"
       | only  | DeleteMessage |
       | until | 10 calls      |
     When all messages are submitted
@@ -47,4 +47,4 @@ Feature: The queue itself is ill
       | quarantined      | 0  |
       | left in queue    | 0  |
       | outside requests | 10 |
-    And stepped-back was passed at least 10 times
+    And stepped-back was reached at least 10 times

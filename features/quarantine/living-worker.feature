@@ -8,9 +8,9 @@ Feature: A living worker is taken for dead
     And 2 instances of the worker run
     And the visibility timeout is 2
     And the database resets connections
-      | of    | who passes it    |
-      | from  | processing of M1 |
-      | until | 1 call           |
+      | of    | triggering process |
+      | from  | processing of M1   |
+      | until | 1 call             |
     When all messages are submitted
     Then the totals are
       | attempts counted | 0 |
@@ -30,8 +30,8 @@ Feature: A living worker is taken for dead
     And the worker gets SIGSTOP at processing of M1 once
     And the worker is delayed by 1s at charging of M1 once
     When M1 is submitted
-    And M1 has passed charging
-    And the worker goes on
+    And M1 has reached charging
+    And the worker resumes
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
@@ -47,8 +47,8 @@ Feature: A living worker is taken for dead
     And the visibility timeout is 2
     And the worker gets SIGSTOP at outside-sent of M1 once
     When M1 is submitted
-    And M1 has passed quarantined
-    And the worker goes on
+    And M1 has reached quarantined
+    And the worker resumes
     Then the totals are
       | attempts started              | 1 |
       | completed                     | 0 |
@@ -65,16 +65,16 @@ Feature: A living worker is taken for dead
     And the visibility timeout is 2
     And the worker gets SIGSTOP at processing of M1 once
     When M1 is submitted
-    Then M1 passes committed within 12s
-    When the worker goes on
+    Then M1 reaches committed within 12s
+    When the worker resumes
     Then the totals are
       | attempts started | 2 |
       | completed        | 1 |
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And outside-asked was passed 1 time
-    And outside-intended was passed 1 time
+    And outside-asked was reached 1 time
+    And outside-intended was reached 1 time
 
   Scenario: a worker stops once its outside write was answered, is superseded, and wakes
     Given the message M1
@@ -83,8 +83,8 @@ Feature: A living worker is taken for dead
     And the visibility timeout is 2
     And the worker gets SIGSTOP at outside-answered of M1 once
     When M1 is submitted
-    And M1 has passed committed
-    And the worker goes on
+    And M1 has reached committed
+    And the worker resumes
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
@@ -93,9 +93,9 @@ Feature: A living worker is taken for dead
       | failed           | 0 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 passed outside-asked 1 time
-    And M1 passed outside-intended 1 time
-    And M1 passed committed 1 time
+    And M1 reached outside-asked 1 time
+    And M1 reached outside-intended 1 time
+    And M1 reached committed 1 time
 
   Scenario: a charge is final once a quarantine record rests on it
     Given the message M1
@@ -105,8 +105,8 @@ Feature: A living worker is taken for dead
     And the visibility timeout is 1
     And the worker gets SIGSTOP at processing of M1 once
     When M1 is submitted
-    And M1 has passed quarantined
-    And the worker goes on
+    And M1 has reached quarantined
+    And the worker resumes
     And the evidence of M1 becomes "its owner reported back: it had not died" within 10s
     Then the totals are
       | attempts started            | 1 |
@@ -126,10 +126,10 @@ Feature: A living worker is taken for dead
     And the worker gets SIGSTOP at processing of M1 once
     And the worker is held at stepped-back of M1 once
     When M1 is submitted
-    And M1 has passed stepped-back
-    And the worker goes on
+    And M1 has reached stepped-back
+    And the worker resumes
     And the charges of M1 becomes "0"
-    And the held worker goes on
+    And the held worker resumes
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
@@ -147,42 +147,42 @@ Feature: A living worker is taken for dead
     And the visibility timeout is 5
     And the worker is held at processing of M1 and M2 once
     When all messages are submitted
-    And M1 and M2 have passed processing
+    And M1 and M2 have reached processing
     And the database hangs
       | of    | worker-1 |
       | until | 2500ms   |
     And the database hangs
       | of    | worker-2 |
       | until | 3500ms   |
-    And the held worker goes on
+    And the held worker resumes
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
       | completed        | 2 |
       | outside requests | 2 |
-    And charging was passed 0 times
+    And charging was reached 0 times
 
   Scenario: a worker that was superseded does not announce a write any more
     Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 600ms
     And the visibility timeout is 2
-    And the worker gets SIGSTOP at processing of M1 on time 1
-    And the worker is held at processing of M1 on time 2
+    And the worker gets SIGSTOP at processing of M1 the 1st time
+    And the worker is held at processing of M1 the 2nd time
     When M1 is submitted
-    And M1 has passed processing 2 times
-    And the worker goes on
+    And M1 has reached processing 2 times
+    And the worker resumes
     And the charges of M1 becomes "0"
     # The other worker is held, so M2 shows that the superseded worker is finished with M1.
     And M2 is submitted
-    And M2 has passed deleted
-    And M1 has not passed outside-intended yet
-    And the held worker goes on
+    And M2 has reached deleted
+    And M1 has not reached outside-intended yet
+    And the held worker resumes
     Then the totals are
       | attempts started | 3 |
       | attempts counted | 0 |
       | completed        | 2 |
       | quarantined      | 0 |
       | outside requests | 2 |
-    And M1 passed outside-intended 1 time
-    And M1 passed deleted 1 time
+    And M1 reached outside-intended 1 time
+    And M1 reached deleted 1 time

@@ -9,12 +9,12 @@ Feature: A person decides what happens to a quarantined message
 
   Scenario: a quarantined message is readable and is not replayed by itself
     When all messages are submitted
-    Then M2 ended as quarantined
-    And the stored content of M2 is exactly its content
-    And the stored body of M2 is exactly what the queue delivered
+    Then M2 finished as quarantined
+    And the stored content of M2 equals the submitted content
+    And the stored body of M2 equals the delivered body
     And the label of M2 is "attempt limit"
     When the operator runs list
-    Then the operator is told '"label": "attempt limit"'
+    Then the command output contains '"label": "attempt limit"'
     When the worker is restarted
     And the publisher is restarted
     Then the totals are
@@ -26,12 +26,12 @@ Feature: A person decides what happens to a quarantined message
 
   Scenario: a replay needs a recorded cause, starts a fresh count and keeps the history
     When all messages are submitted
-    Then M2 ended as quarantined
+    Then M2 finished as quarantined
     And the operator may not run replay for M2
-    And the operator is told "cause"
+    And the command output contains "cause"
     When the operator runs cause "the worker was killed by hand" for M2
     And the operator runs replay for M2
-    Then M2 ended as completed
+    Then M2 finished as completed
     And the totals are
       | attempts started | 6 |
       | completed        | 3 |
@@ -45,9 +45,9 @@ Feature: A person decides what happens to a quarantined message
     And the decisions of M2 is "cause, replay"
     And the operator may not run replay for M2
     And the operator may not run done for M2
-    And the operator is told "settled already"
+    And the command output contains "settled already"
     When the operator runs list
-    Then the operator is told '"cause": "the worker was killed by hand"'
+    Then the command output contains '"cause": "the worker was killed by hand"'
 
   Scenario: an unknown outcome is replayed only after a person found that it was not done
     Given the worker is killed at outside-intended of M3 the first time
@@ -62,9 +62,9 @@ Feature: A person decides what happens to a quarantined message
     And the state of M3 is "quarantined"
     When the operator runs looked "the service's own log" for M2
     Then the operator may not run replay for M2
-    And the operator is told "a replay needs a recorded cause"
+    And the command output contains "a replay needs a recorded cause"
     When the operator runs replay for M3
-    Then M3 ended as completed
+    Then M3 finished as completed
     And M3 has 1 outside requests
 
   Scenario: an unknown outcome that was done is completed without another write
@@ -75,22 +75,22 @@ Feature: A person decides what happens to a quarantined message
     Then the state of M3 is "succeeded"
     And the checked on record of M3 is "the service's own log"
     And M3 has 1 outside requests
-    And the client text of M3 is exactly its content
+    And the client text of M3 equals the submitted content
     And M3 was sent 1 time
     And the state of M2 is "quarantined"
     When the operator runs cause "the worker was killed by hand" for M3
     Then the operator may not run replay for M3
-    And the operator is told "nothing is left to replay"
+    And the command output contains "nothing is left to replay"
 
   Scenario: the status tells what is in hand, in quarantine and open
     When all messages are submitted
-    Then M2 ended as quarantined
+    Then M2 finished as quarantined
     When the operator runs status
-    Then the operator is told '"mode": "normal"'
-    And the operator is told '"workers": 1'
-    And the operator is told '"in_hand": 0'
-    And the operator is told '"in_quarantine": 1'
-    And the operator is told '"pending": 0'
+    Then the command output contains '"mode": "normal"'
+    And the command output contains '"workers": 1'
+    And the command output contains '"in_hand": 0'
+    And the command output contains '"in_quarantine": 1'
+    And the command output contains '"pending": 0'
     When the operator runs resolve "done" for M2
     And the operator runs status
-    Then the operator is told '"in_quarantine": 0'
+    Then the command output contains '"in_quarantine": 0'

@@ -50,7 +50,7 @@ Feature: Deaths that nobody ordered with a signal to kill
     And the visibility timeout is 3
     And the worker is delayed by 1500ms at read of M1 once
     And the database hangs
-      | of    | who passes it                     |
+      | of    | triggering process                |
       | only  | update incarnations i set beat_at |
       | from  | started of M1                     |
       | until | 2s                                |

@@ -9,7 +9,7 @@ Feature: A shared outage is nobody's failure
       | from  | committed of M1 |
       | until | paused          |
     When all messages are submitted
-    Then M1 to M5 pass committed within 12s
+    Then M1 to M5 reach committed within 12s
     And the totals are
       | attempts started | 6 |
       | attempts counted | 0 |
@@ -18,7 +18,7 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0 |
       | outside requests | 5 |
     And M2 has 2 attempts started
-    And paused was passed with "<reason>"
+    And paused was reached with "<reason>"
 
     Examples:
       | dependency     | reason          |
@@ -29,7 +29,7 @@ Feature: A shared outage is nobody's failure
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
-    And the outside <is ill>
+    And the outside <outage>
       | from  | 20 completed |
       | until | paused       |
       | until | 10s          |
@@ -41,19 +41,19 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0   |
       | dead letters     | 0   |
       | outside requests | 200 |
-    And paused was passed at least 1 time
+    And paused was reached at least 1 time
 
     Examples:
-      | is ill              |
+      | outage              |
       | refuses connections |
-      | answers 503         |
+      | responds with 503   |
 
   Scenario: what was sent and never answered is unknown, and is not sent again
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
     And the outside timeout is 2s
-    And the outside swallows everything
+    And the outside drops all traffic
       | from  | 20 completed |
       | until | paused       |
     When all messages are submitted
@@ -68,7 +68,7 @@ Feature: A shared outage is nobody's failure
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
-    And the outside answers 429
+    And the outside responds with 429
       | only           | POST /notifications |
       | one message in | 3                   |
       | from           | 20 completed        |
@@ -80,12 +80,12 @@ Feature: A shared outage is nobody's failure
       | quarantined      | 0   |
       | left in queue    | 0   |
       | outside requests | 200 |
-    And paused was passed 0 times
-    And released was passed at least 1 time
+    And paused was reached 0 times
+    And released was reached at least 1 time
 
   Scenario: one message that fails against a dependency is no outage
     Given the messages M1 to M5
-    And the outside answers 503
+    And the outside responds with 503
       | only | POST /notifications |
       | for  | M2                  |
     When all messages are submitted
@@ -96,12 +96,12 @@ Feature: A shared outage is nobody's failure
       | left in queue               | 0 |
       | outside requests            | 4 |
     And M2 has 3 attempts started
-    And M2 ended as quarantined
-    And paused was passed 0 times
+    And M2 finished as quarantined
+    And paused was reached 0 times
 
   Scenario Outline: several different messages failing against the <dependency> close together are one
     Given the messages M1 to M5
-    And the <dependency> answers <code>
+    And the <dependency> responds with <code>
       | only  | <call> |
       | until | paused |
     When all messages are submitted
@@ -111,7 +111,7 @@ Feature: A shared outage is nobody's failure
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 5 |
-    And paused was passed with "<reason>"
+    And paused was reached with "<reason>"
 
     Examples:
       | dependency     | code | call                     | reason          |
@@ -130,9 +130,9 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 4 |
       | outside requests | 1 |
     And consumption is "paused"
-    And nothing more happens over 20 calls of the worker
-    When the outside is well again
-    And consumption has become "normal"
+    And nothing happens during the next 20 calls of the worker
+    When the outside recovers
+    And consumption becomes "normal"
     Then the totals are
       | attempts counted | 0 |
       | completed        | 5 |
@@ -143,12 +143,12 @@ Feature: A shared outage is nobody's failure
     Given the message M1
     And the worker is held at processing of M1 once
     When M1 is submitted
-    And M1 has passed processing
+    And M1 has reached processing
     And the operator runs pause
     And the outside refuses connections
-    And the held worker goes on
-    And M1 has passed released
-    And the outside is well again
+    And the held worker resumes
+    And M1 has reached released
+    And the outside recovers
     Then the totals are
       | attempts started | 1 |
       | attempts counted | 0 |

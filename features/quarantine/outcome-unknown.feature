@@ -18,9 +18,9 @@ Feature: An outside write whose outcome is unknown is never repeated
       | left in queue                 | 0 |
       | outside requests              | 5 |
     And M3 has 1 outside requests
-    And M3 ended as quarantined
+    And M3 finished as quarantined
     And the label of M3 is "outcome unknown"
-    And the stored content of M3 is exactly its content
+    And the stored content of M3 equals the submitted content
     And the last stage of M3 is "outside-intended"
     When the worker is restarted
     And the worker is restarted

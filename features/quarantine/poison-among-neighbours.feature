@@ -11,9 +11,9 @@ Feature: Poison among neighbours
 
   Scenario: the first crash charges nobody, and only the poison is put aside
     Given the worker is held at processing of M1, M2, M4 and M5 once
-    And M3 waits at processing until M1, M2, M4 and M5 have passed processing
+    And M3 waits at processing until M1, M2, M4 and M5 have reached processing
     When M1 to M5 are submitted
-    And M3 has passed quarantined
+    And M3 has reached quarantined
     And M6 to M20 are submitted
     Then the totals are
       | attempts started            | 27 |
@@ -27,18 +27,18 @@ Feature: Poison among neighbours
     And the attempts in quarantine of M3 is 3
     And M1, M2, M4 and M5 have 2 attempts started
     And M6 to M20 have 1 attempts started
-    And the most that the worker had in hand before on-trial was 5
-    And the most that the worker had in hand between on-trial and trial-over was 1
-    And the most that the worker had in hand after trial-over was 5
+    And the worker had a peak of 5 messages in flight before on-trial
+    And the worker had a peak of 1 message in flight between on-trial and trial-over
+    And the worker had a peak of 5 messages in flight after trial-over
     And consumption is "normal"
 
   Scenario: what was performed when the worker died is unknown, and is not repeated
     Given the worker is held at outside-sent of M5 once
     And the worker is held at processing of M1, M2 and M4 once
-    And M3 waits at processing until M5 has passed outside-sent
-    And M3 waits at processing until M1, M2 and M4 have passed processing
+    And M3 waits at processing until M5 has reached outside-sent
+    And M3 waits at processing until M1, M2 and M4 have reached processing
     When M1 to M5 are submitted
-    And M3 has passed quarantined
+    And M3 has reached quarantined
     And M6 to M20 are submitted
     Then the totals are
       | attempts started              | 26 |

@@ -8,10 +8,10 @@ Feature: What was replayed may end in quarantine again
     And the attempt limit is 1
     And the quarantine capacity is 1
     When all messages are submitted
-    Then M2 ended as quarantined
+    Then M2 finished as quarantined
     When the operator runs cause "nobody knows" for M2
     And the operator runs replay for M2
-    And M2 has passed quarantined 2 times
+    And M2 has reached quarantined 2 times
     Then the totals are
       | attempts started            | 3 |
       | attempts counted            | 2 |
@@ -27,7 +27,7 @@ Feature: What was replayed may end in quarantine again
     And the attempt limit is 1
     And the worker is killed at finishing of M1 once
     When M1 is submitted
-    Then M1 ended as quarantined
+    Then M1 finished as quarantined
     When the operator runs cause "the worker was killed by hand" for M1
     And the operator runs replay for M1
     Then the totals are

@@ -14,7 +14,7 @@ Feature: Several messages kill workers close together
       | attempts counted | 2 |
       | completed        | 5 |
       | outside requests | 5 |
-    And paused was passed 0 times
+    And paused was reached 0 times
 
   # The fourth death is the first after the probes.
   Scenario: all dependencies are well, and the deaths stay charged
@@ -27,13 +27,13 @@ Feature: Several messages kill workers close together
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 5 |
-    And paused was passed with "several deaths"
-    And paused was passed 1 time
+    And paused was reached with "several deaths"
+    And paused was reached 1 time
     And consumption is "normal"
 
   Scenario Outline: the <dependency> is ill, and nobody stays charged
     Given the worker is killed at processing of M1, M2 and M3 once
-    And the <dependency> answers 503
+    And the <dependency> responds with 503
       | only  | GET /healthz  |
       | until | deaths-blamed |
     When all messages are submitted
@@ -44,7 +44,7 @@ Feature: Several messages kill workers close together
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 5 |
-    And paused was passed with "several deaths"
+    And paused was reached with "several deaths"
     And consumption is "normal"
 
     Examples:
@@ -60,4 +60,4 @@ Feature: Several messages kill workers close together
       | attempts started | 8 |
       | attempts counted | 3 |
       | completed        | 5 |
-    And paused was passed 0 times
+    And paused was reached 0 times

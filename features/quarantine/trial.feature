@@ -11,24 +11,24 @@ Feature: A fleet on trial
     Given the messages M1 to M4
     And the worker is held at processing of M1 and M2 once
     When M1 and M2 are submitted
-    And M1 and M2 have passed processing
+    And M1 and M2 have reached processing
     And the worker is killed
-    Then M1 and M2 ended as completed
+    Then M1 and M2 finished as completed
     And consumption is "trial"
     When the operator runs pause
     And the operator runs status
-    Then the operator is told '"mode": "paused"'
-    And the operator is told '"reason": "operator"'
+    Then the command output contains '"mode": "paused"'
+    And the command output contains '"reason": "operator"'
     When the operator runs resume
     And the operator runs status
-    Then the operator is told '"mode": "trial"'
-    And the operator is told '"trial_left": 2'
+    Then the command output contains '"mode": "trial"'
+    And the command output contains '"trial_left": 2'
     When the worker is restarted
     And M3 is submitted
-    Then M3 ended as completed
+    Then M3 finished as completed
     And consumption is "trial"
     When M4 is submitted
-    Then M4 ended as completed
+    Then M4 finished as completed
     And consumption is "normal"
     And the totals are
       | attempts started | 6 |
@@ -40,23 +40,23 @@ Feature: A fleet on trial
     And the worker is held at processing of M1 and M2 once
     And the worker is held at processing of M3 once
     When M1 and M2 are submitted
-    And M1 and M2 have passed processing
+    And M1 and M2 have reached processing
     And the worker is killed
-    Then M1 and M2 ended as completed
+    Then M1 and M2 finished as completed
     When M3 is submitted
-    And M3 has passed processing
+    And M3 has reached processing
     And the operator runs pause
-    And the held worker goes on
-    And M3 has passed deleted
+    And the held worker resumes
+    And M3 has reached deleted
     And M4 is submitted
-    And M4 has passed marked
-    Then nothing more happens over 5 calls of the worker
-    And M4 has not passed received yet
+    And M4 has reached marked
+    Then nothing happens during the next 5 calls of the worker
+    And M4 has not reached received yet
     When the operator runs resume
-    Then M4 ended as completed
+    Then M4 finished as completed
     And consumption is "trial"
     When M5 is submitted
-    Then M5 ended as completed
+    Then M5 finished as completed
     And consumption is "normal"
 
   Scenario: a crash during the trial begins it anew
@@ -64,14 +64,14 @@ Feature: A fleet on trial
     And the worker is held at processing of M1 and M2 once
     And the worker is killed at processing of M3 once
     When M1 and M2 are submitted
-    And M1 and M2 have passed processing
+    And M1 and M2 have reached processing
     And the worker is killed
-    Then M1 and M2 ended as completed
+    Then M1 and M2 finished as completed
     When M3 to M5 are submitted
-    Then M3 to M5 ended as completed
+    Then M3 to M5 finished as completed
     And consumption is "trial"
     When M6 is submitted
-    Then M6 ended as completed
+    Then M6 finished as completed
     And consumption is "normal"
     And the totals are
       | attempts counted | 1 |
@@ -87,7 +87,7 @@ Feature: A fleet on trial
       | left in queue    | 1 |
     And consumption is "paused by an operator"
     When the worker is restarted
-    Then nothing more happens over 10 calls of the worker
+    Then nothing happens during the next 10 calls of the worker
     And consumption is "paused by an operator"
     When the operator runs resume
     Then the totals are
@@ -98,14 +98,14 @@ Feature: A fleet on trial
     Given the messages M1 to M3
     And the worker is held at processing of M1 and M2 once
     When M1 and M2 are submitted
-    And M1 and M2 have passed processing
+    And M1 and M2 have reached processing
     And the worker is killed
-    Then M1 and M2 ended as completed
+    Then M1 and M2 finished as completed
     When the outside refuses connections
     And M3 is submitted
-    And M3 has passed released
-    And the outside is well again
-    Then M3 ended as completed
-    And paused was passed with "outside service"
+    And M3 has reached released
+    And the outside recovers
+    Then M3 finished as completed
+    And paused was reached with "outside service"
     When the operator runs status
-    Then the operator is told '"trial_left": 1'
+    Then the command output contains '"trial_left": 1'

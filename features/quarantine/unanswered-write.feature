@@ -16,7 +16,7 @@ Feature: The write happened and the reply did not
       | quarantined                   | 1           |
       | left in queue                 | 0           |
       | outside requests              | <performed> |
-    And outside-asked was passed 1 time
+    And outside-asked was reached 1 time
     When the worker is restarted
     And the worker is killed
     Then the totals are
@@ -25,12 +25,12 @@ Feature: The write happened and the reply did not
       | quarantined                   | 1           |
       | left in queue                 | 0           |
       | outside requests              | <performed> |
-    And outside-asked was passed 1 time
+    And outside-asked was reached 1 time
 
     Examples:
-      | does what                 | performed |
-      | performs and closes       | 1         |
-      | performs and answers 502  | 1         |
-      | performs and hangs        | 1         |
-      | swallows everything       | 0         |
-      | resets connections        | 0         |
+      | does what                                 | performed |
+      | applies requests but drops the connection | 1         |
+      | applies requests but responds with 502    | 1         |
+      | applies requests but does not respond     | 1         |
+      | drops all traffic                         | 0         |
+      | resets connections                        | 0         |

@@ -19,8 +19,8 @@ Feature: A body that nobody lives to read
       | left in queue               | 0 |
       | outside requests            | 1 |
     And M2 was received 4 times
-    And M2 passed decoding 3 times
-    And the stored body of M2 is exactly what the queue delivered
+    And M2 reached decoding 3 times
+    And the stored body of M2 equals the delivered body
     And the last stage of M2 is "attempt-recorded"
 
   Scenario: the body of a job kills whoever reads it
@@ -35,7 +35,7 @@ Feature: A body that nobody lives to read
       | left in queue               | 0 |
       | outside requests            | 1 |
     And M2 was received 4 times
-    And M2 passed decoding 3 times
+    And M2 reached decoding 3 times
     And the client label of M2 is "attempt limit"
 
   Scenario: what killed a worker that was to read it is not read by the reconciler

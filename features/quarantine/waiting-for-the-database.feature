@@ -30,9 +30,9 @@ Feature: A process waits for its database
     And the database timeout is 500ms
     And the publisher gets SIGSTOP at accepted of M1 once
     When M1 is submitted
-    And M1 has passed accepted
+    And M1 has reached accepted
     And the publisher sessions of M1 becomes "0"
-    And the publisher goes on
+    And the publisher resumes
     Then the totals are
       | attempts started | 1 |
       | completed        | 1 |
@@ -43,16 +43,16 @@ Feature: A process waits for its database
 
   Scenario Outline: a commit that the database refuses for now with <code> is repeated
     Given the message M1
-    And the worker is refused with <code> at committed of M1 once
+    And the worker gets error <code> at committed of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started | 1 |
       | attempts counted | 0 |
       | completed        | 1 |
       | outside requests | 1 |
-    And M1 passed committing 2 times
+    And M1 reached committing 2 times
     And the worker was started 1 time
-    And paused was passed 0 times
+    And paused was reached 0 times
 
     Examples:
       | code  |
@@ -65,33 +65,33 @@ Feature: A process waits for its database
     Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 30s
-    And the database has a server of its own
+    And the database has a dedicated server
     And the worker gets SIGSTOP at processing of M1 once
     When M1 is submitted
-    And M1 has passed processing
+    And M1 has reached processing
     And the database dies
       | until | 500ms |
-    And the client submits M2 until it is told its job
-    And M2 has passed committed
+    And the client submits M2 until it gets a job ID
+    And M2 has reached committed
     Then the charges of M1 is still "0"
-    When the worker goes on
+    When the worker resumes
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
       | completed        | 2 |
       | outside requests | 2 |
-    And charging was passed 0 times
+    And charging was reached 0 times
     And the worker logged "reporting back"
 
   Scenario Outline: the <process> gives up connections that have gone silent
     Given the message M1
     And the database timeout is 500ms
-    And the database swallows everything
+    And the database drops all traffic
       | of    | <process>   |
       | only  | <statement> |
       | until | 2 calls     |
     When M1 is submitted
-    Then M1 passes committed within 30s
+    Then M1 reaches committed within 30s
     And the totals are
       | attempts started | 1 |
       | completed        | 1 |

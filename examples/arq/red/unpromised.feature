@@ -5,4 +5,4 @@ Feature: What arq does not promise
     Given the message M1
     And the worker is killed after "POST /charges" of M1 once
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle

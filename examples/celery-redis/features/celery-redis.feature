@@ -2,7 +2,7 @@ Feature: Celery on Redis
 
   Scenario: five jobs, of which one fails and is tried again
     Given the messages M1 to M5
-    And the worker is refused with 503 at "POST /charges" of M2 once
+    And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
     Then the totals are
       | completed        | 5 |

@@ -2,8 +2,8 @@ Feature: Dramatiq on RabbitMQ
 
   Scenario: five jobs, of which one is tried again and one is given up
     Given the messages M1 to M5
-    And the worker is refused with 503 at "POST /charges" of M2 once
-    And the worker is refused with 503 at "POST /charges" of M3 every time
+    And the worker gets error 503 at "POST /charges" of M2 once
+    And the worker gets error 503 at "POST /charges" of M3 every time
     When all messages are submitted
     Then the totals are
       | completed     | 4 |

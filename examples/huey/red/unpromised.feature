@@ -4,4 +4,4 @@ Feature: What huey does not promise
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle

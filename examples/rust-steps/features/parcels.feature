@@ -6,4 +6,4 @@ Feature: Packing parcels
     When the customer places the orders
     Then every order has one parcel
     And the queue delivered M2 twice
-    And M1 to M3 ended as completed
+    And M1 to M3 finished as completed

@@ -158,7 +158,7 @@ fn hints_include_custom_steps() {
 
 #[test]
 fn an_undeclared_message_after_a_custom_step_is_invalid() {
-    assert_scenario("Given an order\nThen M2 never passed packed", 2, "M2");
+    assert_scenario("Given an order\nThen M2 never reached packed", 2, "M2");
 }
 
 #[test]

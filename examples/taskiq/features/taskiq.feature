@@ -12,7 +12,7 @@ Feature: taskiq with a stream of Redis
     Given the messages M1 to M2
     And the worker is held at charging of M1 once
     When M1 is submitted
-    And M1 has passed charging
+    And M1 has reached charging
     And the worker is killed
     And M2 is submitted
     Then the totals are

@@ -42,6 +42,5 @@ pub use vocabulary::error::{VocabularyError, VocabularyErrors};
 pub use vocabulary::nearness::stem as word_stem;
 pub use vocabulary::parameter::{Form, MESSAGES, Parameters, ProcessRef, Value, read_messages};
 pub use vocabulary::phrase::{Below, Deed, Objection, Phrase, Step};
-pub use vocabulary::plain::{Meant, PlainSentences};
 pub use vocabulary::signature::{Action, Argument, Inputs, Reader, Signature};
 pub use vocabulary::{Compiled, Complaint, Vocabulary};

@@ -34,7 +34,10 @@ pub(super) fn check<A: Application>(
         Picked::Scenarios(scenarios, _) => scenarios,
         Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
     };
-    Plan::new(&scenarios, &vocabulary, 0).map_err(Halt::invalid)?;
+    let plan = Plan::new(&scenarios, &vocabulary, 0).map_err(Halt::invalid)?;
+    for warning in plan.warnings() {
+        let _ = writeln!(surroundings.err, "warning: {warning}");
+    }
     let objections = project.objections();
     if !objections.is_empty() {
         return Err(Halt::invalid(miette::miette!("{}", objections.join("\n"))));

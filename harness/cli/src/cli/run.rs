@@ -177,6 +177,9 @@ pub(super) fn run<A: Application>(
         fail_fast: arguments.fail_fast,
         ..RunOptions::new(arguments.jobs, project.limits())
     };
+    for warning in plan.warnings() {
+        let _ = writeln!(surroundings.err, "warning: {warning}");
+    }
     writable(&reports_directory)?;
     if let Some(shard) = shard {
         shard.write(&run.directory).map_err(Halt::broken)?;

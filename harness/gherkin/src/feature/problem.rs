@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use miette::{Diagnostic, LabeledSpan, SourceCode};
 
+use crate::StepKind;
 use crate::scenario::FeatureText;
 use crate::vocabulary::parameter::NotAValue;
-use crate::{Meant, StepKind};
 
 /// One problem of a feature file.
 #[derive(Debug)]
@@ -96,8 +96,6 @@ pub enum ProblemKind {
         kind: StepKind,
         /// The phrases that read most like it, the nearest first.
         nearest: Vec<String>,
-        /// What it means, if that is known.
-        meant: Option<Meant>,
     },
     /// Several phrases fit.
     #[error("several steps of the vocabulary read `{text}`")]
@@ -180,8 +178,7 @@ impl ProblemKind {
             Self::NoSteps => "add steps, or take the scenario away".to_owned(),
             Self::Keyword { keyword } => format!("write `{keyword} …`"),
             Self::Heading { keyword } => format!("write `{keyword}: …`"),
-            Self::Undefined { nearest, meant, .. } => {
-                let told = meant.as_ref().map_or_else(String::new, Meant::told);
+            Self::Undefined { nearest, .. } => {
                 let meant = match nearest.as_slice() {
                     [] => String::new(),
                     [nearest] => format!("the nearest phrase is `{nearest}`\n"),
@@ -192,7 +189,7 @@ impl ProblemKind {
                     }
                 };
                 format!(
-                    "{told}{meant}`rehearse steps` lists all phrases, `rehearse steps WORD` searches them"
+                    "{meant}`rehearse steps` lists all phrases, `rehearse steps WORD` searches them"
                 )
             }
             Self::Ambiguous { phrases, .. } => {

@@ -18,6 +18,7 @@ use crate::{
 pub struct Plan<W> {
     /// In the order in which they are started.
     pub(crate) scenarios: Vec<Arc<Planned<W>>>,
+    warnings: Vec<String>,
 }
 
 /// One scenario, ready to run.
@@ -59,10 +60,14 @@ impl<W> Plan<W> {
     ) -> Result<Self, Problems> {
         let mut problems: Vec<Problem> = Vec::new();
         let mut planned = Vec::new();
+        let mut warnings = Vec::new();
         for (number, scenario) in scenarios.iter().enumerate() {
             let mut steps = Vec::new();
             let mut phrases = Vec::new();
             for step in &scenario.steps {
+                let (step, renames) = vocabulary.upgrade(step);
+                let step = step.as_ref();
+                warnings.extend(renames);
                 match vocabulary.find(step.kind, &step.text) {
                     Found::One {
                         step: index,
@@ -114,7 +119,12 @@ impl<W> Plan<W> {
             planned.push(Arc::new(Planned { info, steps }));
         }
         if problems.is_empty() {
-            return Ok(Self { scenarios: planned });
+            let mut distinct = HashSet::new();
+            warnings.retain(|warning| distinct.insert(warning.clone()));
+            return Ok(Self {
+                scenarios: planned,
+                warnings,
+            });
         }
         let mut told = HashSet::new();
         problems.retain(|problem| told.insert((problem.place(), problem.kind.to_string())));
@@ -144,7 +154,12 @@ impl<W> Plan<W> {
                 }));
             }
         }
-        Self { scenarios }
+        Self { scenarios, ..self }
+    }
+
+    /// Returns one warning for each distinct step that uses an old spelling.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// Runs all steps on an open world, up to the first error.
@@ -219,11 +234,10 @@ fn problem<W>(
     let text = step.text.clone();
     let mut span = step.span.clone();
     let kind = match found {
-        Found::None { nearest, meant } => ProblemKind::Undefined {
+        Found::None { nearest } => ProblemKind::Undefined {
             text,
             kind: step.kind,
             nearest,
-            meant,
         },
         Found::OtherKind { step: index } => ProblemKind::OtherKind {
             text,

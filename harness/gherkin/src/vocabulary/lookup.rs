@@ -2,7 +2,6 @@
 
 use super::arguments::Arguments;
 use super::parameter::NotAValue;
-use super::plain::Meant;
 
 /// What a step of a feature turned out to be.
 pub(crate) enum Found {
@@ -14,7 +13,6 @@ pub(crate) enum Found {
     /// None. The phrases that are near, the nearest first.
     None {
         nearest: Vec<String>,
-        meant: Option<Meant>,
     },
     /// A phrase, but of another kind.
     OtherKind {
@@ -44,17 +42,13 @@ impl Found {
             && text.split_whitespace().filter(|word| !lists(word)).count() > 2
     }
 
-    /// Whether a name in it is nearly one.
-    pub(super) fn is_misspelt(&self) -> bool {
-        let Self::WrongValue { reason, .. } = self else {
+    /// Returns whether the wrong value is a single word that resembles a known name.
+    pub(super) fn is_typo(&self) -> bool {
+        let Self::WrongValue { text, reason, .. } = self else {
             return false;
         };
-        matches!(
-            reason,
-            NotAValue::Unknown {
-                nearest: Some(_),
-                ..
-            }
-        )
+        let has_suggestion =
+            matches!(reason, NotAValue::Unknown { nearest, .. } if nearest.is_some());
+        has_suggestion && !text.contains(' ')
     }
 }

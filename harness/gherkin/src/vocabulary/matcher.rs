@@ -10,7 +10,7 @@ use regex::{Regex, RegexBuilder};
 use super::arguments::Arguments;
 use super::lookup::Found;
 use super::parameter::{Parameter, Parameters, Value};
-use super::signature::Signature;
+use super::phrase::Step;
 
 /// How large all phrases together may become: some hundred with the names of a manifest.
 pub(super) const SIZE_LIMIT: usize = 1 << 30;
@@ -41,6 +41,8 @@ pub(super) struct Matcher {
     pub(super) step: usize,
     pub(super) expression: String,
     pub(super) parameters: Vec<Parameter>,
+    /// The capture group of each parameter, or `None` if the expression omits the parameter.
+    groups: Vec<Option<usize>>,
     pub(super) strict: LazyPattern,
     pub(super) lenient: LazyPattern,
     /// How much of it is fixed text.
@@ -49,22 +51,21 @@ pub(super) struct Matcher {
 }
 
 impl Matcher {
-    pub(super) fn compile(
+    pub(super) fn compile<W>(
         step: usize,
         expression: &str,
-        signatures: &[Signature],
+        definition: &Step<W>,
         names: &Parameters,
     ) -> Result<Self, String> {
         let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
-        let mut parameters = Vec::new();
-        for part in parsed.iter() {
-            if let SingleExpression::Parameter(parameter) = part {
-                let kind = *parameter.input.fragment();
-                let parameter = Parameter::of(kind, names)
-                    .ok_or_else(|| format!("there is no parameter `{{{kind}}}`"))?;
-                parameters.push(parameter);
-            }
-        }
+        let written = parse_parameters(expression, names)?;
+        let fixed: usize = written.iter().map(|it| it.kind().len() + 2).sum();
+        let main = parse_parameters(&definition.expression, names).unwrap_or_default();
+        let (groups, parameters) = match align(&main, &written) {
+            Some(groups) => (groups, main),
+            None => ((1..=written.len()).map(Some).collect(), written),
+        };
+        let signatures = &definition.signatures;
         if let Some(misfit) = signatures.iter().find_map(|it| it.misfit(&parameters)) {
             return Err(misfit);
         }
@@ -81,9 +82,8 @@ impl Matcher {
                     compiled: OnceLock::new(),
                 })
         };
-        let strict = expand(Parameter::strict)?;
+        let strict = expand(Parameter::strict_ignoring_case)?;
         let lenient = expand(Parameter::lenient)?;
-        let fixed: usize = parameters.iter().map(|it| it.kind().len() + 2).sum();
         Ok(Self {
             step,
             expression: expression.to_owned(),
@@ -91,6 +91,7 @@ impl Matcher {
             lenient,
             literal: expression.len().saturating_sub(fixed),
             parameters,
+            groups,
             custom: false,
         })
     }
@@ -105,6 +106,7 @@ impl Matcher {
             step,
             expression: expression.to_owned(),
             parameters: Vec::new(),
+            groups: Vec::new(),
             strict: pattern(),
             lenient: pattern(),
             literal: expression.len(),
@@ -121,8 +123,8 @@ impl Matcher {
         }
         let mut values: Vec<Value> = Vec::new();
         let mut wrong = Vec::new();
-        for (parameter, group) in self.parameters.iter().zip(1..) {
-            let group = captures.get(group);
+        for (parameter, group) in self.parameters.iter().zip(&self.groups) {
+            let group = group.and_then(|group| captures.get(group));
             let found = group.map_or("", |group| group.as_str());
             match parameter.read(found) {
                 Ok(value) => values.push(value),
@@ -142,6 +144,38 @@ impl Matcher {
     }
 }
 
+fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Parameter>, String> {
+    let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
+    let mut parameters = Vec::new();
+    for part in parsed.iter() {
+        if let SingleExpression::Parameter(parameter) = part {
+            let kind = *parameter.input.fragment();
+            let parameter = Parameter::of(kind, names)
+                .ok_or_else(|| format!("there is no parameter `{{{kind}}}`"))?;
+            parameters.push(parameter);
+        }
+    }
+    Ok(parameters)
+}
+
+/// Returns the capture group of an alias for each parameter of the main expression.
+///
+/// An alias may list the parameters in a different order, and may omit one that can be read from an
+/// empty string. Returns `None` if it has different parameters; these are then passed by position.
+fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> {
+    let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
+    let mut groups = Vec::new();
+    for parameter in main {
+        let is_same = |(other, _): &(&Parameter, usize)| other.kind() == parameter.kind();
+        let index = unused.iter().position(is_same);
+        if index.is_none() {
+            parameter.read("").ok()?;
+        }
+        groups.push(index.map(|index| unused.remove(index).1));
+    }
+    unused.is_empty().then_some(groups)
+}
+
 pub(super) enum Values {
     No,
     Right(Arguments),
@@ -155,7 +189,6 @@ impl Values {
             Self::Wrong { first, .. } => first,
             Self::No => Found::None {
                 nearest: Vec::new(),
-                meant: None,
             },
         }
     }

@@ -7,11 +7,12 @@ mod matcher;
 pub(crate) mod nearness;
 pub(crate) mod parameter;
 pub(crate) mod phrase;
-pub(crate) mod plain;
 pub(crate) mod signature;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use regex::{RegexSet, RegexSetBuilder};
@@ -22,7 +23,6 @@ use self::lookup::Found;
 use self::matcher::{Matcher, SIZE_LIMIT, Values};
 use self::parameter::{Parameter, Parameters, Value};
 use self::phrase::{Deed, Step};
-use self::plain::{Meant, PlainSentences};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
@@ -51,7 +51,6 @@ pub struct Vocabulary<W> {
     names: Parameters,
     steps: Vec<Step<W>>,
     checks: Vec<Check>,
-    plain: Option<Box<dyn PlainSentences>>,
 }
 
 impl<W> Vocabulary<W> {
@@ -61,7 +60,6 @@ impl<W> Vocabulary<W> {
             names,
             steps: Vec::new(),
             checks: Vec::new(),
-            plain: None,
         }
     }
 
@@ -83,13 +81,6 @@ impl<W> Vocabulary<W> {
         self
     }
 
-    /// Says who knows what sentences mean that are no phrase.
-    #[must_use]
-    pub fn explained_by(mut self, plain: impl PlainSentences + 'static) -> Self {
-        self.plain = Some(Box::new(plain));
-        self
-    }
-
     /// Makes the vocabulary ready to match.
     ///
     /// # Errors
@@ -103,7 +94,7 @@ impl<W> Vocabulary<W> {
                 continue;
             }
             for expression in std::iter::once(&step.expression).chain(&step.aliases) {
-                match Matcher::compile(index, expression, &step.signatures, &self.names) {
+                match Matcher::compile(index, expression, step, &self.names) {
                     Ok(phrase) => phrases.push(phrase),
                     Err(reason) => errors.push(VocabularyError::Unreadable {
                         expression: expression.clone(),
@@ -131,7 +122,6 @@ impl<W> Vocabulary<W> {
             matching,
             phrases,
             checks: self.checks,
-            plain: self.plain,
         };
         compiled.find_duplicates(&mut errors);
         compiled.check_examples(&mut errors);
@@ -160,7 +150,6 @@ pub struct Compiled<W> {
     /// All phrases at once: a large feature asks them for each step.
     matching: RegexSet,
     checks: Vec<Check>,
-    plain: Option<Box<dyn PlainSentences>>,
 }
 
 impl<W> Compiled<W> {
@@ -204,6 +193,7 @@ impl<W> Compiled<W> {
 
     /// What a step does to the deployment, and to which process or dependency.
     pub fn deed(&self, step: &StepText) -> (Deed, Option<String>) {
+        let (step, _) = self.upgrade(step);
         let Found::One {
             step: index,
             arguments,
@@ -222,6 +212,7 @@ impl<W> Compiled<W> {
 
     /// The names of the manifest that a step holds, each with its kind.
     pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
+        let (step, _) = self.upgrade(step);
         let Found::One { step: index, .. } = self.find(step.kind, &step.text) else {
             return Vec::new();
         };
@@ -279,60 +270,20 @@ impl<W> Compiled<W> {
     /// it means, or what is near.
     fn no_phrase(&self, kind: StepKind, text: &str) -> Found {
         let near = || nearness::nearest(&self.steps, &self.names, (kind, text));
-        let meant = self.meant(kind, text);
+        let undefined = || Found::None {
+            nearest: near().into_iter().map(|(_, it)| it.to_owned()).collect(),
+        };
         let Some((phrase, wrong)) = self.nearly(kind, text) else {
-            return Self::none(meant, near);
+            return undefined();
         };
         // A phrase of values alone takes any sentence that has its form.
         let takes_all = nearness::is_catch_all(&phrase.expression);
         let own = self.steps[phrase.step].expression.as_str();
         let is_likelier = |(likeness, phrase): &(f64, &str)| *likeness >= MEANT && *phrase != own;
-        match meant {
-            // The phrase is the right one, and a name in it is not.
-            Some(meant) if !takes_all && wrong.is_misspelt() && meant.is_open() => wrong,
-            Some(meant)
-                if !takes_all
-                    && meant.is_open()
-                    && meant
-                        .say
-                        .iter()
-                        .any(|say| phrase.lenient.regex().is_match(say)) =>
-            {
-                wrong
-            }
-            Some(meant) => Self::none(Some(meant), near),
-            // What is no name at all swallowed half of a sentence of another form.
-            None if wrong.is_half_a_sentence() => Self::none(None, near),
-            None if takes_all && near().first().is_some_and(is_likelier) => Self::none(None, near),
-            None => wrong,
+        if wrong.is_half_a_sentence() || takes_all && near().first().is_some_and(is_likelier) {
+            return undefined();
         }
-    }
-
-    fn none<'v>(meant: Option<Meant>, near: impl Fn() -> Vec<(f64, &'v str)>) -> Found {
-        let nearest = match &meant {
-            Some(_) => Vec::new(),
-            None => near()
-                .into_iter()
-                .map(|(_, phrase)| phrase.to_owned())
-                .collect(),
-        };
-        Found::None { nearest, meant }
-    }
-
-    /// What a sentence means that is no phrase.
-    fn meant(&self, kind: StepKind, text: &str) -> Option<Meant> {
-        let plain = self.plain.as_ref()?;
-        let normal = plain.normal(text);
-        let is_phrase = normal != text
-            && self.matching.matches(&normal).into_iter().any(|position| {
-                let phrase = &self.phrases[position];
-                self.steps[phrase.step].may_be(kind)
-                    && matches!(phrase.values(&normal, &phrase.strict), Values::Right(_))
-            });
-        if is_phrase {
-            return Some(Meant::step(normal));
-        }
-        plain.meant(kind, &normal)
+        wrong
     }
 
     /// The phrase that fits but for its values, and which of them is wrong.
@@ -344,7 +295,9 @@ impl<W> Compiled<W> {
                 Values::Wrong { count, first } => Some((count, phrase, first)),
                 _ => None,
             })
-            .min_by_key(|(count, phrase, _)| (*count, usize::MAX - phrase.literal))
+            .min_by_key(|(count, phrase, wrong)| {
+                (*count, !wrong.is_typo(), usize::MAX - phrase.literal)
+            })
             .map(|(_, phrase, wrong)| (phrase, wrong))
     }
 
@@ -356,16 +309,14 @@ impl<W> Compiled<W> {
         }
     }
 
-    /// What is told to whoever writes this: what it means, or the phrases that are near.
-    pub fn answer(&self, kind: StepKind, text: &str) -> Vec<String> {
-        match self.find(kind, text) {
-            Found::None {
-                meant: Some(meant), ..
-            } => meant.say.into_iter().chain(meant.remark).collect(),
-            Found::None { nearest, .. } => nearest,
-            Found::WrongValue { kind, text, .. } => vec![format!("no {kind}: {text}")],
-            _ => Vec::new(),
-        }
+    /// Returns the step in its current spelling, and a warning for each old spelling in it.
+    ///
+    /// A step that is defined as written is never rewritten, so a custom step can use any text.
+    pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
+        upgrade::apply(step, |text| match self.find(step.kind, text) {
+            Found::One { arguments, .. } => Some(arguments),
+            _ => None,
+        })
     }
 
     /// Custom steps are exempt here and from the check of examples: an ambiguous one is reported

@@ -219,7 +219,7 @@ fn name_at(names: &Parameters, words: &[&str]) -> Option<(usize, Vec<String>)> {
 
 fn value(kind: &str) -> Token {
     let kind = match kind {
-        "message" | "whose" => "messages",
+        "message" | "target" => "messages",
         "float" => "int",
         kind => kind,
     };

@@ -257,6 +257,14 @@ impl Parameter {
         }
     }
 
+    /// Returns the strict pattern, with names from the manifest matching in any letter case.
+    pub(super) fn strict_ignoring_case(&self) -> String {
+        match self {
+            Self::Name { .. } => format!("(?i:{})", self.strict()),
+            _ => self.strict(),
+        }
+    }
+
     /// A pattern that also takes values that are wrong.
     pub(super) fn lenient(&self) -> String {
         if SELF_EVIDENT.contains(&self.kind()) {
@@ -276,11 +284,7 @@ impl Parameter {
                 let value = if kind == "process" {
                     read_process(text, known).map(Value::Process)
                 } else {
-                    known
-                        .iter()
-                        .find(|name| *name == text)
-                        .cloned()
-                        .map(Value::Name)
+                    find_name(text, known).cloned().map(Value::Name)
                 };
                 value.ok_or_else(|| unknown(text, known.iter().cloned()))
             }
@@ -326,17 +330,24 @@ pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Opt
         .map(|(_, name)| name)
 }
 
+/// Looks up a name, ignoring case unless there is an exact match.
+fn find_name<'a>(text: &str, known: &'a [String]) -> Option<&'a String> {
+    let exact = known.iter().find(|name| *name == text);
+    let lowercase = text.to_lowercase();
+    exact.or_else(|| known.iter().find(|name| name.to_lowercase() == lowercase))
+}
+
 fn read_process(text: &str, known: &[String]) -> Option<ProcessRef> {
-    if known.iter().any(|name| name == text) {
+    if let Some(role) = find_name(text, known) {
         return Some(ProcessRef {
-            role: RoleName::new(text),
+            role: RoleName::new(role.as_str()),
             instance: None,
         });
     }
     let (role, instance) = text.rsplit_once('-')?;
     let instance = instance.parse().ok().filter(|instance| *instance > 0)?;
-    known.iter().any(|name| name == role).then(|| ProcessRef {
-        role: RoleName::new(role),
+    find_name(role, known).map(|role| ProcessRef {
+        role: RoleName::new(role.as_str()),
         instance: Some(instance),
     })
 }

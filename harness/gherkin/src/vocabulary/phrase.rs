@@ -100,6 +100,8 @@ pub enum Deed {
     Fault,
     /// It belongs to a fault of the same process or dependency, and means nothing without.
     OfFault,
+    /// The step sends messages into the system.
+    Submission,
 }
 
 /// A step that does not say yet what it does.
@@ -214,6 +216,12 @@ impl Phrase {
     /// Says that it means nothing without a fault of the same process or dependency.
     pub fn of_a_fault(mut self) -> Self {
         self.deed = Deed::OfFault;
+        self
+    }
+
+    /// Marks the step as one that sends messages into the system.
+    pub fn submission(mut self) -> Self {
+        self.deed = Deed::Submission;
         self
     }
 

@@ -175,7 +175,7 @@ functions!(A1 A2 A3 A4);
 functions!(A1 A2 A3 A4 A5);
 
 impl Argument for Whose {
-    const KINDS: &[&str] = &["whose"];
+    const KINDS: &[&str] = &["target"];
 
     fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
         match inputs.value()? {

@@ -4,7 +4,10 @@
 //! only sends requests, which [`serve`] runs on the world. Errors and panics of the harness therefore
 //! never pass through the author's code, where they could be ignored or mistaken for a failed assertion.
 
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
 use std::panic::AssertUnwindSafe;
+use std::sync::{Mutex, PoisonError};
 
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, try_join};
@@ -172,6 +175,7 @@ impl Rehearsal {
             let vocabulary = steps::checked_at_run_time(world.manifest()).compile();
             let vocabulary = vocabulary.map_err(StepError::broken)?;
             let plan = Plan::new(&feature.scenarios, &vocabulary, 0).map_err(invalid)?;
+            plan.warnings().iter().for_each(|it| warn_once(it));
             plan.run_steps(world).await
         })
         .await;
@@ -202,6 +206,15 @@ impl Rehearsal {
             Ok(value) => value,
             Err(_) => std::future::pending().await,
         }
+    }
+}
+
+/// Prints a warning unless this process has already printed it.
+fn warn_once(warning: &str) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if printed.insert(warning.to_owned()) {
+        let _ = writeln!(io::stderr(), "warning: {warning}");
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use rehearsal_core::boundary::Side;
 use rehearsal_core::whose::Whose;
 use rehearsal_engine::fault::{Effect, Fault, Point};
-use rehearsal_gherkin::{Phrase, ProcessRef, StepError, StepKind};
+use rehearsal_gherkin::{Phrase, ProcessRef, StepError};
 use rehearsal_manifest::protocol::{Ability, Wanted};
 use rehearsal_manifest::{Manifest, nearest};
 
-use super::fault::{CHILD, KILL, PROCESS, arm, check_code};
+use super::fault::{CHILD, KILL, PROCESS, arm, check_code, fault_step};
 use super::parameters::HowOften;
 use super::{Step, StepResult};
 
@@ -24,11 +24,11 @@ pub(super) fn at_a_side(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("SIGKILL hits the process whose call took effect, before it learns of it.")
             .example("Given the worker is killed after \"DeleteMessage\" of M3 once")
             .read_and_run(manifest, at_call(Some(Side::After), |()| KILL), arm),
-        phrase(PROCESS, "gets {signal} before")
+        phrase(PROCESS, "gets/receives {signal} before")
             .doc("The process that is about to make such a call for the message gets a signal.")
             .example("Given the worker gets SIGTERM before \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), Effect::Signal), arm),
-        phrase(PROCESS, "gets {signal} after")
+        phrase(PROCESS, "gets/receives {signal} after")
             .doc("The process whose call took effect gets a signal before it learns of it.")
             .example("Given the worker gets SIGTERM after \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::After), Effect::Signal), arm),
@@ -36,9 +36,9 @@ pub(super) fn at_a_side(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("The process that is about to make such a call stands still for so long (SIGSTOP), and then goes on with it (SIGCONT).")
             .example("Given the worker is paused for 2s before \"update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), Effect::Pause), arm),
-        phrase(PROCESS, "outlasts the visibility before")
+        phrase(PROCESS, "exceeds the visibility timeout before")
             .doc("The queue hands the message out again although the process has it in hand and goes on with such a call.")
-            .example("Given the worker outlasts the visibility before \"update parcels\" of M1 once")
+            .example("Given the worker exceeds the visibility timeout before \"update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::Reappear), arm),
     ]
 }
@@ -54,41 +54,41 @@ pub(super) fn at_the_call(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("The call takes effect; the process loses the connection and never learns of it.")
             .example("Given the worker loses the reply at \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::LoseReply), arm),
-        phrase(PROCESS, "is refused with {word} at")
+        phrase(PROCESS, "gets error {word} at")
             .doc("The call never reaches its dependency; the process gets an error: a status code, an error of SQS by name, or an SQLSTATE.")
-            .example("Given the worker is refused with 503 at \"POST /parcels\" of M1 the first 2 times")
+            .example("Given the worker gets error 503 at \"POST /parcels\" of M1 the first 2 times")
             .read_and_run(manifest, at_call(None, Effect::Answer), arm),
         phrase(PROCESS, "is delayed by {duration} at")
             .doc("The call reaches its dependency so much later.")
             .example("Given the worker is delayed by 2s at \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, Effect::Delay), arm),
-        phrase(PROCESS, "is heard twice at")
+        phrase(PROCESS, "sends a duplicate request at")
             .doc("The network repeats the call: its dependency gets it twice. Not for databases.")
-            .example("Given the worker is heard twice at \"POST /parcels\" of M1 once")
+            .example("Given the worker sends a duplicate request at \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Duplicate), arm),
-        phrase(PROCESS, "is told falsely that all is done at")
+        phrase(PROCESS, "gets a fake success reply to")
             .doc("Nothing of the call lasts, and the process is answered as if it did: what a system looks like that never made it. Of a commit: nothing of its transaction. A statement takes place and is taken back; any other call never reaches its dependency.")
-            .example("Given the worker is told falsely that all is done at \"DeleteMessage\" of M1 once")
+            .example("Given the worker gets a fake success reply to \"DeleteMessage\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Pretend), arm),
-        phrase(PROCESS, "gets one letter wrong at")
+        phrase(PROCESS, "sends a corrupted request at")
             .doc("The dependency gets the call with one letter changed, in the longest text of its body or values that is no id. Over HTTP and for databases.")
-            .example("Given the worker gets one letter wrong at \"insert into parcels\" of M1 once")
+            .example("Given the worker sends a corrupted request at \"insert into parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Spoil), arm),
-        phrase(PROCESS, "goes on to ask at")
+        phrase(PROCESS, "keeps polling at")
             .doc("Once it was told to end, or consumption pauses, the process begins receives though it would not, every 250 ms: what a system looks like that does not stop. What they bring stays with nobody.")
-            .example("Given the worker goes on to ask at \"ReceiveMessage\" of any message every time")
+            .example("Given the worker keeps polling at \"ReceiveMessage\" of any message every time")
             .read_and_run(manifest, at_call(None, |()| Effect::AskOn), arm),
-        phrase(PROCESS, "hides too long at")
+        phrase(PROCESS, "sets an excessive visibility timeout at")
             .doc("What the call hides stays hidden for twelve hours: a receive, or a change of visibility.")
-            .example("Given the worker hides too long at \"ChangeMessageVisibility\" of M1 once")
+            .example("Given the worker sets an excessive visibility timeout at \"ChangeMessageVisibility\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Lengthen), arm),
-        phrase(PROCESS, "is heard again {duration} after")
+        phrase(PROCESS, "replays its request {duration} after")
             .doc("The dependency gets the request once more, so much later: what a system looks like that repeats it in the background. Over HTTP and SQS.")
-            .example("Given the worker is heard again 2s after \"POST /parcels\" of M1 once")
+            .example("Given the worker replays its request 2s after \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, Effect::Again), arm),
-        phrase(PROCESS, "is answered {duration} before")
+        phrase(PROCESS, "gets a success reply {duration} before")
             .doc("The process is told that its transaction is durable, which it becomes so much later: what a system looks like that does not wait for it.")
-            .example("Given the worker is answered 1s before \"commit of update parcels\" of M1 once")
+            .example("Given the worker gets a success reply 1s before \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, Effect::AnswerFirst), arm),
     ]
 }
@@ -108,7 +108,8 @@ pub(super) fn of_a_child(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 #[track_caller]
 fn phrase(who: &str, effect: &str) -> Phrase {
-    Phrase::given(format!("{who} {effect} {{string}} of {{whose}} {{times}}")).also(StepKind::When)
+    let (effect, preposition) = effect.rsplit_once(' ').expect("the effect has several words");
+    fault_step(who, effect, &format!("{preposition} {{string}} of {{target}}"))
 }
 
 /// Reads a [`phrase`] whose effect is made of its `Own` value.

@@ -14,8 +14,8 @@ use super::figure::Figure;
 use super::parameters::CallText;
 use super::{ScenarioWorld, Step, StepResult, total};
 
-const COUNT: &str = "the {process} made {figure} call(s) of {call}";
-const RATE: &str = "the {process} made at most {int} call(s) of {call} in any second";
+const COUNT: &str = "the {process} made {count} call(s) of/to {call}";
+const RATE: &str = "the {process} made at most {int} call(s) of/to {call} in any second";
 const SECOND_US: u64 = 1_000_000;
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
@@ -78,7 +78,7 @@ pub(super) fn counted_at(
             .iter()
             .flat_map(|name| of_total(name))
             .collect(),
-        _ if phrase.contains("{figure}") => match argument("{stage}") {
+        _ if phrase.contains("{count}") => match argument("{stage}") {
             Some(stage) => vec![StageName::new(stage)],
             None => argument("{total}")
                 .map(|name| of_total(&name))

@@ -10,11 +10,11 @@ use rehearsal_core::ids::{Author, CallId, MessageName};
 use rehearsal_core::whose::Whose;
 use rehearsal_engine::fault::{Effect, Fault, Point};
 use rehearsal_engine::rehearsal::{ClientAnswer, Posting, Submission};
-use rehearsal_gherkin::{Phrase, StepError, StepKind};
+use rehearsal_gherkin::{Phrase, StepError};
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::http::HTTP;
 
-use super::fault::{arm, check_code};
+use super::fault::{arm, check_code, fault_step};
 use super::parameters::HowOften;
 use super::{Messages, ScenarioWorld, Step, StepResult, demand};
 
@@ -33,21 +33,20 @@ pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             )
             .example("Given the client loses the reply when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseReply), arm),
-        phrase("is heard twice")
+        phrase("sends a duplicate request")
             .doc("The network repeats the submission.")
-            .example("Given the client is heard twice when it submits M1 once")
+            .example("Given the client sends a duplicate request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::Duplicate), arm),
-        phrase("is refused with {word}")
+        phrase("gets error {word}")
             .doc("Something between client and system answers in its place.")
-            .example("Given the client is refused with 503 when it submits M1 once")
+            .example("Given the client gets error 503 when it submits M1 once")
             .read_and_run(manifest, at_submission(Effect::Answer), arm),
     ]
 }
 
 #[track_caller]
 fn phrase(effect: &str) -> Phrase {
-    let expression = format!("the client {effect} when it submits {{whose}} {{times}}");
-    Phrase::given(expression).also(StepKind::When).a_fault()
+    fault_step("the client", effect, "when it submits {target}").a_fault()
 }
 
 /// Reads a [`phrase`] whose effect is made of its `Own` value.
@@ -66,15 +65,17 @@ fn at_submission<Own>(
 pub(super) fn submissions() -> Vec<Step> {
     vec![
         Phrase::given("the client gives up after {duration}")
+            .alias("the client times out after {duration}")
             .doc("How long the client waits for an answer to a submission.")
             .example("Given the client gives up after 500 ms")
             .run(async |world: &mut ScenarioWorld, patience: Duration| {
                 world.plan("the client's patience")?.wait_at_most(patience);
                 Ok(())
             }),
-        Phrase::when("the client submits {messages} and gets no answer")
+        Phrase::when("the client submits {messages} and gets no response")
+            .submission()
             .doc("The client submits; the step fails if it is answered.")
-            .example("When the client submits M1 and gets no answer")
+            .example("When the client submits M1 and gets no response")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
                     let answer = submit(world, message).await?;
@@ -83,6 +84,8 @@ pub(super) fn submissions() -> Vec<Step> {
                 Ok(())
             }),
         Phrase::when("the client submits {messages} again")
+            .submission()
+            .alias("the client resubmits {messages}")
             .doc("The client submits once more under the same key, and must be told a job.")
             .example("When the client submits M1 again")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
@@ -92,9 +95,10 @@ pub(super) fn submissions() -> Vec<Step> {
                 }
                 Ok(())
             }),
-        Phrase::when("the client submits {message} until it is told its job")
+        Phrase::when("the client submits {message} until it gets a job ID")
+            .submission()
             .doc("The client tries again under the same key for as long as it takes.")
-            .example("When the client submits M1 until it is told its job")
+            .example("When the client submits M1 until it gets a job ID")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 // The limit of the step ends it at the latest.
                 while submit(world, &message).await?.job.is_none() {
@@ -103,6 +107,8 @@ pub(super) fn submissions() -> Vec<Step> {
                 Ok(())
             }),
         Phrase::when("the client submits {message} {int} times at once")
+            .submission()
+            .alias("the client submits {message} {int} times concurrently")
             .doc("So many submissions under one key, at the same moment.")
             .example("When the client submits M1 20 times at once")
             .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
@@ -111,15 +117,17 @@ pub(super) fn submissions() -> Vec<Step> {
                 world.keep_answers(answers.map_err(StepError::broken)?);
                 Ok(())
             }),
-        Phrase::when("the client submits {message} with its members in another order")
+        Phrase::when("the client submits {message} with its JSON fields reordered")
+            .submission()
             .doc("The same JSON under the same key, its members in the opposite order and with other white space.")
-            .example("When the client submits M1 with its members in another order")
+            .example("When the client submits M1 with its JSON fields reordered")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 post(world, Posting { reversed: true, ..Posting::of(&message) }).await
             }),
-        Phrase::when("the client submits {message} under the key of {message}")
+        Phrase::when("the client submits {message} with the idempotency key of {message}")
+            .submission()
             .doc("The content of one message under the key of another.")
-            .example("When the client submits M2 under the key of M1")
+            .example("When the client submits M2 with the idempotency key of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName, key: MessageName| {
                 post(world, Posting { key, ..Posting::of(&message) }).await
             }),
@@ -128,9 +136,9 @@ pub(super) fn submissions() -> Vec<Step> {
 
 pub(super) fn answers() -> Vec<Step> {
     vec![
-        Phrase::then("every answer names the same job")
+        Phrase::then("every response has the same job ID")
             .doc("The client's last question was answered, and every answer that named a job named the same one: also the job that it was told before.")
-            .example("Then every answer names the same job")
+            .example("Then every response has the same job ID")
             .run(async |world: &mut ScenarioWorld| {
                 let answers = world.client_answers()?.iter();
                 let mut jobs: Vec<&String> = answers.filter_map(|answer| answer.job.as_ref()).collect();
@@ -138,26 +146,26 @@ pub(super) fn answers() -> Vec<Step> {
                 demand(!jobs.is_empty(), || "no answer named a job".to_owned())?;
                 demand(jobs.len() == 1, || format!("the answers named several jobs: {jobs:?}"))
             }),
-        Phrase::then("{message} is that job")
+        Phrase::then("the response has the job ID of {message}")
             .doc("The client's last answer named the job that this message already was.")
-            .example("Then M1 is that job")
+            .example("Then the response has the job ID of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 let told = world.client_answers()?.last().and_then(|answer| answer.job.clone());
                 let known = world.running().await?.job_of(&message);
                 demand(told.is_some() && told == known, || format!("the client was told {told:?}; {message} is {known:?}"))
             }),
-        Phrase::then("the client was answered {int}")
+        Phrase::then("the response status is {int}")
             .doc("Every answer to the client's last question had this status code.")
-            .example("Then the client was answered 422")
+            .example("Then the response status is 422")
             .run(async |world: &mut ScenarioWorld, expected: i64| {
                 world.client_answers()?.iter().try_for_each(|answer| {
                     let fits = answer.status.map(i64::from) == Some(expected);
                     demand(fits, || format!("expected {expected}; the answer was {}", answer.said))
                 })
             }),
-        Phrase::then("no answer was a server error")
+        Phrase::then("no response was a server error")
             .doc("The system answered no request of the client with a status code of 500 or above, be it a submission or a question, in the whole scenario so far; and each submission of the client's last step was answered. If the client asked nothing, the scenario is unproven.")
-            .example("Then no answer was a server error")
+            .example("Then no response was a server error")
             .run(async |world: &mut ScenarioWorld| {
                 for answer in world.client_answers().unwrap_or_default() {
                     let fits = answer.status.is_some_and(|status| status < 500);
@@ -166,7 +174,7 @@ pub(super) fn answers() -> Vec<Step> {
                 let Some(errors) = world.running().await?.history().read(server_errors) else {
                     return Err(StepError::unproven("the client asked nothing, so no answer was a server error"));
                 };
-                demand(errors.is_empty(), || format!("the client was answered {}", errors.join(", ")))
+                demand(errors.is_empty(), || format!("the response status is {}", errors.join(", ")))
             }),
     ]
 }

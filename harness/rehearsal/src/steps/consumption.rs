@@ -27,11 +27,11 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                 world.plan("what is expected of consumption")?.expect_stop();
                 Ok(())
             }),
-        Phrase::given("{message} waits at {stage} until {messages} have/has passed {stage}")
+        Phrase::given("{message} waits at {stage} until {messages} has/have reached {stage}")
             .a_fault()
             .also(StepKind::When)
             .doc("A barrier for several: the process that passes the stage with the message waits there until each of the others got that far.")
-            .example("Given M3 waits at processing until M1 and M2 have passed processing")
+            .example("Given M3 waits at processing until M1 and M2 have reached processing")
             .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, passed: StageName| {
                 others.iter().try_for_each(|other| wait(world, &message, &at, other, &passed))
             }),
@@ -49,9 +49,9 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                 Ok(())
             })
             .checked(manifest, |_: &Manifest, messages: Messages, _: StageName| check_together(messages.len())),
-        Phrase::when("consumption has become {string}")
+        Phrase::when("consumption becomes {string}")
             .doc("Waits until the system says that consumption is in this mode.")
-            .example("When consumption has become \"paused\"")
+            .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {
                 world.say(&format!("waiting until consumption is {mode}"));
                 world.running().await?.mode_becomes(&mode).await.map_err(StepError::broken)
@@ -69,17 +69,17 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 pub(super) fn counts() -> Vec<Step> {
     vec![
-        Phrase::then("{stage} was passed {figure} time(s)")
+        Phrase::then("{stage} was reached {count} time(s)")
             .doc("Counts passages of a stage, with whichever message: a figure, or a range like `100 to 110`, `at least 4`, `at most 20`.")
-            .example("Then received was passed at least 4 times")
+            .example("Then received was reached at least 4 times")
             .run(async |world: &mut ScenarioWorld, stage: StageName, expected: Figure| {
                 world.at_rest().await?;
                 let passed = world.passages(&stage, None);
                 expected.judge(format!("passages of {stage}"), passed.len()).map_err(|error| error.shown_by(passed))
             }),
-        Phrase::then("{stage} was passed with {string}")
+        Phrase::then("{stage} was reached with {string}")
             .doc("The stage was passed, and a value captured there is this one.")
-            .example("Then quarantined was passed with \"attempt limit\"")
+            .example("Then quarantined was reached with \"attempt limit\"")
             .run(async |world: &mut ScenarioWorld, wanted: StageName, value: String| {
                 world.at_rest().await?;
                 let passed = world.cite(|event| {
@@ -88,16 +88,16 @@ pub(super) fn counts() -> Vec<Step> {
                 });
                 demand(!passed.is_empty(), || format!("{wanted} was never passed with {value:?}"))
             }),
-        Phrase::then("nothing more happens over {int} calls of the {process}")
+        Phrase::then("nothing happens during the next {int} calls of the {process}")
             .doc("Waits until the process has made so many further calls; no stage is passed meanwhile, nothing delivered, deleted or performed.")
-            .example("Then nothing more happens over 20 calls of the worker")
+            .example("Then nothing happens during the next 20 calls of the worker")
             .run(async |world: &mut ScenarioWorld, calls: usize, role: RoleName| {
                 let happened = world.at_rest().await?.over_calls(&role, calls).await;
                 demand(happened.is_empty(), || format!("something happened: {}", happened.join(", ")))
             }),
-        Phrase::then("at most {int} % of the last {int} messages that ended are {end}")
+        Phrase::then("at most {int}% of the last {int} finished messages are {state}")
             .doc("The share of one end among the latest ends, as witnessed. If no message ended, the scenario is unproven.")
-            .example("Then at most 20 % of the last 50 messages that ended are quarantined")
+            .example("Then at most 20% of the last 50 finished messages are quarantined")
             .run(share),
     ]
 }
@@ -108,13 +108,13 @@ pub(super) fn in_hand() -> Vec<Step> {
     const AFTER: &str = " after {stage}";
     let phrase = |when: &str, example: &str, doc: &str| {
         Phrase::then(format!(
-            "the most that the {{process}} had in hand{when} was {{int}}"
+            "the {{process}} had a peak of {{int}} message(s) in flight{when}"
         ))
         .doc(format!(
             "The most messages that one instance had in hand at once, {doc}: exactly this figure."
         ))
         .example(format!(
-            "Then the most that the worker had in hand{example} was 5"
+            "Then the worker had a peak of 5 messages in flight{example}"
         ))
     };
     vec![
@@ -130,7 +130,7 @@ pub(super) fn in_hand() -> Vec<Step> {
             "before the stage was first passed",
         )
         .run(
-            async |world: &mut ScenarioWorld, role: RoleName, stage: StageName, most: i64| {
+            async |world: &mut ScenarioWorld, role: RoleName, most: i64, stage: StageName| {
                 world.at_rest().await?;
                 let (first, _) = first_and_last(world, &stage)?;
                 most_in_hand(world, &role, BEFORE, (0, first), most).await
@@ -144,9 +144,9 @@ pub(super) fn in_hand() -> Vec<Step> {
         .run(
             async |world: &mut ScenarioWorld,
                    role: RoleName,
+                   most: i64,
                    from: StageName,
-                   to: StageName,
-                   most: i64| {
+                   to: StageName| {
                 world.at_rest().await?;
                 let (from, _) = first_and_last(world, &from)?;
                 let (to, _) = first_and_last(world, &to)?;
@@ -159,7 +159,7 @@ pub(super) fn in_hand() -> Vec<Step> {
             "since the stage was last passed",
         )
         .run(
-            async |world: &mut ScenarioWorld, role: RoleName, stage: StageName, most: i64| {
+            async |world: &mut ScenarioWorld, role: RoleName, most: i64, stage: StageName| {
                 world.at_rest().await?;
                 let (_, last) = first_and_last(world, &stage)?;
                 most_in_hand(world, &role, AFTER, (last, u64::MAX), most).await

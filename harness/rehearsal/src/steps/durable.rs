@@ -14,16 +14,16 @@ const LARGE: i64 = 700_000;
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::given("databases hand out large numbers")
+        Phrase::given("database sequences start at a high offset")
             .doc("Sequences of every database begin at 700,000, so that no small number in a row is taken for an id.")
-            .example("Given databases hand out large numbers")
+            .example("Given database sequences start at a high offset")
             .run(async |world: &mut ScenarioWorld| {
                 world.plan("where sequences begin")?.survey(LARGE);
                 Ok(())
             }),
-        Phrase::then("this is durable")
+        Phrase::then("the durable state is")
             .doc("Compares what is durable once everything is quiet and `limits.linger` is over: all rows of a table that name a message (`| table parcels | {\"id\":\"<M1>\"} |`, the columns that stand there; `\"<any>\"` is anything but null) or simply all of them (`| whole table accounts | {\"balance\":90} |`), all writes of a service (`| service partner | POST /labels of M1 |`), and how many messages a queue holds (`| queue queue/jobs | 0 |`). Where there should be none, write `nothing`.")
-            .example("Then this is durable")
+            .example("Then the durable state is")
             .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| read(manifest, table.as_ref()), compare),
     ]
 }

@@ -21,19 +21,23 @@ pub(super) const PROCESS: &str = "the {process}";
 pub(super) const CHILD: &str = "a child of the {process}";
 
 /// What stands after the effect in every phrase about a stage.
-const WHERE: &str = "at {stage} of {whose} {times}";
+const WHERE: &str = "at {stage} of {target}";
+
+const KILLED: &str = "is killed";
 
 pub(super) const KILL: Effect = Effect::Signal(Signal::SIGKILL);
 
 /// One phrase for each thing that can be done to a process at a stage.
 pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        phrase(PROCESS, "is killed")
+        phrase(PROCESS, KILLED)
+            .alias("the {process} is killed while {stage} {target}")
+            .alias("the {process} crashes while {stage} {target}")
             .known_as("crashes crash dies die sigkill kill oom after before while during when")
             .doc("SIGKILL hits the process that passes the stage with the message. It is started again.")
             .example("Given the worker is killed at processing of M3 every time")
             .read_and_run(manifest, at_stage(|()| KILL), arm),
-        phrase(PROCESS, "gets {signal}")
+        phrase(PROCESS, "gets/receives {signal}")
             .known_as("receives receive sent while during when after before")
             .doc("The process that passes the stage gets a signal there. After SIGSTOP it stands until it continues.")
             .example("Given the worker gets SIGTERM at processing of M3 once")
@@ -53,40 +57,42 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .doc("The call that the stage is bound to takes effect; the process loses the connection and never learns of it.")
             .example("Given the worker loses the reply at committed of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::LoseReply), arm),
-        phrase(PROCESS, "is refused with {word}")
+        phrase(PROCESS, "gets error {word}")
             .doc("The call never reaches its dependency; the process gets an error: a status code, an error of SQS by name, or an SQLSTATE.")
-            .example("Given the worker is refused with InternalError at deleted of any message every time")
+            .example("Given the worker gets error InternalError at deleted of any message every time")
             .read_and_run(manifest, at_stage(Effect::Answer), arm),
         phrase(PROCESS, "is delayed by {duration}")
             .known_as("slow slower late latency")
             .doc("The call that the stage is bound to reaches its dependency so much later.")
             .example("Given the api is delayed by 2s at submitted of M1 once")
             .read_and_run(manifest, at_stage(Effect::Delay), arm),
-        phrase(PROCESS, "is heard twice")
+        phrase(PROCESS, "sends a duplicate request")
             .doc("The network repeats the call: its dependency gets it twice. Not for databases.")
-            .example("Given the publisher is heard twice at accepted of each message once")
+            .example("Given the publisher sends a duplicate request at accepted of each message once")
             .read_and_run(manifest, at_stage(|()| Effect::Duplicate), arm),
-        phrase(PROCESS, "finds its entry refused with {word}")
+        phrase(PROCESS, "has its batch entry rejected with {word}")
             .doc("One entry of a batch never reaches the queue and is reported as failed; the others are taken.")
-            .example("Given the publisher finds its entry refused with InternalError at accepted of M3 once")
+            .example("Given the publisher has its batch entry rejected with InternalError at accepted of M3 once")
             .read_and_run(manifest, at_stage(Effect::RefuseEntry), arm),
     ]
 }
 
 pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::given("the {process} is held at {stage} of {message} until {message} has passed {stage}")
+        Phrase::given("the {process} is held at {stage} of {message} until {message} has reached {stage}")
             .also(StepKind::When)
             .doc("A barrier: the process waits at the stage until another message (or the same, by another process) got that far. Where it did so already, nobody waits; of the same message at a stage of the same process only what comes later counts.")
-            .example("Given the worker-1 is held at processing of M1 until M2 has passed committed")
+            .example("Given the worker-1 is held at processing of M1 until M2 has reached committed")
             .read_and_run(manifest, held, async |world: &mut ScenarioWorld, (fault, awaited)| {
                 world.check_declared([&awaited])?;
                 world.arm(fault)
             }),
-        Phrase::given("the visibility of {whose} ends at {stage} {times}")
+        Phrase::given("the visibility timeout of {target} expires at {stage} {times}")
+            .alias("the visibility timeout of {target} expires {times} at {stage}")
+            .alias("the visibility timeout of {target} expires at {stage}")
             .also(StepKind::When)
             .doc("The queue hands the message out again although its receiver has it in hand, as standard queues may.")
-            .example("Given the visibility of M1 ends at processing once")
+            .example("Given the visibility timeout of M1 expires at processing once")
             .read_and_run(manifest, reappears, arm),
         Phrase::given("the {process} is killed at {int} of its first {int} stages")
             .doc("SIGKILL hits the process at so many passages of any of its stages, chosen by the scenario's seed.")
@@ -97,10 +103,11 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
                 world.arm(Fault::new(KILL, Point::AnyStage { role }, Whose::Any, Times::Among(numbers)))
             })
             .checked(manifest, |manifest: &Manifest, role: RoleName, _: u64, _: u64| check_passes(manifest, &role)),
-        Phrase::when("the held {process} goes on")
+        Phrase::when("the held {process} resumes")
+            .alias("the held {process} is released")
             .of_a_fault()
             .doc("Waits until some process of the role is held at a stage, and lets every one that is go on. If none ever is, the scenario is unproven.")
-            .example("When the held worker goes on")
+            .example("When the held worker resumes")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
                 let within = world.patience();
                 let rehearsal = world.running().await?;
@@ -110,15 +117,15 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
                 rehearsal.let_go(&role);
                 Ok(())
             }),
-        Phrase::when("all faults are over")
+        Phrase::when("all faults are cleared")
             .of_a_fault()
             .doc("Takes back every fault that was armed.")
-            .example("When all faults are over")
+            .example("When all faults are cleared")
             .run(async |world: &mut ScenarioWorld| {
                 world.running().await?.disarm_all();
                 Ok(())
             }),
-        phrase(CHILD, "is killed")
+        phrase(CHILD, KILLED)
             .known_as("prefork fork subprocess")
             .doc("SIGKILL hits only the child process that passes the stage, as an out-of-memory kill hits a prefork pool. If the main process passes it, the scenario is unproven.")
             .example("Given a child of the worker is killed at processing of M3 once")
@@ -128,7 +135,23 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 #[track_caller]
 fn phrase(who: &str, effect: &str) -> Phrase {
-    Phrase::given(format!("{who} {effect} {WHERE}")).also(StepKind::When)
+    fault_step(who, effect, WHERE)
+}
+
+/// Starts the definition of a fault. `{times}` can follow the location, precede it or be omitted.
+#[track_caller]
+pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> Phrase {
+    let spellings = |effect: &str| {
+        [
+            format!("{subject} {effect} {location} {{times}}"),
+            format!("{subject} {effect} {{times}} {location}"),
+            format!("{subject} {effect} {location}"),
+        ]
+    };
+    let [main, aliases @ ..] = spellings(effect);
+    let synonyms = (effect == KILLED).then(|| spellings("crashes/dies"));
+    let aliases = aliases.into_iter().chain(synonyms.into_iter().flatten());
+    aliases.fold(Phrase::given(main).also(StepKind::When), Phrase::alias)
 }
 
 pub(super) async fn arm(world: &mut ScenarioWorld, fault: Fault) -> StepResult {

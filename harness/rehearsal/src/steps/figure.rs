@@ -83,7 +83,8 @@ impl Figure {
             let (least, most) = (least.parse()?, most.parse()?);
             return Ok(Self { least, most });
         }
-        Ok(Self::exactly(text.parse()?))
+        let number = text.strip_prefix("exactly ").unwrap_or(text);
+        Ok(Self::exactly(number.parse()?))
     }
 }
 

@@ -13,6 +13,7 @@ pub(super) const PUTS: &str = "{message} is put on the queue";
 pub(super) fn pack() -> Vec<Step> {
     vec![
         Phrase::when(format!("{PUTS} {{queue}} with this body"))
+            .submission()
             .also(StepKind::Given)
             .doc("Puts the text below the step on a queue, past the system, and calls it by this name.")
             .example("When M16 is put on the queue jobs with this body")
@@ -24,11 +25,13 @@ pub(super) fn pack() -> Vec<Step> {
                 put(world, message, queue, text.content).await
             }),
         Phrase::when(format!("{PUTS} {{queue}} with the body {{string}}"))
+            .submission()
             .also(StepKind::Given)
             .doc("Puts this text on a queue, past the system.")
             .example("When M16 is put on the queue jobs with the body \"not JSON\"")
             .run(put),
         Phrase::when(format!("{PUTS} {{queue}} with {{int}} nested brackets"))
+            .submission()
             .also(StepKind::Given)
             .doc("Puts JSON on a queue that is nested so deep.")
             .example("When M19 is put on the queue jobs with 100000 nested brackets")
@@ -39,6 +42,7 @@ pub(super) fn pack() -> Vec<Step> {
                 put(world, message, queue, "[".repeat(depth) + &"]".repeat(depth)).await
             }),
         Phrase::when(format!("{PUTS} {{queue}} with the content of {{string}}"))
+            .submission()
             .also(StepKind::Given)
             .doc("Puts the content of a file on a queue; its path is relative to the manifest.")
             .example("When M16 is put on the queue jobs with the content of \"features/content/foreign.txt\"")
@@ -48,12 +52,12 @@ pub(super) fn pack() -> Vec<Step> {
                     .map_err(|error| StepError::invalid(format!("cannot read {}: {error}", path.display())))?;
                 put(world, message, queue, body).await
             }),
-        Phrase::when("a copy of {message} is put on the queue {queue}")
+        Phrase::when("a duplicate of {message} is put on the queue {queue}")
             .a_fault()
             .also(StepKind::Given)
             .known_as("again twice duplicate second another resend resent same redelivered")
             .doc("Puts what a queue first delivered of the message on this queue once more, past the system: the same body and attributes, as a queue message of its own. Waits until it was delivered.")
-            .example("When a copy of M1 is put on the queue jobs")
+            .example("When a duplicate of M1 is put on the queue jobs")
             .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String| {
                 world.check_declared([&message])?;
                 let within = world.patience();

@@ -12,12 +12,12 @@ pub(super) const DECLARES: &str = "the messages {messages}";
 pub(super) fn pack() -> Vec<Step> {
     vec![
         Phrase::given(DECLARES)
-            .alias("the message {message}")
+            .alias("the/a message {message}")
+            .alias("messages {messages}")
             .doc("Declares messages. They carry what the manifest lists first under `messages.kinds`.")
             .example("Given the messages M1 to M5")
             .run(declare),
-        Phrase::given("{messages} carry/carries a {kind} content")
-            .alias("{messages} carry/carries an {kind} content")
+        Phrase::given("{messages} carry/carries {kind} content")
             .alias("{messages} is/are {kind}")
             .doc("Says what messages carry, by a kind of the manifest.")
             .example("Given M3 is poison")
@@ -29,6 +29,7 @@ pub(super) fn pack() -> Vec<Step> {
                 Ok(())
             }),
         Phrase::when("all messages are submitted")
+            .submission()
             .alias("I submit all messages")
             .alias("every message is submitted")
             .known_as("submit send post enqueue everything i")
@@ -36,11 +37,14 @@ pub(super) fn pack() -> Vec<Step> {
             .example("When all messages are submitted")
             .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), AtATime::AsManyAsMay).await),
         Phrase::when("all messages are submitted one after the other")
+            .submission()
+            .alias("all messages are submitted in order")
             .known_as("submit send in order sequentially each")
             .doc("The client submits every declared message in their order, however many there are: each after the answer to the one before.")
             .example("When all messages are submitted one after the other")
             .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), AtATime::Exactly(1)).await),
         Phrase::when("all messages are submitted {int} at a time")
+            .submission()
             .known_as("submit send parallel concurrently at once together")
             .doc("The client submits every declared message, so many at a time.")
             .example("When all messages are submitted 16 at a time")
@@ -51,6 +55,8 @@ pub(super) fn pack() -> Vec<Step> {
                 submit(world, &world.declared(), AtATime::Exactly(at_a_time)).await
             }),
         Phrase::when("{messages} is/are submitted")
+            .submission()
+            .alias("the client submits {messages}")
             .known_as("submit send sent post posted enqueued")
             .doc("The client submits these messages, one after the other.")
             .example("When M1 and M2 are submitted")
@@ -147,10 +153,10 @@ fn refused(
             ))
         }
         Refusal::Scenario => StepError::unproven(format!(
-            "{message} was not accepted by the scenario's own doing: {reason}; submit it with `the client submits {message} until it is told its job`"
+            "{message} was not accepted by the scenario's own doing: {reason}; submit it with `the client submits {message} until it gets a job ID`"
         )),
         Refusal::Harness => StepError::broken(std::io::Error::other(format!(
-            "{message} got no answer ({reason}), and the {role} that was to give it is held by the scenario: say `the client submits {message} and gets no answer`{}",
+            "{message} got no answer ({reason}), and the {role} that was to give it is held by the scenario: say `the client submits {message} and gets no response`{}",
             rehearsal.still_on()
         ))),
         Refusal::Request => StepError::invalid(format!("{message} was not accepted: {reason}"))

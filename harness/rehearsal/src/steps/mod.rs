@@ -20,10 +20,11 @@ mod outage;
 mod parameters;
 mod partition;
 mod passage;
-mod plain;
 mod process;
 mod receipt;
 mod setting;
+#[cfg(test)]
+mod tests;
 mod time;
 mod total;
 mod visibility;
@@ -55,16 +56,18 @@ type Messages = Vec<MessageName>;
 pub(crate) fn vocabulary(manifest: &Arc<Manifest>, custom: Vec<Step>) -> Vocabulary<ScenarioWorld> {
     let built_in = if custom.is_empty() {
         let names = parameters::of(manifest);
-        Vocabulary::new(names)
-            .with(steps(manifest))
-            .explained_by(plain::Plain::of(manifest))
+        Vocabulary::new(names).with(steps(manifest))
     } else {
         checked_at_run_time(manifest)
     };
+    let submissions: Vec<String> = steps(manifest)
+        .filter(|step| step.deed == Deed::Submission)
+        .map(|step| step.phrase.expression)
+        .collect();
     built_in
         .with(custom)
         .checked_by(declared::check)
-        .checked_by(submitted::check)
+        .checked_by(move |_, steps| submitted::check(&submissions, steps))
         .checked_by(|scenario, _| tags::check(scenario))
         .checked_by({
             let manifest = Arc::clone(manifest);
@@ -87,9 +90,7 @@ pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> Vocabulary<Scenar
             ))
         })
     });
-    Vocabulary::new(parameters::of(manifest))
-        .with(steps)
-        .explained_by(plain::Plain::of(manifest))
+    Vocabulary::new(parameters::of(manifest)).with(steps)
 }
 
 /// The steps under their headings, in the order in which they are listed.
@@ -136,6 +137,10 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
     packs.into_iter().flat_map(|(heading, pack)| {
         pack.into_iter().map(move |mut step| {
             heading.clone_into(&mut step.phrase.group);
+            if let Some(start) = step.expression.strip_suffix("{count} time(s)") {
+                let alias = format!("{start}{{once_or_twice}}");
+                step.phrase.aliases.push(alias);
+            }
             step
         })
     })

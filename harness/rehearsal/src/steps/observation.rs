@@ -54,16 +54,16 @@ pub(super) fn at_rest() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: i64| {
                 compare(world, name, of, expected.to_string()).await
             }),
-        Phrase::then("the {observation} of {message} is exactly its content")
+        Phrase::then("the {observation} of {message} equals the submitted content")
             .doc("Reads stored content and compares it, byte for byte, with what the message carries.")
-            .example("Then the stored content of M3 is exactly its content")
+            .example("Then the stored content of M3 equals the submitted content")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
                 let carried = world.at_rest().await?.content_of(&of);
                 exactly(world, &name, &of, carried.unwrap_or_default()).await
             }),
-        Phrase::then("the {observation} of {message} is exactly what the queue delivered")
+        Phrase::then("the {observation} of {message} equals the delivered body")
             .doc("Reads stored queue content and compares it, byte for byte, with what the queue delivered.")
-            .example("Then the stored body of M3 is exactly what the queue delivered")
+            .example("Then the stored body of M3 equals the delivered body")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
                 let Some(delivered) = world.at_rest().await?.delivered_body(&of) else {
                     return Err(StepError::failed(format!("no queue ever delivered {of}")));

@@ -27,6 +27,7 @@ pub(super) fn pack() -> Vec<Step> {
                 operate(world, &command, Some(&message), Some(&argument)).await
             }),
         Phrase::then("the operator may not run {command} for {message}")
+            .alias("the operator cannot run {command} for {message}")
             .also(StepKind::When)
             .doc("Runs an operator's command; the system must refuse it.")
             .example("Then the operator may not run replay for M3")
@@ -38,9 +39,9 @@ pub(super) fn pack() -> Vec<Step> {
                 world.keep_answer(answer);
                 Ok(())
             }),
-        Phrase::then("the operator is told {string}")
+        Phrase::then("the command output contains {string}")
             .doc("The last operator's command printed this text, as answer or as complaint.")
-            .example("Then the operator is told \"cause\"")
+            .example("Then the command output contains \"cause\"")
             .run(async |world: &mut ScenarioWorld, expected: String| {
                 let OperatorAnswer { command, output, errors, .. } = world.answer()?;
                 let printed = String::from_utf8_lossy(output);

@@ -16,15 +16,21 @@ use rehearsal_manifest::protocol::Ability;
 use super::total::check_total;
 use super::{ScenarioWorld, Step, StepResult};
 
+/// The steps that stop a server. A scenario that uses one gets a dedicated server.
+pub(super) const STOPS_SERVER: [&str; 3] = [
+    "the {dependency} freezes",
+    "the {dependency} crashes",
+    RESTARTS,
+];
+const RESTARTS: &str = "the {dependency} is restarted";
+
 /// What a tap does in place of the dependency.
 pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase("refuses connections", "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.")
-            .alias("the {dependency} is down")
-            .alias("the {dependency} is unavailable")
-            .alias("the {dependency} is unreachable")
-            .alias("the {dependency} goes away")
-            .alias("the {dependency} goes down")
+            .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
+            .alias("the {dependency} goes down/away/offline")
+            .alias("the {dependency} becomes unavailable/unreachable")
             .known_as("down unavailable unreachable offline outage away stopped fails lost disconnected")
             .example("When the outside refuses connections")
             .read_and_run(manifest, ill(|()| Effect::Refuse), strike),
@@ -33,40 +39,41 @@ pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("When the outside resets connections")
             .read_and_run(manifest, ill(|()| Effect::Reset), strike),
         phrase("hangs", "Nothing gets through and nothing comes back until it is over; then all goes on.")
+            .alias("the {dependency} stops responding")
+            .alias("the {dependency} is/becomes unresponsive")
             .known_as("slow stuck unresponsive")
             .example("When the outside hangs")
             .read_and_run(manifest, ill(|()| Effect::Hang), strike),
-        phrase("swallows everything", "Calls never arrive and are never answered, also after it is over.")
+        phrase("drops all traffic", "Calls never arrive and are never answered, also after it is over.")
             .alias("the {dependency} times out")
             .known_as("timeout times timed out silent drops blackhole hangs")
-            .example("When the outside swallows everything")
+            .example("When the outside drops all traffic")
             .read_and_run(manifest, ill(|()| Effect::Swallow), strike),
-        phrase("is read-only", "What writes is refused with SQLSTATE 25006; what reads is answered.")
+        phrase("is/becomes read-only", "What writes is refused with SQLSTATE 25006; what reads is answered.")
             .known_as("readonly failover replica")
             .example("When the database is read-only")
             .read_and_run(manifest, ill(|()| Effect::ReadOnly), strike),
-        phrase("answers {int}", "Every call is answered with this status and not performed.")
+        phrase("responds/replies/fails with {int}", "Every call is answered with this status and not performed.")
             .alias("the {dependency} returns {int}")
-            .alias("the {dependency} responds with {int}")
-            .alias("the {dependency} replies with {int}")
             .known_as("returns return responds responding replies error errors fails status throttles")
-            .example("When the outside answers 503")
+            .example("When the outside responds with 503")
             .read_and_run(manifest, ill(|code| Effect::Answer(status(code))), strike),
-        phrase("answers {string}", "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.")
+        phrase("responds/replies/fails with {string}", "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.")
             .known_as("returns return responds responding replies error errors fails status throttles")
-            .example("When the database answers \"53300\"")
+            .alias("the {dependency} returns {string}")
+            .example("When the database responds with \"53300\"")
             .read_and_run(manifest, ill(Effect::Answer), strike),
-        phrase("performs and closes", "Calls are performed; the connection closes instead of an answer.")
-            .example("When the outside performs and closes")
+        phrase("applies requests but drops the connection", "Calls are performed; the connection closes instead of an answer.")
+            .example("When the outside applies requests but drops the connection")
             .read_and_run(manifest, ill(|()| Effect::LoseReply), strike),
-        phrase("performs and hangs", "Calls are performed; the answer comes when it is over.")
-            .example("When the outside performs and hangs")
+        phrase("applies requests but does not respond", "Calls are performed; the answer comes when it is over.")
+            .example("When the outside applies requests but does not respond")
             .read_and_run(manifest, ill(|()| Effect::HoldReply), strike),
-        phrase("performs and answers {int}", "Calls are performed; the answer is this status.")
-            .example("When the outside performs and answers 502")
+        phrase("applies requests but responds with {int}", "Calls are performed; the answer is this status.")
+            .example("When the outside applies requests but responds with 502")
             .read_and_run(manifest, ill(|code| Effect::ReplaceReply(status(code))), strike),
-        phrase("performs and answers {string}", "Calls are performed; the answer is this error of the protocol.")
-            .example("When the queue performs and answers \"InternalFailure\"")
+        phrase("applies requests but responds with {string}", "Calls are performed; the answer is this error of the protocol.")
+            .example("When the queue applies requests but responds with \"InternalFailure\"")
             .read_and_run(manifest, ill(Effect::ReplaceReply), strike),
     ]
 }
@@ -75,32 +82,47 @@ pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase("freezes", "All processes of its server are stopped (SIGSTOP); it gets a server of its own.")
+            .alias("the {dependency} is frozen/paused/suspended")
             .known_as("frozen paused pause")
             .example("When the database freezes")
             .read_and_run(manifest, ill(|()| Effect::Freeze), strike),
-        phrase("dies", "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.")
-            .known_as("crashes crash killed restarted")
-            .example("When the database dies")
+        phrase("crashes", "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.")
+            .alias("the {dependency} is killed")
+            .alias("the {dependency} dies")
+            .known_as("crash kill sigkill")
+            .example("When the database crashes")
             .read_and_run(manifest, ill(|()| Effect::Die), strike),
-        Phrase::given("the {dependency} has a server of its own")
+        Phrase::when(RESTARTS)
+            .alias("the {dependency} restarts")
+            .doc("Kills the dependency's server, starts it again and waits until it is reachable. Acknowledged writes survive. Any other outage of the dependency ends too.")
+            .example("When the database is restarted")
+            .read_and_run(manifest, |manifest: &Manifest, dependency: DependencyName| {
+                let crash = unconditional_outage(manifest, dependency.clone(), Effect::Die, false);
+                // The restart happens even if no call arrives while the server is down.
+                crash.map(|crash| (dependency, crash.optional(true)))
+            }, restart),
+        Phrase::given("the {dependency} has a dedicated server")
             .of_a_fault()
             .doc("No other rehearsal uses its server, so that it may be frozen or killed while the system runs.")
-            .example("Given the database has a server of its own")
+            .example("Given the database has a dedicated server")
             .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
                 world.plan("who has a server of its own")?.own(dependency);
                 Ok(())
             }),
-        Phrase::when("the {dependency} is well again")
+        Phrase::when("the {dependency} recovers")
+            .alias("the {dependency} comes/is back( up)")
+            .alias("the {dependency} is up/available( again)")
+            .alias("the {dependency} is restored/started/resumed")
             .of_a_fault()
             .doc("Ends every outage of a dependency and waits until it can be reached.")
-            .example("When the outside is well again")
+            .example("When the outside recovers")
             .run(heal),
     ]
 }
 
 #[track_caller]
 fn phrase(way: &str, doc: &str) -> Phrase {
-    let table = "A table may say `only`, `of`, `for`, `one message in`, `from`, `until`, and `| if | it gets there |` where it need not come to it.";
+    let table = "A table may say `only`, `of`, `for`, `one message in`, `from`, `until`, and `optional`.";
     let phrase = Phrase::given(format!("the {{dependency}} {way}"));
     phrase.also(StepKind::When).doc(format!("{doc} {table}"))
 }
@@ -123,6 +145,12 @@ fn ill<Own: Argument>(
 
 async fn strike(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
     world.strike(outage).await
+}
+
+async fn restart(world: &mut ScenarioWorld, (dependency, crash): (DependencyName, Fault)) -> StepResult {
+    world.running().await?;
+    world.strike(crash).await?;
+    heal(world, dependency).await
 }
 
 pub(crate) async fn heal(world: &mut ScenarioWorld, dependency: DependencyName) -> StepResult {
@@ -240,7 +268,7 @@ fn read_row(
 ) -> StepResult {
     match key {
         "only" => outage.calls.only = Some(value.to_owned()),
-        "of" if value == "who passes it" => outage.calls.of_passer = true,
+        "of" if value == "triggering process" => outage.calls.of_passer = true,
         "of" => outage.calls.of = Some(process(manifest, value)?),
         "for" => outage.messages.extend(messages(value)?),
         "one message in" => {
@@ -251,11 +279,11 @@ fn read_row(
         }
         "from" => outage.from = Some(moment(manifest, value, names)?),
         "until" => outage.until.push(moment(manifest, value, names)?),
-        "if" if value == "it gets there" => outage.may = true,
-        "if" => {
+        "optional" if matches!(value, "true" | "false") => outage.may = value == "true",
+        "optional" => {
             return Err(
-                StepError::invalid(format!("an outage has no condition `{value}`"))
-                    .with_help("write | if | it gets there | where it need not come to it"),
+                StepError::invalid(format!("invalid value `{value}` for `optional`"))
+                    .with_help("write `true` or `false`"),
             );
         }
         _ => {
@@ -265,7 +293,7 @@ fn read_row(
     Ok(())
 }
 
-const ROWS: &str = "its rows are `only`, `of`, `for`, `one message in`, `from`, `until` and `if`";
+const ROWS: &str = "its rows are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`";
 
 fn check_effect(
     manifest: &Manifest,

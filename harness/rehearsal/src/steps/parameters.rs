@@ -11,11 +11,11 @@ use rehearsal_manifest::Manifest;
 
 use super::figure::Figure;
 
-const TIMES: &str =
-    r"(?:every time|once|the first time|the first \d+ times|on time \d+)(?:, if it gets there)?";
-/// Stands after a number of times where it need not come to it.
-const MAY: &str = ", if it gets there";
-const FIGURE: &str = r"(?:at least \d+|at most \d+|\d+ to \d+|\d+)";
+const TIMES: &str = r"(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?";
+/// Suffix of `{times}` for a fault that does not have to trigger.
+const MAY: &str = ", if reached";
+const ONCE_OR_TWICE: &str = r"(?:at least |at most |exactly )?(?:once|twice)";
+const FIGURE: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+)";
 const CALL: &str = r#"(?:"[^"]*"|'[^']*'|[A-Z][A-Za-z]+(?: of [A-Za-z0-9_-]+)?)"#;
 
 static IS_FIGURE: LazyLock<Regex> = LazyLock::new(|| whole(FIGURE));
@@ -45,16 +45,16 @@ pub(super) fn of(manifest: &Manifest) -> Parameters {
         .with("process", manifest.processes.keys())
         .with("total", manifest.totals.keys().cloned().chain(built_in))
         .with("queue", manifest.queues().map(|(_, queue)| queue))
-        .with("end", manifest.terminal.keys())
+        .with("state", manifest.terminal.keys())
         .with("command", manifest.operator.keys())
         .with("observation", manifest.observations.keys())
 }
 
-fn forms() -> [Form; 4] {
+fn forms() -> [Form; 5] {
     [
         Form {
-            kind: "whose",
-            called: "messages that a fault waits for",
+            kind: "target",
+            called: "fault target",
             pattern: format!("(?:{MESSAGES}|any message|each message)"),
             expected: "`M3`, `M1 to M5`, `any message` or `each message`",
             read: |text| match text {
@@ -66,17 +66,27 @@ fn forms() -> [Form; 4] {
             kind: "times",
             called: "number of times",
             pattern: TIMES.to_owned(),
-            expected: "`every time`, `once`, `the first 2 times` or `on time 2`, each also with `, if it gets there`",
+            expected: "`once`, `twice`, `3 times`, `every time` or `the 2nd time`, optionally followed by `, if reached`",
             read: |text| HowOften::read(text).map(|_| Value::Text(text.to_owned())),
         },
         Form {
-            kind: "figure",
-            called: "figure",
+            kind: "count",
+            called: "count",
             pattern: FIGURE.to_owned(),
             expected: "`4`, `2 to 4` (the smaller first), `at most 4` or `at least 2`",
             read: |text| {
                 let is_figure = IS_FIGURE.is_match(text) && text.parse::<Figure>().is_ok();
                 is_figure.then(|| Value::Text(text.to_owned()))
+            },
+        },
+        Form {
+            kind: "once_or_twice",
+            called: "count",
+            pattern: ONCE_OR_TWICE.to_owned(),
+            expected: "`once`, `twice`, `3 times` or `at least 2 times`",
+            read: |text| {
+                let count = text.replace("once", "1").replace("twice", "2");
+                (count != text && IS_FIGURE.is_match(&count)).then_some(Value::Text(count))
             },
         },
         Form {
@@ -132,7 +142,7 @@ impl Argument for HowOften {
 }
 
 impl Argument for Figure {
-    const KINDS: &[&str] = &["figure"];
+    const KINDS: &[&str] = &["count", "once_or_twice"];
 
     fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
         inputs.text()?.parse().ok()
@@ -150,18 +160,23 @@ impl Argument for CallText {
     }
 }
 
-/// Reads `every time`, `once`, `the first time`, `the first 2 times`, `on time 2`.
+/// Parses `{times}`. The empty string, for a step that omits the parameter, means once.
 fn read_times(text: &str) -> Option<Times> {
     let count = |text: &str| text.parse::<u32>().ok().filter(|count| *count > 0);
     match text {
-        "every time" => Some(Times::Every),
-        "once" | "the first time" => Some(Times::First(1)),
+        "every time" | "each time" => Some(Times::Every),
+        "" | "once" | "1 time" | "the first time" => Some(Times::First(1)),
+        "twice" => Some(Times::First(2)),
+        "the second time" => Some(Times::Nth(2)),
+        "the third time" => Some(Times::Nth(3)),
         _ => {
-            if let Some(number) = text.strip_prefix("on time ") {
-                return count(number).map(Times::Nth);
+            let rest = text.strip_suffix(" times").or_else(|| text.strip_suffix(" time"))?;
+            if let Some(first) = count(rest.strip_prefix("the first ").unwrap_or(rest)) {
+                return Some(Times::First(first));
             }
-            let first = text.strip_prefix("the first ")?.strip_suffix(" times")?;
-            count(first).map(Times::First)
+            let ordinal = rest.strip_prefix("the ")?;
+            let mut suffixes = ["st", "nd", "rd", "th"].into_iter();
+            count(suffixes.find_map(|suffix| ordinal.strip_suffix(suffix))?).map(Times::Nth)
         }
     }
 }
@@ -175,7 +190,7 @@ mod tests {
         assert_eq!(read_times("every time"), Some(Times::Every));
         assert_eq!(read_times("once"), Some(Times::First(1)));
         assert_eq!(read_times("the first 3 times"), Some(Times::First(3)));
-        assert_eq!(read_times("on time 2"), Some(Times::Nth(2)));
-        assert_eq!(read_times("on time 0"), None);
+        assert_eq!(read_times("the 2nd time"), Some(Times::Nth(2)));
+        assert_eq!(read_times("the 0th time"), None);
     }
 }

@@ -13,28 +13,28 @@ use super::{Messages, ScenarioWorld, Step, StepResult};
 
 pub(super) fn counts() -> Vec<Step> {
     vec![
-        Phrase::then("{messages} passed {stage} {figure} time(s)")
+        Phrase::then("{messages} reached {stage} {count} time(s)")
             .doc("Counts passages of a stage, for each of these messages: a figure, or a range like `1 to 3`, `at least 2`, `at most 4`.")
-            .example("Then M1 passed accepted at least 2 times")
+            .example("Then M1 reached accepted at least 2 times")
             .run(passages),
-        Phrase::then("{messages} never passed {stage}")
+        Phrase::then("{messages} never reached {stage}")
             .doc("None of these messages ever passed the stage. One that was never submitted leaves the scenario unproven.")
-            .example("Then M2 never passed outside-sent")
+            .example("Then M2 never reached outside-sent")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
                 passages(world, messages, stage, Figure::exactly(0)).await
             }),
-        Phrase::then("{messages} did not pass {stage} after {stage}")
+        Phrase::then("{messages} did not reach {stage} after {stage}")
             .doc("Once one of these messages had passed the second stage, it did not pass the first any more. One that never passed the second stage leaves the scenario unproven: nothing came after nothing.")
-            .example("Then M1 did not pass accepted after marked")
+            .example("Then M1 did not reach accepted after marked")
             .run(not_after),
     ]
 }
 
 pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::then("{stage} of {message} carried its job id as {word}")
+        Phrase::then("{stage} of {message} captured the job ID as {word}")
             .doc("A value that the manifest captures at the stage is the message's job id.")
-            .example("Then outside-sent of M1 carried its job id as key")
+            .example("Then outside-sent of M1 captured the job ID as key")
             .run(
                 async |world: &mut ScenarioWorld,
                        stage: StageName,

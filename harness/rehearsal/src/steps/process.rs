@@ -13,6 +13,11 @@ use super::{ScenarioWorld, Step, StepResult, demand};
 pub(super) fn control() -> Vec<Step> {
     vec![
         Phrase::when("the {process} is stopped")
+            .also(StepKind::Given)
+            .alias("the {process} is down/unavailable/offline")
+            .alias("the {process} goes down/offline")
+            .alias("the {process} becomes unavailable")
+            .alias("the {process} is shut down")
             .a_fault()
             .alias("the {process} stops")
             .known_as("stops shutdown terminated shut sigterm")
@@ -22,6 +27,10 @@ pub(super) fn control() -> Vec<Step> {
                 world.running().await?.stop(&role).await.map_err(StepError::broken)
             }),
         Phrase::when("the {process} is started")
+            .also(StepKind::Given)
+            .alias("the {process} recovers")
+            .alias("the {process} comes/is back( up)")
+            .alias("the {process} is up/available( again)")
             .of_a_fault()
             .alias("the {process} starts")
             .known_as("starts boots")
@@ -43,7 +52,7 @@ pub(super) fn control() -> Vec<Step> {
             }),
         Phrase::when("the {process} is killed")
             .a_fault()
-            .alias("the {process} crashes")
+            .alias("the {process} crashes/dies")
             .known_as("crashes crash dies die sigkill oom kill")
             .doc("SIGKILL hits every instance now, or the one that is named (`worker-2`); it is started again.")
             .example("When the publisher is killed")
@@ -58,26 +67,25 @@ pub(super) fn control() -> Vec<Step> {
 
 pub(super) fn deaths() -> Vec<Step> {
     vec![
-        Phrase::given("the {process} is expected to die")
+        Phrase::given("the {process} is expected to crash")
             .of_a_fault()
-            .alias("the {process} is expected to crash")
-            .alias("the {process} is expected to exit")
+            .alias("the {process} is expected to exit/die")
             .known_as("may allowed dies crashes exits exit itself unasked death crash anyway")
             .also(StepKind::When)
-            .doc("From here on the process, or the one instance that is named, may die by itself, whatever the cause; it is started again, unless it died five times in a row before it was ready: then it stays down. It need not: `the worker died 1 time by itself` demands it.")
-            .example("Given the worker is expected to die")
+            .doc("From here on the process, or the one instance that is named, may die by itself, whatever the cause; it is started again, unless it died five times in a row before it was ready: then it stays down. It need not: `the worker crashed 1 time` demands it.")
+            .example("Given the worker is expected to crash")
             .run(async |world: &mut ScenarioWorld, ProcessRef { role, instance }: ProcessRef| {
                 world.expect_death(ExpectedDeath { role, instance });
                 Ok(())
             }),
-        Phrase::then("the {process} died {figure} time(s) by itself")
+        Phrase::then("the {process} crashed {count} time(s)")
             .also(StepKind::When)
             .doc("Counts deaths that a message was announced to cause, or that the scenario said to expect. Each was a real death of a process.")
-            .example("Then the worker died 3 times by itself")
+            .example("Then the worker crashed 3 times")
             .run(async |world: &mut ScenarioWorld, role: RoleName, expected: Figure| {
                 died(world, &role, (DeathCause::Announced, "by itself"), expected).await
             }),
-        Phrase::then("the {process} was killed {figure} time(s)")
+        Phrase::then("the {process} was killed {count} time(s)")
             .doc("Counts deaths by a signal that the scenario ordered, by a fault or a step. A process that was asked to stop and exits by itself is none of them.")
             .example("Then the worker was killed 3 times")
             .run(async |world: &mut ScenarioWorld, role: RoleName, expected: Figure| {
@@ -92,7 +100,7 @@ pub(super) fn lifecycle() -> Vec<Step> {
             .doc("The last incarnation of the process that ended, ended with this exit code.")
             .example("Then the worker exited with code 0")
             .run(exited),
-        Phrase::then("the {process} was started {figure} time(s)")
+        Phrase::then("the {process} was started {count} time(s)")
             .doc("Counts incarnations of the process, the first included.")
             .example("Then the worker was started 1 time")
             .run(async |world: &mut ScenarioWorld, role: RoleName, expected: Figure| {

@@ -11,9 +11,9 @@ use super::{Messages, ScenarioWorld, Step};
 
 pub(super) fn pack() -> Vec<Step> {
     vec![
-        Phrase::then("the {process} received nothing after it got {signal}")
+        Phrase::then("the {process} stopped polling after {signal}")
             .doc("No receive of the process began after the signal, in any of its incarnations that got it. If none got it, the scenario is unproven.")
-            .example("Then the worker received nothing after it got SIGTERM")
+            .example("Then the worker stopped polling after SIGTERM")
             .run(async |world: &mut ScenarioWorld, role: RoleName, signal: Signal| {
                 let history = world.at_rest().await?.history();
                 match history.read(|entries| received_after(entries, &role, signal.as_str())) {
@@ -22,9 +22,9 @@ pub(super) fn pack() -> Vec<Step> {
                     (_, Some(seq)) => Err(StepError::failed(format!("the {role} began a receive after {signal} (history: {seq})"))),
                 }
             }),
-        Phrase::then("no receipt was touched after it was deleted or released")
+        Phrase::then("no receipt handle was used after a delete or release")
             .doc("Nobody changed the visibility of a delivery, or deleted it, once it was deleted or given back. If none ever was, the scenario is unproven.")
-            .example("Then no receipt was touched after it was deleted or released")
+            .example("Then no receipt handle was used after a delete or release")
             .run(async |world: &mut ScenarioWorld| match world.at_rest().await?.history().read(touched_after_end) {
                 (0, None) => Err(StepError::unproven("no receipt was ever deleted or released, so none was touched after it")),
                 (_, None) => Ok(()),
@@ -32,9 +32,9 @@ pub(super) fn pack() -> Vec<Step> {
                     "a receipt whose end stands at {ended} was touched again (history: {again})"
                 ))),
             }),
-        Phrase::then("the visibility of {message} was extended {figure} time(s)")
+        Phrase::then("the visibility timeout of {message} was extended {count} time(s)")
             .doc("Counts how often receivers of the message asked for more time. Never, of a message that was not submitted, leaves the scenario unproven.")
-            .example("Then the visibility of M1 was extended at least 2 times")
+            .example("Then the visibility timeout of M1 was extended at least 2 times")
             .run(async |world: &mut ScenarioWorld, wanted: MessageName, expected: Figure| {
                 world.check_countable(std::slice::from_ref(&wanted), expected).await?;
                 world.at_rest().await?;
@@ -44,7 +44,7 @@ pub(super) fn pack() -> Vec<Step> {
                 });
                 expected.judge(format!("extensions of the visibility of {wanted}"), seen.len())
             }),
-        Phrase::then("{messages} was/were sent {figure} time(s)")
+        Phrase::then("{messages} was/were sent {count} time(s)")
             .doc("Counts the copies that a queue took of each of these messages: a figure, or a range like `1 to 2`, `at least 2`, `at most 4`.")
             .example("Then M1 was sent 1 to 2 times")
             .run(async |world: &mut ScenarioWorld, messages: Messages, expected: Figure| {

@@ -59,6 +59,8 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
             })
             .checked(manifest, |_: &Manifest, name: String, value: String| check_variable(&name, &value)),
         Phrase::given(instances::RUN)
+            .alias("{int} instance(s) of the {process} is/are running")
+            .alias("there is/are {int} {process} instance(s)")
             .known_as("two three several workers parallel scale concurrent copies replicas")
             .doc("Sets how many instances of a process run.")
             .example("Given 2 instances of the worker run")
@@ -85,9 +87,9 @@ pub(super) fn preflight() -> Vec<Step> {
                 let warned = warnings.iter().any(|warning| warning.contains(&text));
                 demand(warned, || format!("the preflight's warnings were {warnings:?}"))
             }),
-        Phrase::then("the preflight had nothing to warn of")
+        Phrase::then("the preflight had no warnings")
             .doc("The scenario's settings leave room for all that it does.")
-            .example("Then the preflight had nothing to warn of")
+            .example("Then the preflight had no warnings")
             .run(async |world: &mut ScenarioWorld| {
                 let warnings = world.running().await?.warnings();
                 demand(warnings.is_empty(), || format!("the preflight warned: {warnings:?}"))

@@ -11,18 +11,17 @@ use super::{Messages, ScenarioWorld, Step, StepResult};
 
 pub(super) fn pack() -> Vec<Step> {
     vec![
-        Phrase::then("{messages} passed {stage} within {duration} of {stage}")
+        Phrase::then("{messages} reached {stage} within {duration} of {stage}")
             .known_as("soon quickly promptly seconds later deadline latency after time")
             .doc("Each time one of these messages passed the first stage, it had passed the second at most so long before. One that never passed the second leaves the scenario unproven; one that never passed the first after it fails.")
-            .example("Then M1 passed committed within 2s of received")
+            .example("Then M1 reached committed within 2s of received")
             .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
                 judge(world, &messages, (&earlier, &later), Bound::within(limit)).await
             }),
-        Phrase::then("{messages} passed {stage} not before {duration} after {stage}")
-            .alias("{messages} passed {stage} no sooner than {duration} after {stage}")
+        Phrase::then("{messages} reached {stage} no sooner than {duration} after {stage}")
             .known_as("waits waited backoff back-off delay delayed pause earliest least sooner later")
             .doc("Each time one of these messages passed the first stage after the second, at least so long lay between. One that never did leaves the scenario unproven.")
-            .example("Then M1 passed received not before 1s after released")
+            .example("Then M1 reached received no sooner than 1s after released")
             .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
                 judge(world, &messages, (&earlier, &later), Bound::not_before(limit)).await
             }),

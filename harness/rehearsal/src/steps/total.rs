@@ -16,33 +16,34 @@ pub(super) const TOTALS: &str = "the totals are";
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::when("everything is quiet")
+        Phrase::when("the system is idle")
+            .alias("the system becomes idle")
             .known_as("wait until done idle finished settled settles calm")
             .also(StepKind::Then)
             .doc("Waits until nothing more will happen by itself. Steps that compare figures do so by themselves.")
-            .example("When everything is quiet")
+            .example("When the system is idle")
             .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
         Phrase::then(TOTALS)
             .known_as("there are empty count counts left none no messages jobs number")
             .doc("Compares totals; a label stands in parentheses: `quarantined (attempt limit)`. Totals may be added: `completed + quarantined`; a figure may be a range: `10 to 20`, `at most 20`, `at least 10`.")
             .example("Then the totals are")
             .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| expected_totals(manifest, table.as_ref()), compare),
-        Phrase::then("{messages} has/have {figure} {total}")
+        Phrase::then("{messages} has/have {count} {total}")
             .doc("Compares a total of each of these messages with a figure or a range.")
             .example("Then M3 has 3 attempts started")
             .run(of_each)
             .checked(manifest, |manifest: &Manifest, _: Messages, _: Figure, total: String| check_witnessed(manifest, &total)),
-        Phrase::then("{messages} was/were received {figure} time(s)")
+        Phrase::then("{messages} was/were received/delivered {count} time(s)")
             .known_as("delivered redelivered delivery retried again attempts redelivery")
             .doc("Counts deliveries of each of these messages, as witnessed at the queue: a figure, or a range like `2 to 4`, `at least 2`, `at most 4`.")
             .example("Then M3 was received 2 to 4 times")
             .run(received),
-        Phrase::then("{messages} ended as {end}")
-            .alias("{messages} is/are {end}")
-            .alias("{messages} has/have ended as {end}")
+        Phrase::then("{messages} finished as {state}")
+            .alias("{messages} is/are {state}")
+            .alias("{messages} has/have finished as {state}")
             .known_as("finished done finally")
             .doc("Each of these messages has this end, and no other in its series.")
-            .example("Then M4 and M5 ended as completed")
+            .example("Then M4 and M5 finished as completed")
             .run(async |world: &mut ScenarioWorld, messages: Messages, end: String| {
                 world.check_declared(&messages)?;
                 let other = world.at_rest().await?.ledger(|ledger| {

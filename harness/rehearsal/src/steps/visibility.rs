@@ -11,9 +11,9 @@ use super::{Messages, ScenarioWorld, Step};
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::when("the visibility of {message} has been extended {int} time(s)")
+        Phrase::when("the visibility timeout of {message} has been extended {int} time(s)")
             .doc("Waits until receivers of the message asked for more time so often.")
-            .example("When the visibility of M1 has been extended 2 times")
+            .example("When the visibility timeout of M1 has been extended 2 times")
             .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
                 let within = world.patience();
                 let rehearsal = world.running().await?;
@@ -22,14 +22,14 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
                 }
                 let seen = rehearsal.extensions(&message);
                 Err(StepError::late(format!(
-                    "the visibility of {message} has been extended {seen} of {times} times after {within:?}"
+                    "the visibility timeout of {message} has been extended {seen} of {times} times after {within:?}"
                 )))
             }),
-        Phrase::when("the visibility of {messages} ends")
+        Phrase::when("the visibility timeout of {messages} expires")
             .a_fault()
             .known_as("timeout expires expired redelivered delivered again over visible")
             .doc("What its receivers have in hand becomes visible, as it would when the visibility timeout ends.")
-            .example("When the visibility of M1 ends")
+            .example("When the visibility timeout of M1 expires")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 world.check_declared(&messages)?;
                 for message in &messages {
@@ -38,11 +38,11 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
                 }
                 Ok(())
             }),
-        Phrase::when("the visibility of copy {int} of {message} ends")
+        Phrase::when("the visibility timeout of queue message {int} of {message} expires")
             .a_fault()
             .known_as("first second other duplicate single")
             .doc("The same for one copy of a message that several queue messages carry. Copies are counted from 1, in the order in which queues took them.")
-            .example("When the visibility of copy 2 of M1 ends")
+            .example("When the visibility timeout of queue message 2 of M1 expires")
             .run(async |world: &mut ScenarioWorld, copy: usize, message: MessageName| {
                 world.check_declared([&message])?;
                 let ended = world.running().await?.end_visibility_of_copy(&message, copy).await;

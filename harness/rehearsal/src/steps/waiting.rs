@@ -13,36 +13,37 @@ pub(super) const TICK: Duration = Duration::from_millis(20);
 
 pub(super) fn pack() -> Vec<Step> {
     vec![
-        Phrase::when("{messages} has/have passed {stage}")
+        Phrase::when("{messages} has/have reached {stage}")
+            .alias("{messages} reach/reaches {stage}")
             .doc("Waits until each of these messages has passed the stage.")
-            .example("When M1 has passed processing")
+            .example("When M1 has reached processing")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| wait(world, messages, stage, 1).await),
-        Phrase::when("{messages} has/have passed {stage} {int} times")
+        Phrase::when("{messages} has/have reached {stage} {int} times")
             .doc("Waits until each of these messages has passed the stage so many times.")
-            .example("When M1 has passed received 2 times")
+            .example("When M1 has reached received 2 times")
             .run(wait),
-        Phrase::then("{messages} pass/passes {stage} within {duration}")
+        Phrase::then("{messages} reach/reaches {stage} within {duration}")
             .also(StepKind::When)
             .known_as("soon quickly promptly deadline limit by itself at most")
             .doc("Waits until each of these messages has passed the stage, for so long from now. That it comes in this time is what the scenario promises: otherwise it fails by its expectation, and not for want of time.")
-            .example("Then M1 passes committed within 10s")
+            .example("Then M1 reaches committed within 10s")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, within: Duration| {
                 promised(world, messages, stage, 1, within).await
             }),
-        Phrase::then("{messages} pass/passes {stage} {int} times within {duration}")
+        Phrase::then("{messages} reach/reaches {stage} {int} times within {duration}")
             .also(StepKind::When)
             .doc("The same for so many passages of each.")
-            .example("Then M1 passes received 2 times within 10s")
+            .example("Then M1 reaches received 2 times within 10s")
             .run(promised),
     ]
 }
 
 pub(super) fn in_passing() -> Vec<Step> {
     vec![
-        Phrase::then("{messages} has/have not passed {stage} yet")
+        Phrase::then("{messages} has/have not reached {stage} yet")
             .also(StepKind::When)
             .doc("Looks at once, while things go on: none of these messages has passed the stage so far. One that was not submitted before leaves the scenario unproven.")
-            .example("Then M1 has not passed deleted yet")
+            .example("Then M1 has not reached deleted yet")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
                 world.check_known(&messages).await?;
                 for message in &messages {

@@ -30,6 +30,7 @@ use rehearsal_process::flush_log;
 use super::calls::counted_at;
 use super::figure::Figure;
 use super::findings::{conclusion, convicting, evidence_of, warnings_of};
+use super::outage::STOPS_SERVER;
 
 /// The world of a scenario.
 pub struct ScenarioWorld {
@@ -217,7 +218,7 @@ impl ScenarioWorld {
         if outage.effect.is_real() && !rehearsal.owns(&name) {
             return Err(
                 StepError::invalid(format!("others use the server of the {name} too")).with_help(
-                    format!("begin with `Given the {name} has a server of its own`"),
+                    format!("begin with `Given the {name} has a dedicated server`"),
                 ),
             );
         }
@@ -504,6 +505,9 @@ impl World for ScenarioWorld {
     fn foresee(&mut self, phrase: &str, arguments: &Arguments, table: Option<&Table>) {
         let counted = counted_at(self.manifest(), phrase, arguments, table);
         self.counted.extend(counted);
+        if STOPS_SERVER.contains(&phrase) {
+            self.plan.own(arguments.get(0));
+        }
     }
 
     async fn settle(&mut self, outcome: &ScenarioOutcome) -> Vec<Evidence> {

@@ -113,7 +113,7 @@ pub fn run<P: Project>(
             return Exit::Invalid;
         }
     };
-    let ran = attempt(target, &arguments, project, interrupt, out);
+    let ran = attempt(target, &arguments, project, interrupt, out, err);
     ran.unwrap_or_else(|(exit, report)| {
         let _ = write!(err, "{}", diagnostic(&report, false, None));
         exit
@@ -126,6 +126,7 @@ fn attempt<P: Project>(
     project: impl FnOnce() -> Result<P, miette::Report>,
     interrupt: &Interrupt,
     out: &mut (dyn Write + Send),
+    err: &mut dyn Write,
 ) -> Result<Exit, (Exit, miette::Report)> {
     let invalid = |report: miette::Report| (Exit::Invalid, report);
     let broken = |error: io::Error| (Exit::Broken, miette::miette!("cannot write: {error}"));
@@ -167,6 +168,9 @@ fn attempt<P: Project>(
         .map_err(|errors| (Exit::Broken, miette::miette!("{errors}")))?;
     let plan = Plan::new(&running, &vocabulary, target.seed)
         .map_err(|problems| invalid(problems.into()))?;
+    for warning in plan.warnings() {
+        writeln!(err, "warning: {warning}").map_err(broken)?;
+    }
     let run = run_of(
         target,
         project.system(),

@@ -4,4 +4,4 @@ Feature: A crowd at one tap
     Given the message M1
     When M1 is submitted
     And the operator runs crowd
-    Then the operator is told "all were answered"
+    Then the command output contains "all were answered"

@@ -9,9 +9,9 @@ Feature: A service of your own
 
   Scenario: it dies on the way, and one request never reaches it
     Given the messages M1 to M4
-    And the worker is refused with 503 at "POST /payments" of M4 once
+    And the worker gets error 503 at "POST /payments" of M4 once
     When M1 is submitted
-    And M1 has passed paid
+    And M1 has reached paid
     And the bank is killed
     And M2 to M4 are submitted
     Then the totals are

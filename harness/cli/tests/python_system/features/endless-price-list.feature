@@ -7,7 +7,7 @@ Feature: An order whose price list has no end
   Scenario Outline: it is set aside when patience is over
     Given the patience is <patience>
     And the messages M1 to M5
-    And M3 carries an endless content
+    And M3 carries endless content
     When all messages are submitted
     Then the totals are
       | tries begun                 | <begun>    |
@@ -17,14 +17,14 @@ Feature: An order whose price list has no end
       | left in queue               | 0          |
       | dead letters                | 0          |
       | outside requests            | 4          |
-    And the packer died <patience> times by itself
+    And the packer crashed <patience> times
     And M3 was received <deliveries> times
-    And M1, M2, M4 and M5 ended as invoiced
-    And M3 ended as set aside
+    And M1, M2, M4 and M5 finished as invoiced
+    And M3 finished as set aside
     And the tries on record of M3 is <patience>
     And the furthest point of M3 is "pricing"
-    And the article set aside of M3 is exactly its content
-    And the note set aside of M3 is exactly what the queue delivered
+    And the article set aside of M3 equals the submitted content
+    And the note set aside of M3 equals the delivered body
     And the state of M3 is "set aside"
 
     Examples:

@@ -4,7 +4,7 @@ Feature: Everything happens once
     Given the message M1
     When M1 is submitted
     And the client submits M1 again
-    Then M1 is that job
+    Then the response has the job ID of M1
     And M1 was sent 1 time
     And the totals are
       | tries begun | 1 |
@@ -27,4 +27,4 @@ Feature: Everything happens once
     Then the totals are
       | tries begun | 1 |
       | invoices    | 1 |
-    And the packer received nothing after it got SIGTERM
+    And the packer stopped polling after SIGTERM

@@ -1,12 +1,13 @@
 //! A scenario submits something, or puts it on a queue: else it rehearses nothing. Found
 //! before anything is started.
 
-use rehearsal_gherkin::{Arguments, Complaint, Scenario};
+use rehearsal_gherkin::{Arguments, Complaint, Value};
 
-use crate::steps::{DECLARES, PUTS};
+use crate::steps::DECLARES;
 
-pub(in crate::steps) fn check(_: &Scenario, steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
-    let submits = |phrase: &str| phrase.contains("submit") || phrase.starts_with(PUTS);
+/// Checks a scenario. `submissions` are the expressions of the steps marked as [`Deed::Submission`](rehearsal_gherkin::Deed).
+pub(in crate::steps) fn check(submissions: &[String], steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
+    let submits = |phrase: &str| submissions.iter().any(|it| it == phrase);
     let mut declared = false;
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
         // A custom step may submit. The world checks at the end that a message came in.
@@ -14,7 +15,9 @@ pub(in crate::steps) fn check(_: &Scenario, steps: &[(&str, &Arguments)]) -> Vec
             return Vec::new();
         }
         declared |= *phrase == DECLARES;
-        if phrase.starts_with("all messages are submitted") && !declared {
+        let mut values = arguments.values().iter();
+        let names_messages = values.any(|value| matches!(value, Value::Messages(_)));
+        if submits(phrase) && !names_messages && !declared {
             return vec![Complaint {
                 step: Some(step),
                 row: None,

@@ -7,8 +7,8 @@ Feature: Deliveries and their ends
     Then the totals are
       | completed     | 1 |
       | left in queue | 0 |
-    And routed was passed 14 times
-    And fetched was passed 14 times
+    And routed was reached 14 times
+    And fetched was reached 14 times
 
   Scenario: a worker dies with a message in hand
     Given the messages M1 to M3
@@ -22,13 +22,13 @@ Feature: Deliveries and their ends
     And M1 was received 2 times
     And M2 was received 2 times
     And M3 was received 1 time
-    And the most that the worker had in hand was 1
+    And the worker had a peak of 1 message in flight
 
   Scenario: a message is requeued, and one is rejected
     Given the messages M1 to M3
     And 2 instances of the worker run
-    And the worker is refused with 503 at finished of M1 the first 5 times
-    And the worker is refused with 400 at finished of M2 once
+    And the worker gets error 503 at finished of M1 the first 5 times
+    And the worker gets error 400 at finished of M2 once
     When all messages are submitted
     Then the totals are
       | completed     | 2 |
@@ -41,9 +41,9 @@ Feature: Deliveries and their ends
     Given the messages M1 to M6
     And the worker loses the reply at received of M1 once
     And the worker loses its request at acknowledged of M2 once
-    And the worker is refused with PRECONDITION_FAILED at acknowledged of M3 once
-    And the worker is refused with CONNECTION_FORCED at acknowledged of M4 once
-    And the worker outlasts the visibility before "basic.ack" of M5 once
+    And the worker gets error PRECONDITION_FAILED at acknowledged of M3 once
+    And the worker gets error CONNECTION_FORCED at acknowledged of M4 once
+    And the worker exceeds the visibility timeout before "basic.ack" of M5 once
     And the worker loses the reply at acknowledged of M6 once
     When all messages are submitted
     Then the totals are

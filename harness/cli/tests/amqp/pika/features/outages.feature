@@ -11,15 +11,15 @@ Feature: The broker is ill
       | left in queue | 0 |
 
     Examples:
-      | way                                   |
-      | refuses connections                   |
-      | resets connections                    |
-      | hangs                                 |
-      | swallows everything                   |
-      | answers "NOT_FOUND"                   |
-      | performs and closes                   |
-      | performs and hangs                    |
-      | performs and answers "INTERNAL_ERROR" |
+      | way                                                 |
+      | refuses connections                                 |
+      | resets connections                                  |
+      | hangs                                               |
+      | drops all traffic                                   |
+      | responds with "NOT_FOUND"                           |
+      | applies requests but drops the connection           |
+      | applies requests but does not respond               |
+      | applies requests but responds with "INTERNAL_ERROR" |
 
   Scenario: it freezes, and dies with what it has confirmed
     Given the messages M1 to M4
@@ -31,7 +31,7 @@ Feature: The broker is ill
       | until | 1s             |
     And the worker is held at received of M1 once
     When all messages are submitted
-    And the held worker goes on
+    And the held worker resumes
     Then the totals are
       | completed     | 4 |
       | left in queue | 0 |

@@ -3,8 +3,8 @@ Feature: A worker passes each job on before it works on it
   Scenario: confirmed publishes go wrong
     Given the messages M1 to M4
     And the variant is relay
-    And the worker is heard twice at "basic.publish jobs" of M1 once
-    And the worker is refused with NACK at "basic.publish jobs" of M2 once
+    And the worker sends a duplicate request at "basic.publish jobs" of M1 once
+    And the worker gets error NACK at "basic.publish jobs" of M2 once
     And the worker loses the reply at "basic.publish jobs" of M3 once
     And the worker loses its request at "basic.publish jobs" of M4 once
     When all messages are submitted
@@ -19,7 +19,7 @@ Feature: A worker passes each job on before it works on it
   Scenario: a publish without a confirm is dropped
     Given the message M1
     And the variant is unconfirmed
-    And the worker is refused with NACK at "basic.publish jobs" of M1 once
+    And the worker gets error NACK at "basic.publish jobs" of M1 once
     And the worker is killed at acknowledged of M1 once
     When all messages are submitted
     Then the totals are

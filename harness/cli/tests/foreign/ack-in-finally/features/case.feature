@@ -3,7 +3,7 @@ Feature: An acknowledgement in a finally
   Scenario Outline: the mail service is ill for a moment (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the outside answers 503
+    And the outside responds with 503
       | for   | M2     |
       | until | 1 calls |
     When all messages are submitted

@@ -3,7 +3,7 @@ Feature: A batch of deletions
   Scenario Outline: one of them is refused (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the worker finds its entry refused with InternalError at deleted of M2 once
+    And the worker has its batch entry rejected with InternalError at deleted of M2 once
     When all messages are submitted
     Then the totals are
       | completed        | 3 |

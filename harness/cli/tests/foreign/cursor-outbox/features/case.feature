@@ -4,10 +4,10 @@ Feature: Rows that are committed out of order
     Given the variant is <variant>
     And the messages M1 to M2
     And the api is held at recording of M1 once
-    When the client submits M1 and gets no answer
+    When the client submits M1 and gets no response
     And M2 is submitted
-    And M2 has passed sent
-    And the held api goes on
+    And M2 has reached sent
+    And the held api resumes
     And the client submits M1 again
     Then the totals are
       | completed        | 2 |

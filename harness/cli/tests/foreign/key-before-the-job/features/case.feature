@@ -5,7 +5,7 @@ Feature: The key is kept before the job
     And the messages M1 to M3
     And the api is killed at keyed of M2 once
     When M1 is submitted
-    And the client submits M2 until it is told its job
+    And the client submits M2 until it gets a job ID
     And M3 is submitted
     Then the totals are
       | completed     | 3 |

@@ -3,7 +3,7 @@ Feature: A webhook is delivered again
   Scenario Outline: the receiver did it and its answer was lost (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the outside performs and answers 502
+    And the outside applies requests but responds with 502
       | for   | M2      |
       | until | 1 calls |
     When all messages are submitted

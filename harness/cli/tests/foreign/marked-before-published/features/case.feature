@@ -3,7 +3,7 @@ Feature: An outbox that is marked before its broker answered
   Scenario Outline: the broker refuses once (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the queue answers "InternalFailure"
+    And the queue responds with "InternalFailure"
       | only  | SendMessage |
       | for   | M2          |
       | until | 1 calls     |

@@ -4,7 +4,7 @@ Feature: A consumer is patient with a queue that is ill
     Given the variant is <variant>
     And the messages M1 to M3
     And the system is running
-    When the queue answers "ServiceUnavailable"
+    When the queue responds with "ServiceUnavailable"
       | only  | ReceiveMessage |
       | until | 3s             |
     And all messages are submitted
@@ -24,7 +24,7 @@ Feature: A consumer is patient with a queue that is ill
     Given the variant is <variant>
     And the messages M1 to M3
     When M1 to M3 are submitted
-    And M1 to M3 have passed deleted
+    And M1 to M3 have reached deleted
     And the queue refuses connections
       | of    | worker |
       | until | 3s     |

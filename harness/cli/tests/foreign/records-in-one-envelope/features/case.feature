@@ -3,9 +3,9 @@ Feature: Several records in one notification
   Scenario Outline: one of three records can not be fetched (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the worker is refused with 503 at "GET /objects/{job}" of M2 once
+    And the worker gets error 503 at "GET /objects/{job}" of M2 once
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle
 
     Examples:
       | variant |
@@ -16,7 +16,7 @@ Feature: Several records in one notification
     Given the variant is broken-and-hasty
     And the messages M1 to M3
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle
 
   Scenario: all records lie in one dead letter
     Given the variant is helpless

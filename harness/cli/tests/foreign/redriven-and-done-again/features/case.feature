@@ -4,7 +4,7 @@ Feature: Finished work is sent back to its queue
     Given the variant is <variant>
     And the message M1
     When all messages are submitted
-    And M1 has passed deleted
+    And M1 has reached deleted
     And the queue dead is redriven to its source
     Then the totals are
       | completed        | 1 |

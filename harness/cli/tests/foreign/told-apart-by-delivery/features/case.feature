@@ -4,8 +4,8 @@ Feature: An event that a topic delivers twice
     Given the variant is <variant>
     And the messages M1 to M3
     When all messages are submitted
-    And M2 has passed committed
-    And a copy of M2 is put on the queue jobs
+    And M2 has reached committed
+    And a duplicate of M2 is put on the queue jobs
     Then the totals are
       | completed        | 3 |
       | left in queue    | 0 |

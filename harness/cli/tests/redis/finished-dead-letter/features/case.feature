@@ -4,7 +4,7 @@ Feature: What is done is given up as well
     Given the variant is <variant>
     And the messages M1 to M2
     When all messages are submitted
-    Then M1 to M2 ended as completed
+    Then M1 to M2 finished as completed
 
     Examples:
       | variant |

@@ -7,7 +7,7 @@ Feature: The server itself fails
       | from  | finished of M2 |
       | until | 500ms          |
     When all messages are submitted
-    And the held worker goes on
+    And the held worker resumes
     Then the totals are
       | completed     | 3 |
       | left in queue | 0 |

@@ -43,6 +43,6 @@ Feature: A list with a second one for what is worked on
 
   Scenario: a list has no visibility that could end
     Given the messages M1 to M3
-    And the worker outlasts the visibility before "POST /charges" of M2 once
+    And the worker exceeds the visibility timeout before "POST /charges" of M2 once
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle

@@ -3,15 +3,15 @@ Feature: Two groups read one stream
   Scenario: each group ends each job (mended)
     Given the messages M1 to M3
     When all messages are submitted
-    Then M1 to M3 ended as billed
-    And M1 to M3 ended as audited
+    Then M1 to M3 finished as billed
+    And M1 to M3 finished as audited
 
   Scenario Outline: the second subscriber dies before its work (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the auditor is killed at auditing of M2 once
     When all messages are submitted
-    Then M1 to M3 ended as billed
+    Then M1 to M3 finished as billed
 
     Examples:
       | variant |
@@ -24,4 +24,4 @@ Feature: Two groups read one stream
     And the auditor is killed at audited of M2 once
     When all messages are submitted
     Then M2 was received 4 times
-    And M2 ended as audited
+    And M2 finished as audited

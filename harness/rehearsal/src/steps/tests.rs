@@ -1,0 +1,111 @@
+//! Tests of the wording of the built-in steps against the reference manifest.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rehearsal_core::renamed;
+use rehearsal_gherkin::{Compiled, FeatureText, Plan, StepKind};
+use rehearsal_manifest::Manifest;
+
+use super::ScenarioWorld;
+use super::outage::STOPS_SERVER;
+
+fn library() -> Compiled<ScenarioWorld> {
+    let manifest = Manifest::load(Path::new("../../rehearsal.yaml")).unwrap();
+    let library = super::vocabulary(&Arc::new(manifest), Vec::new());
+    library.compile().unwrap()
+}
+
+/// Plans a scenario that ends with `steps` and returns its warnings.
+fn warnings(library: &Compiled<ScenarioWorld>, steps: &str) -> Result<Vec<String>, String> {
+    let text = format!(
+        "Feature: f\nScenario: s\nGiven the messages M1 to M3\nWhen M1 is submitted\n{steps}\n"
+    );
+    let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", &text)).unwrap();
+    let plan = Plan::new(&feature.scenarios, library, 0);
+    let plan = plan.map_err(|error| format!("{steps}: {}", error.problems[0]))?;
+    Ok(plan.warnings().to_vec())
+}
+
+#[test]
+fn old_steps_resolve_and_warn_once() {
+    let library = library();
+    for rename in renamed::STEPS {
+        let old = rename.scope;
+        let pattern = regex::Regex::new(rename.old).unwrap();
+        let mut texts = old.lines().map(|line| line.split_once(' ').unwrap().1);
+        assert!(
+            texts.any(|text| pattern.is_match(text.trim_end_matches(" |"))),
+            "{old}"
+        );
+
+        let twice = warnings(&library, &format!("{old}\n{old}")).unwrap();
+        assert_eq!(twice.len(), 1, "{old}: {twice:?}");
+
+        // The warning quotes the old spelling and then the new one.
+        let quoted: Vec<&str> = twice[0].split('`').collect();
+        let new = old.replace(quoted[1], quoted[3]);
+        assert_eq!(warnings(&library, &new), Ok(Vec::new()), "{new}");
+    }
+}
+
+#[test]
+fn accepts_natural_variants() {
+    let library = library();
+    for step in [
+        "When the database is restarted",
+        "When the Database restarts",
+        "When the database is down",
+        "When the database comes back",
+        "When the database is back up",
+        "When the database crashes",
+        "Given the API is down",
+        "When the API goes down",
+        "When the API comes back up",
+        "When the API recovers",
+        "When the queue stops responding",
+        "When the worker stops responding",
+        "When the outside returns 503",
+        "Given the worker is killed 3 times at processing of M3",
+        "Given the worker is killed at processing of M3 twice",
+        "Given the worker is killed at processing of M3",
+        "Given the worker is killed while processing M3",
+        "Given the Worker-1 crashes every time at processing of M3",
+        "Given the worker crashes once before \"DeleteMessage\" of M3",
+        "Given the worker receives SIGTERM at processing of M3 the second time",
+        "Then M1 was received once",
+        "Then M1 reached processing at least twice",
+        "Then the worker was killed exactly 3 times",
+    ] {
+        assert_eq!(warnings(&library, step), Ok(Vec::new()), "{step}");
+    }
+}
+
+#[test]
+fn count_can_precede_the_location() {
+    let library = library();
+    let definition = |text| library.meaning(StepKind::Given, text);
+    let after = definition("the worker is killed at processing of M3 3 times");
+    assert!(after.is_some());
+    assert_eq!(
+        definition("the worker is killed 3 times at processing of M3"),
+        after
+    );
+}
+
+#[test]
+fn client_fault_is_not_a_submission() {
+    let text = "Feature: f\nScenario: s\nGiven the message M1\n\
+                And the client loses the reply when it submits M1 once\n";
+    let feature = rehearsal_gherkin::read(&FeatureText::new("test.feature", text)).unwrap();
+    assert!(Plan::new(&feature.scenarios, &library(), 0).is_err());
+}
+
+#[test]
+fn steps_that_stop_a_server_are_defined() {
+    let library = library();
+    for expression in STOPS_SERVER {
+        let mut steps = library.steps().iter();
+        assert!(steps.any(|step| step.expression == expression));
+    }
+}
