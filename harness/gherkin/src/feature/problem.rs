@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use miette::{Diagnostic, LabeledSpan, SourceCode};
 
+use crate::StepKind;
 use crate::scenario::FeatureText;
 use crate::vocabulary::parameter::NotAValue;
-use crate::{Meant, StepKind};
 
 /// An error in a feature file.
 #[derive(Debug)]
@@ -83,8 +83,6 @@ pub enum ProblemKind {
         kind: StepKind,
         /// Similar step expressions, best match first.
         nearest: Vec<String>,
-        /// What it means, if that is known.
-        meant: Option<Meant>,
     },
     #[error("ambiguous step `{text}`")]
     Ambiguous {
@@ -155,8 +153,7 @@ impl ProblemKind {
             Self::NoSteps => "add a step, or remove the scenario".to_owned(),
             Self::Keyword { keyword } => format!("did you mean `{keyword} …`?"),
             Self::Heading { keyword } => format!("did you mean `{keyword}: …`?"),
-            Self::Undefined { nearest, meant, .. } => {
-                let told = meant.as_ref().map_or_else(String::new, Meant::told);
+            Self::Undefined { nearest, .. } => {
                 let meant = match nearest.as_slice() {
                     [] => String::new(),
                     [nearest] => format!("did you mean `{nearest}`?\n"),
@@ -167,7 +164,7 @@ impl ProblemKind {
                     }
                 };
                 format!(
-                    "{told}{meant}run `rehearse steps` to list all steps, or `rehearse steps \
+                    "{meant}run `rehearse steps` to list all steps, or `rehearse steps \
                      WORD` to search"
                 )
             }

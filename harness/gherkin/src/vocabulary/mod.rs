@@ -7,11 +7,12 @@ mod matcher;
 pub(crate) mod nearness;
 pub(crate) mod parameter;
 pub(crate) mod phrase;
-pub(crate) mod plain;
 pub(crate) mod signature;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use regex::{RegexSet, RegexSetBuilder};
@@ -22,7 +23,6 @@ use self::lookup::Found;
 use self::matcher::{Matcher, SIZE_LIMIT, Values};
 use self::parameter::{Parameter, Parameters, Value};
 use self::phrase::{Deed, Step};
-use self::plain::{Meant, PlainSentences};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
@@ -50,7 +50,6 @@ pub struct Vocabulary<W> {
     names: Parameters,
     steps: Vec<Step<W>>,
     checks: Vec<Check>,
-    plain: Option<Box<dyn PlainSentences>>,
 }
 
 impl<W> Vocabulary<W> {
@@ -60,7 +59,6 @@ impl<W> Vocabulary<W> {
             names,
             steps: Vec::new(),
             checks: Vec::new(),
-            plain: None,
         }
     }
 
@@ -82,13 +80,6 @@ impl<W> Vocabulary<W> {
         self
     }
 
-    /// Says who knows what sentences mean that are no phrase.
-    #[must_use]
-    pub fn explained_by(mut self, plain: impl PlainSentences + 'static) -> Self {
-        self.plain = Some(Box::new(plain));
-        self
-    }
-
     /// Validates the definitions and compiles their patterns.
     ///
     /// # Errors
@@ -102,7 +93,7 @@ impl<W> Vocabulary<W> {
                 continue;
             }
             for expression in std::iter::once(&step.expression).chain(&step.aliases) {
-                match Matcher::compile(index, expression, &step.signatures, &self.names) {
+                match Matcher::compile(index, expression, step, &self.names) {
                     Ok(phrase) => phrases.push(phrase),
                     Err(reason) => errors.push(VocabularyError::Unreadable {
                         expression: expression.clone(),
@@ -130,7 +121,6 @@ impl<W> Vocabulary<W> {
             matching,
             phrases,
             checks: self.checks,
-            plain: self.plain,
         };
         compiled.find_duplicates(&mut errors);
         compiled.check_examples(&mut errors);
@@ -159,7 +149,6 @@ pub struct Compiled<W> {
     /// All patterns as one set, so that a step is matched in a single pass.
     matching: RegexSet,
     checks: Vec<Check>,
-    plain: Option<Box<dyn PlainSentences>>,
 }
 
 impl<W> Compiled<W> {
@@ -203,6 +192,7 @@ impl<W> Compiled<W> {
 
     /// Returns a step's category and the process or dependency that it targets.
     pub fn deed(&self, step: &StepText) -> (Deed, Option<String>) {
+        let (step, _) = self.upgrade(step);
         let Found::One {
             step: index,
             arguments,
@@ -221,6 +211,7 @@ impl<W> Compiled<W> {
 
     /// Returns the kind and value of each manifest name in a step.
     pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
+        let (step, _) = self.upgrade(step);
         let Found::One { step: index, .. } = self.find(step.kind, &step.text) else {
             return Vec::new();
         };
@@ -277,60 +268,20 @@ impl<W> Compiled<W> {
     /// Diagnoses text that matches no definition, as either an invalid value or an undefined step.
     fn no_phrase(&self, kind: StepKind, text: &str) -> Found {
         let near = || nearness::nearest(&self.steps, &self.names, (kind, text));
-        let meant = self.meant(kind, text);
+        let undefined = || Found::None {
+            nearest: near().into_iter().map(|(_, it)| it.to_owned()).collect(),
+        };
         let Some((phrase, wrong)) = self.nearly(kind, text) else {
-            return Self::none(meant, near);
+            return undefined();
         };
         // An expression that consists only of parameters matches almost any text.
         let takes_all = nearness::is_catch_all(&phrase.expression);
         let own = self.steps[phrase.step].expression.as_str();
         let is_likelier = |(likeness, phrase): &(f64, &str)| *likeness >= MEANT && *phrase != own;
-        match meant {
-            // The phrase is the right one, and a name in it is not.
-            Some(meant) if !takes_all && wrong.is_misspelt() && meant.is_open() => wrong,
-            Some(meant)
-                if !takes_all
-                    && meant.is_open()
-                    && meant
-                        .say
-                        .iter()
-                        .any(|say| phrase.lenient.regex().is_match(say)) =>
-            {
-                wrong
-            }
-            Some(meant) => Self::none(Some(meant), near),
-            // What is no name at all swallowed half of a sentence of another form.
-            None if wrong.is_half_a_sentence() => Self::none(None, near),
-            None if takes_all && near().first().is_some_and(is_likelier) => Self::none(None, near),
-            None => wrong,
+        if wrong.is_half_a_sentence() || takes_all && near().first().is_some_and(is_likelier) {
+            return undefined();
         }
-    }
-
-    fn none<'v>(meant: Option<Meant>, near: impl Fn() -> Vec<(f64, &'v str)>) -> Found {
-        let nearest = match &meant {
-            Some(_) => Vec::new(),
-            None => near()
-                .into_iter()
-                .map(|(_, phrase)| phrase.to_owned())
-                .collect(),
-        };
-        Found::None { nearest, meant }
-    }
-
-    /// What a sentence means that is no phrase.
-    fn meant(&self, kind: StepKind, text: &str) -> Option<Meant> {
-        let plain = self.plain.as_ref()?;
-        let normal = plain.normal(text);
-        let is_phrase = normal != text
-            && self.matching.matches(&normal).into_iter().any(|position| {
-                let phrase = &self.phrases[position];
-                self.steps[phrase.step].may_be(kind)
-                    && matches!(phrase.values(&normal, &phrase.strict), Values::Right(_))
-            });
-        if is_phrase {
-            return Some(Meant::step(normal));
-        }
-        plain.meant(kind, &normal)
+        wrong
     }
 
     /// Finds the definition that matches except for its values, and returns the first invalid
@@ -343,7 +294,9 @@ impl<W> Compiled<W> {
                 Values::Wrong { count, first } => Some((count, phrase, first)),
                 _ => None,
             })
-            .min_by_key(|(count, phrase, _)| (*count, usize::MAX - phrase.literal))
+            .min_by_key(|(count, phrase, wrong)| {
+                (*count, !wrong.is_typo(), usize::MAX - phrase.literal)
+            })
             .map(|(_, phrase, wrong)| (phrase, wrong))
     }
 
@@ -355,16 +308,14 @@ impl<W> Compiled<W> {
         }
     }
 
-    /// What is told to whoever writes this: what it means, or the phrases that are near.
-    pub fn answer(&self, kind: StepKind, text: &str) -> Vec<String> {
-        match self.find(kind, text) {
-            Found::None {
-                meant: Some(meant), ..
-            } => meant.say.into_iter().chain(meant.remark).collect(),
-            Found::None { nearest, .. } => nearest,
-            Found::WrongValue { kind, text, .. } => vec![format!("no {kind}: {text}")],
-            _ => Vec::new(),
-        }
+    /// Returns the step in its current spelling, and a warning for each old spelling in it.
+    ///
+    /// A step that is defined as written is never rewritten, so a custom step can use any text.
+    pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
+        upgrade::apply(step, |text| match self.find(step.kind, text) {
+            Found::One { arguments, .. } => Some(arguments),
+            _ => None,
+        })
     }
 
     /// Reports duplicate expressions. Custom steps are skipped, because an ambiguous one is

@@ -99,6 +99,8 @@ pub enum Deed {
     Fault,
     /// A step that only makes sense together with a fault on the same process or dependency.
     OfFault,
+    /// The step sends messages into the system.
+    Submission,
 }
 
 /// A builder for a step. [`run`](Self::run) adds the handler and returns the [`Step`].
@@ -212,6 +214,12 @@ impl Phrase {
     /// Marks the step as depending on a fault on the same process or dependency.
     pub fn of_a_fault(mut self) -> Self {
         self.deed = Deed::OfFault;
+        self
+    }
+
+    /// Marks the step as one that sends messages into the system.
+    pub fn submission(mut self) -> Self {
+        self.deed = Deed::Submission;
         self
     }
 
